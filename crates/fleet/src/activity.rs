@@ -185,6 +185,13 @@ impl Activity {
         )
     }
 
+    /// Whether the unit is down unexpectedly, has crashed, or cannot be updated. `reason` is that of
+    /// [`MachineUnitState::reason`](crate::v2::MachineUnitState::reason).
+    pub fn needs_attention(self, reason: &str) -> bool {
+        let is_up = matches!(self, Activity::Running | Activity::Restarting);
+        self.is_down_unexpectedly() || is_up && !reason.is_empty()
+    }
+
     /// Whether the unit is on its way to another activity.
     pub fn is_transitional(self) -> bool {
         matches!(

@@ -15,6 +15,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //! | [`v1`], [`v2`] | the objects of the HTTP API |
 //!
 //! The crate has no clock, no randomness and no I/O: time is an argument.
@@ -26,6 +27,7 @@ mod change_set;
 mod claim_expiry;
 pub mod cluster;
 pub mod credentials;
+pub mod escape;
 pub mod event;
 pub mod fence;
 pub mod glob;
@@ -40,6 +42,7 @@ mod remedy;
 pub mod requirements;
 pub mod resources;
 pub mod rollout;
+pub mod text;
 mod time_span;
 pub mod unit;
 mod unknown_fields;

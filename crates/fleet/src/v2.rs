@@ -7,6 +7,7 @@ mod cluster;
 mod credential;
 mod event;
 mod explanation;
+mod fault_tolerance;
 mod journal;
 mod machine;
 mod rollout;

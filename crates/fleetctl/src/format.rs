@@ -4,13 +4,11 @@ use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
+pub(crate) use fleet::text::{names, unit_count};
 use fleet::v1;
 use fleet::v2::MachineSummary;
 
 use crate::escape;
-
-/// Number of names that a message lists; the others are counted.
-const MAX_NAMES: usize = 3;
 
 /// The names of machines by ID. People read them instead of IDs.
 static MACHINE_NAMES: OnceLock<HashMap<String, String>> = OnceLock::new();
@@ -63,24 +61,6 @@ pub(crate) fn short_id(id: &str) -> &str {
     machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
 }
 
-/// Formats names as `a`, `a and b`, or `a, b, c and 7 more`.
-pub(crate) fn names(names: &[&str]) -> String {
-    let (listed, others) = names.split_at(names.len().min(MAX_NAMES));
-    match (listed, others.len()) {
-        ([first @ .., last], 0) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        (_, 0) => listed.join(", "),
-        (_, count) => format!("{} and {count} more", listed.join(", ")),
-    }
-}
-
-/// Formats a number of units as `1 unit` or `12 units`.
-pub(crate) fn unit_count(count: usize) -> String {
-    match count {
-        1 => "1 unit".to_owned(),
-        _ => format!("{count} units"),
-    }
-}
-
 /// The text, or `-` if it is empty.
 pub(crate) fn or_dash(text: &str) -> String {
     match text {
@@ -108,18 +88,5 @@ impl MachineAddresses {
             "" => "-".to_owned(),
             _ => machine(id, self.0.get(id).map_or("", String::as_str), full),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::names;
-
-    #[test]
-    fn long_lists_of_names_are_cut() {
-        assert_eq!(names(&["a"]), "a");
-        assert_eq!(names(&["a", "b"]), "a and b");
-        assert_eq!(names(&["a", "b", "c"]), "a, b and c");
-        assert_eq!(names(&["a", "b", "c", "d", "e"]), "a, b, c and 2 more");
     }
 }

@@ -9,7 +9,6 @@ mod commands;
 mod confirm;
 mod connect;
 mod credentials;
-mod escape;
 mod format;
 mod journal_format;
 mod known_members;
@@ -35,6 +34,7 @@ use std::process::ExitCode;
 
 use args::{Cli, usage_error};
 use client::ClientError;
+use fleet::escape;
 
 /// The exit code of a usage error.
 const USAGE_ERROR: u8 = 2;

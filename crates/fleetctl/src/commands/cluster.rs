@@ -1,7 +1,6 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod backup;
-mod fault_tolerance;
 mod fleet_conf;
 mod init;
 mod join;

@@ -2,16 +2,11 @@
 
 /// Joins words to a line that a shell splits into the same words.
 pub(crate) fn line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    words.into_iter().map(quote).collect::<Vec<_>>().join(" ")
-}
-
-/// Quotes a word if necessary.
-fn quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@=,+%".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    words
+        .into_iter()
+        .map(fleet::text::shell_word)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// A line that runs `command` in the user's shell, with exit code 128 + N if signal N ends it. The

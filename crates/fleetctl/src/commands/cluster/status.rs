@@ -4,8 +4,8 @@ use anyhow::Context;
 use client::Client;
 use fleet::v2::{ClusterStatus, Member, StoreRole};
 
+use super::releases;
 use super::remove::summary;
-use super::{fault_tolerance, releases};
 use crate::args::{ClusterStatus as Options, OutputFormat};
 use crate::{format, output, table};
 
@@ -49,7 +49,7 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
     let mut text = format!(
         "{}\n{}\n{problems}",
         table::render(&rows),
-        fault_tolerance::describe(status)
+        status.describe(|id| format::short_id(id).to_owned())
     );
     if let Some(note) = releases::describe_mixture(&status.members) {
         text += &format!("{note}\n");

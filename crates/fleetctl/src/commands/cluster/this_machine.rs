@@ -11,8 +11,8 @@ use nix::unistd::{AccessFlags, access};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use super::fault_tolerance;
 use crate::args::LocalPaths;
+use crate::format::short_id;
 use crate::{format, output};
 
 /// Interval between checks whether the machine is a member.
@@ -130,10 +130,10 @@ impl ThisMachine {
         let mut last_hope = Instant::now();
         loop {
             match client.cluster_status().await {
-                Ok(status) if fault_tolerance::lacks_voters(&status) => ensure!(
+                Ok(status) if status.lacks_voters() => ensure!(
                     last_hope.elapsed() < VOTERS_TIMEOUT,
                     "fleetd runs. {}",
-                    fault_tolerance::describe(&status)
+                    status.describe(|id| short_id(id).to_owned())
                 ),
                 _ => last_hope = Instant::now(),
             }

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use fleet::{Activity, format_time_span};
+use fleet::text::age;
 
 use super::row::{PENDING, Row};
 use crate::color::Color;
@@ -52,11 +52,7 @@ enum Severity {
 fn severity(row: &Row) -> Severity {
     match row.activity {
         None => Severity::Pending,
-        Some(activity) if activity.is_down_unexpectedly() => Severity::Failed,
-        // it has crashed, or cannot be updated
-        Some(Activity::Running | Activity::Restarting) if !row.reason.is_empty() => {
-            Severity::Failed
-        }
+        Some(activity) if activity.needs_attention(&row.reason) => Severity::Failed,
         Some(activity) if activity.is_transitional() => Severity::Pending,
         Some(_) => Severity::Good,
     }
@@ -72,37 +68,5 @@ fn state(row: &Row) -> String {
         active.clone()
     } else {
         format!("{active} ({sub})")
-    }
-}
-
-/// How long ago a time was, in its largest unit: `3h ago`. Empty if the time is unknown.
-fn age(since: u64, now: u64) -> String {
-    if since == 0 {
-        return String::new();
-    }
-    let seconds = now.saturating_sub(since);
-    let units = [86_400, 3_600, 60];
-    let unit = units.into_iter().find(|unit| seconds >= *unit).unwrap_or(1);
-    format!("{} ago", format_time_span(seconds - seconds % unit))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::age;
-
-    #[test]
-    fn age_has_one_unit() {
-        let now = 2_000_000;
-        for (seconds, text) in [
-            (0, "0s ago"),
-            (59, "59s ago"),
-            (119, "1min ago"),
-            (13_000, "3h ago"),
-            (400_000, "4d ago"),
-        ] {
-            assert_eq!(age(now - seconds, now), text);
-        }
-        assert_eq!(age(now + 5, now), "0s ago", "the clocks differ");
-        assert_eq!(age(0, now), "");
     }
 }

@@ -1,12 +1,36 @@
 //! Describes what the next failure of a machine would cost.
 
-use fleet::format_time_span;
-use fleet::v2::{ClusterStatus, Member, StoreRole};
+use super::{ClusterStatus, Member, StoreRole};
+use crate::format_time_span;
+use crate::text::names;
 
-use crate::format::{names, short_id};
+/// Returns what people call the machine with an ID.
+type Naming<'a> = &'a dyn Fn(&str) -> String;
 
-/// Says whether the cluster is writable, and which machines may fail.
-pub(super) fn describe(status: &ClusterStatus) -> String {
+impl ClusterStatus {
+    /// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
+    /// `None` with an external etcd, and until the answering machine has heard of all voters.
+    pub fn tolerated_failures(&self) -> Option<usize> {
+        let votes = Votes::count(&self.members);
+        let spare = if self.writable { votes.spare() } else { 0 };
+        (votes.all() > 0 && votes.is_complete).then_some(spare)
+    }
+
+    /// Whether the cluster cannot elect a leader, because too many voters do not answer.
+    pub fn lacks_voters(&self) -> bool {
+        let votes = Votes::count(&self.members);
+        let offline = votes.offline.iter().filter(|it| it.online == Some(false));
+        !self.writable && offline.count() * 2 >= votes.all().max(1)
+    }
+
+    /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
+    /// call the machine with an ID.
+    pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
+        describe(self, &name)
+    }
+}
+
+fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
     if !status.etcd_servers.is_empty() {
         return describe_external_etcd(status);
     }
@@ -19,10 +43,10 @@ pub(super) fn describe(status: &ClusterStatus) -> String {
     }
     let votes = Votes::count(&status.members);
     let text = if status.writable {
-        let consequence = describe_next_failure(&votes, &status.members);
+        let consequence = describe_next_failure(&votes, &status.members, name);
         format!("The cluster is writable. {consequence}")
     } else {
-        describe_outage(status, &votes)
+        describe_outage(status, &votes, name)
     };
     text.trim_end().to_owned()
 }
@@ -64,7 +88,7 @@ impl<'a> Votes<'a> {
     }
 }
 
-fn describe_next_failure(votes: &Votes<'_>, members: &[Member]) -> String {
+fn describe_next_failure(votes: &Votes<'_>, members: &[Member], name: Naming<'_>) -> String {
     if votes.all() == 0 || !votes.is_complete {
         // the answering machine has not heard of all voters yet
         return String::new();
@@ -72,7 +96,7 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member]) -> String {
     let (online, missing): (Vec<&Member>, Vec<&Member>) = members
         .iter()
         .partition(|member| member.online == Some(true));
-    let necessary = ids(&votes.online);
+    let necessary = ids(&votes.online, name);
     match (votes.spare(), members.len()) {
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
@@ -81,13 +105,16 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member]) -> String {
         (0, _) if !votes.offline.is_empty() => {
             format!(
                 "No failure tolerated: {necessary}. {}",
-                remedy(&votes.offline)
+                remedy(&votes.offline, name)
             )
         }
         (0, _) if missing.is_empty() => format!(
             "No failure tolerated: {necessary}, until the other machines have copied the cluster's store."
         ),
-        (0, _) => format!("No failure tolerated: {necessary}. {}", remedy(&missing)),
+        (0, _) => format!(
+            "No failure tolerated: {necessary}. {}",
+            remedy(&missing, name)
+        ),
         (spare, all) if missing.is_empty() => format!("Any {spare} of {all} machines may fail."),
         (spare, _) => format!(
             "Any {spare} of the {} machines that are online may fail.",
@@ -97,7 +124,7 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member]) -> String {
 }
 
 /// What to do about members that are missing.
-fn remedy(missing: &[&Member]) -> String {
+fn remedy(missing: &[&Member], name: Naming<'_>) -> String {
     let (behind, off): (Vec<&Member>, Vec<&Member>) =
         missing.iter().partition(|member| member.behind);
     let mut remedies = Vec::new();
@@ -105,30 +132,22 @@ fn remedy(missing: &[&Member]) -> String {
         [] => {}
         [_] => remedies.push(format!(
             "Start {}, or remove it and add another machine. If {}",
-            ids(&off),
+            ids(&off, name),
             reconnect(&off)
         )),
         _ => remedies.push(format!(
             "Start {}, or remove them and add other machines. If {}",
-            ids(&off),
+            ids(&off, name),
             reconnect(&off)
         )),
     }
     if !behind.is_empty() {
         remedies.push(format!(
             "The store of {} does not keep up: free space on its disk, or see \"journalctl -u fleet\" there.",
-            ids(&behind)
+            ids(&behind, name)
         ));
     }
     remedies.join(" ")
-}
-
-/// Whether the cluster cannot elect a leader, because too many voters do not answer.
-pub(super) fn lacks_voters(status: &ClusterStatus) -> bool {
-    let voters = status.members.iter();
-    let voters = voters.filter(|member| member.store_role == Some(StoreRole::Voter));
-    let offline = voters.clone().filter(|member| member.online == Some(false));
-    !status.writable && offline.count() * 2 >= voters.count().max(1)
 }
 
 fn describe_external_etcd(status: &ClusterStatus) -> String {
@@ -144,7 +163,7 @@ fn describe_external_etcd(status: &ClusterStatus) -> String {
     }
 }
 
-fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>) -> String {
+fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
     let (quorum, voters) = (votes.quorum(), votes.all());
     let since = match status.without_leader_seconds {
         0 => "no leader".to_owned(),
@@ -158,15 +177,15 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>) -> String {
         ),
         offline => format!(
             "{quorum} of {voters} voters must be online. {}",
-            find_or_replace(offline)
+            find_or_replace(offline, name)
         ),
     };
     format!("The cluster is not writable: {since}. Running units continue. {remedy}")
 }
 
 /// What to do about voters that do not answer.
-fn find_or_replace(offline: &[&Member]) -> String {
-    let (ids, reconnect) = (ids(offline), reconnect(offline));
+fn find_or_replace(offline: &[&Member], name: Naming<'_>) -> String {
+    let (ids, reconnect) = (ids(offline, name), reconnect(offline));
     match offline {
         [_] => format!(
             "{ids} does not answer at its last known address. Start it; if {reconnect} If it is lost for good, run \
@@ -189,19 +208,21 @@ fn reconnect(missing: &[&Member]) -> &'static str {
     }
 }
 
-fn ids(members: &[&Member]) -> String {
-    let short: Vec<&str> = members
+fn ids(members: &[&Member], name: Naming<'_>) -> String {
+    let short: Vec<String> = members
         .iter()
-        .map(|member| short_id(&member.machine_id))
+        .map(|member| name(&member.machine_id))
         .collect();
-    names(&short)
+    names(&short.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
 mod tests {
-    use fleet::v2::{ClusterStatus, Member, StoreRole};
+    use super::{ClusterStatus, Member, StoreRole};
 
-    use super::describe;
+    fn describe(status: &ClusterStatus) -> String {
+        status.describe(|id| id[..8].to_owned())
+    }
 
     /// A cluster whose members are given as letters: `v`, `s` and `j` are a voter, a standby and a
     /// machine that joins, upper case means offline. `b` is a voter that does not keep up, `u` one of

@@ -8,14 +8,14 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 /// Escapes all control characters except line breaks and tabs.
-pub(crate) fn text(text: &str) -> Cow<'_, str> {
+pub fn text(text: &str) -> Cow<'_, str> {
     escape(text, |char| {
         is_control(char) && !matches!(char, '\n' | '\t')
     })
 }
 
 /// Escapes all control characters. For table cells and other parts of a line.
-pub(crate) fn cell(text: &str) -> Cow<'_, str> {
+pub fn cell(text: &str) -> Cow<'_, str> {
     escape(text, is_control)
 }
 

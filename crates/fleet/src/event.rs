@@ -9,9 +9,11 @@ mod summary;
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
 use crate::MachineId;
+use crate::encoding::{is_default, optional_millis};
 
 pub use kind::{EventKind, EventKindError};
 pub use recorder::UnitEventRecorder;
@@ -21,22 +23,28 @@ pub use summary::{MAX_UNSUMMARIZED, summarize};
 pub const MAX_REASON_LENGTH: usize = 400;
 
 /// Something that happened to a unit or to a machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// What happened.
     pub kind: EventKind,
     /// The unit; none if the event is about a machine or summarizes several units.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub unit: Option<UnitName>,
     /// How many events this one stands for. 1 unless it is a summary.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
     pub count: usize,
     /// The machine; none if the event is not about one machine.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub machine: Option<MachineId>,
     /// The machine that a unit was moved from.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub from_machine: Option<MachineId>,
     /// Why it happened, in one line; may be empty.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub reason: String,
     /// When it happened, since the Unix epoch by the clock of the machine that recorded it. None if
     /// that is when the event was written.
+    #[serde(with = "optional_millis", default, skip_serializing_if = "is_default")]
     pub time: Option<Duration>,
 }
 
@@ -74,6 +82,14 @@ impl Event {
         self.reason = truncate(&reason.as_ref().replace('\n', " "));
         self
     }
+}
+
+fn one() -> usize {
+    1
+}
+
+fn is_one(count: &usize) -> bool {
+    *count == 1
 }
 
 fn truncate(text: &str) -> String {

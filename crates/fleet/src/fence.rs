@@ -15,10 +15,12 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
-use crate::MachineId;
+use crate::encoding::seconds;
 use crate::time_span::parse_time_span;
+use crate::{Machine, MachineId};
 
 /// How much faster than another a clock may run, in percent.
 pub const MAX_CLOCK_DRIFT: u32 = 1;
@@ -34,17 +36,32 @@ const STOP_OVERHEAD: Duration = Duration::from_secs(2);
 const MAX_STOP_TIMEOUT: u64 = 1_000_000_000;
 
 /// The record `claim/<unit>`: the machine that may be running a fenced unit.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The machine that may be running the unit.
     pub machine: MachineId,
     /// The boot in which the machine claimed the unit. The unit has not survived a later boot.
     pub boot_id: String,
     /// How long after the machine's lease has expired the unit must have stopped.
+    #[serde(with = "seconds")]
     pub stopped_after: Duration,
     /// The revision of the record's last write. It grows with each claim, and so serves as fencing
     /// token.
+    #[serde(skip)]
     pub revision: i64,
+}
+
+impl Claim {
+    /// Creates the claim of `machine`. `stopped_after` is rounded up to whole seconds.
+    pub fn new(machine: &Machine, stopped_after: Duration) -> Self {
+        let fraction = u64::from(stopped_after.subsec_nanos() > 0);
+        Claim {
+            machine: machine.id.clone(),
+            boot_id: machine.boot_id.clone(),
+            stopped_after: Duration::from_secs(stopped_after.as_secs().saturating_add(fraction)),
+            revision: 0,
+        }
+    }
 }
 
 /// Why a unit cannot be fenced.

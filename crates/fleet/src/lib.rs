@@ -9,6 +9,7 @@
 //! | [`credentials`] | the cluster's credentials that a unit file names |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
 //! | [`change`] | the changes that a plan makes to the schedule |
+//! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
 //! | [`rollout`] | how a new version reaches the units of a service |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
@@ -27,6 +28,7 @@ mod change_set;
 mod claim_expiry;
 pub mod cluster;
 pub mod credentials;
+pub mod encoding;
 pub mod escape;
 pub mod event;
 pub mod fence;

@@ -3,12 +3,15 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Deserializer, Serialize};
 use unitfile::UnitName;
 
 use crate::address::Networks;
+use crate::encoding::{epoch, is_default, millis, optional_millis, seconds};
 use crate::{Protocols, Resources, UnknownFields};
 
 /// The ID of a machine: the content of its `/etc/machine-id`. Cheap to clone.
@@ -28,6 +31,11 @@ impl MachineId {
         Ok(MachineId(id.into()))
     }
 
+    /// The ID of a decoded machine until the registry has set the one in the record's key.
+    fn unset() -> Self {
+        MachineId(Arc::default())
+    }
+
     /// The whole ID.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -43,6 +51,14 @@ impl MachineId {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid machine id {0:?}: expected letters, digits, `-`, `_` or `.`")]
 pub struct MachineIdError(String);
+
+impl FromStr for MachineId {
+    type Err = MachineIdError;
+
+    fn from_str(id: &str) -> Result<Self, MachineIdError> {
+        MachineId::parse(id)
+    }
+}
 
 impl fmt::Display for MachineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -64,51 +80,86 @@ impl Borrow<str> for MachineId {
 
 /// The record `machine/<machine>`: the registration of a machine, which exists for as long as the
 /// machine renews its lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     /// The ID of the machine.
+    #[serde(skip, default = "MachineId::unset")]
     pub id: MachineId,
     /// The address of the machine; empty if unknown.
     pub address: String,
     /// The name of the machine, which need not be unique; empty if unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub hostname: String,
     /// Metadata from the machine's configuration, without the overrides set through the API.
+    #[serde(default)]
     pub metadata: BTreeMap<String, String>,
     /// The version of its fleetd.
+    #[serde(default)]
     pub version: String,
     /// The boot in which the machine registered.
     pub boot_id: String,
     /// The create-revision of the record. It tells one registration of the machine from the next.
+    #[serde(skip)]
     pub generation: i64,
     /// Whether the machine is shutting down. It gets no new units, and each unit that it has
     /// stopped may start elsewhere at once.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub leaving: bool,
     /// The memory and CPU that the machine has.
+    #[serde(flatten)]
     pub capacity: Resources,
     /// The earliest epoch whose schedule the machine follows. The registry sets it when the machine
     /// registers.
+    #[serde(rename = "epoch", deserialize_with = "epoch")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub min_epoch: u64,
     /// The protocols of the records that the machine supports.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub protocols: Protocols,
     /// Units of the cluster that the machine has refused, because it has units of its own with these
     /// names. The value says where those come from.
+    #[serde(deserialize_with = "valid_units")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub own_units: BTreeMap<UnitName, String>,
     /// The networks of the machine; none in earlier releases, which do not know `Address=`.
+    #[serde(deserialize_with = "valid_networks")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Option<Networks>,
+}
+
+/// Omits the names that only a later release accepts.
+fn valid_units<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<UnitName, String>, D::Error> {
+    let parse = |(unit, origin): (String, _)| Some((unit.parse().ok()?, origin));
+    let units = BTreeMap::deserialize(from)?;
+    Ok(units.into_iter().filter_map(parse).collect())
+}
+
+/// Omits the networks that only a later release accepts.
+fn valid_networks<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Networks>, D::Error> {
+    let parse = |(interface, texts): (String, Vec<String>)| {
+        let networks = texts.iter().filter_map(|text| text.parse().ok());
+        (interface, networks.collect())
+    };
+    let interfaces = Option::<BTreeMap<_, _>>::deserialize(from)?;
+    Ok(interfaces.map(|interfaces| interfaces.into_iter().map(parse).collect()))
 }
 
 /// The record `cordon/<machine>`: an operator keeps new units off a machine. It persists while the
 /// machine is lost.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Cordon {
     /// The reason that the operator gave; may be empty.
+    #[serde(default)]
     pub reason: String,
     /// How many units a drain moves at a time; none if the units stay.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub drain: Option<u32>,
     /// Whether the drain also moves units with `Sticky=yes`.
+    #[serde(rename = "sticky", default, skip_serializing_if = "is_default")]
     pub drain_sticky: bool,
     /// How long the units stay assigned to the machine whenever it is lost, for example while it
     /// reboots. Overrides the options of the units.
+    #[serde(with = "seconds", default, skip_serializing_if = "is_default")]
     pub grace: Duration,
 }
 
@@ -122,19 +173,24 @@ impl Cordon {
 ///
 /// The leader writes it; so does a machine that leaves while there is no leader. The leader deletes
 /// it when the machine has returned, or some time after the last of its units was moved.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LostMachine {
     /// When the record was first written, since the Unix epoch by the leader's clock.
+    #[serde(with = "millis")]
     pub since: Duration,
     /// Whether the machine announced that it leaves.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub announced: bool,
     /// Whether the machine was lost together with so many others that its units stay assigned to
     /// it.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub mass_failure: bool,
     /// Until when the units stay assigned to the machine after a mass failure has ended, since the
     /// Unix epoch.
+    #[serde(with = "optional_millis", default, skip_serializing_if = "is_default")]
     pub retain_until: Option<Duration>,
     /// What a later release has added to the record.
+    #[serde(flatten)]
     pub unknown_fields: UnknownFields,
 }
 

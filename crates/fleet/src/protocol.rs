@@ -10,10 +10,13 @@
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Cluster, Machine};
 
 /// The protocols that a machine supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(u32, u32)", into = "(u32, u32)")]
 pub struct Protocols {
     /// The earliest one.
     pub earliest: u32,
@@ -42,6 +45,24 @@ impl Protocols {
     /// Whether the machine supports what `protocol` has added.
     pub fn include(self, protocol: u32) -> bool {
         protocol <= self.latest
+    }
+}
+
+impl Default for Protocols {
+    fn default() -> Self {
+        Protocols::FIRST
+    }
+}
+
+impl From<(u32, u32)> for Protocols {
+    fn from((earliest, latest): (u32, u32)) -> Self {
+        Protocols { earliest, latest }
+    }
+}
+
+impl From<Protocols> for (u32, u32) {
+    fn from(protocols: Protocols) -> Self {
+        (protocols.earliest, protocols.latest)
     }
 }
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::change_set::ChangedItem;
+use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::{
     Assignment, Cordon, LostMachine, Machine, MachineId, Reschedule, Rollout, UnitRecord, UnitState,
@@ -63,11 +65,16 @@ pub struct FileRecord {
 
 /// The record `schedule/<machine>`: for which registration, and in which epoch, the machine's
 /// schedule was decided.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleHeader {
     /// The machine's generation.
     pub generation: i64,
     /// The epoch of the schedule.
+    #[serde(
+        deserialize_with = "epoch",
+        default,
+        skip_serializing_if = "is_default"
+    )]
     pub epoch: u64,
 }
 

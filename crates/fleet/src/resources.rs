@@ -2,12 +2,20 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::is_default;
+
 /// An amount of memory and CPU.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct Resources {
     /// Memory in bytes. 0 if the capacity of a machine is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub memory: u64,
     /// CPU in thousandths of a core. 0 if the capacity of a machine is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub cpu: u64,
 }
 

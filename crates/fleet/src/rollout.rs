@@ -4,6 +4,7 @@
 //! it replaces the next unit when the previous one is healthy, and restores all of them when one
 //! fails (`scheduler/src/rollout.rs`).
 
+mod list;
 mod step;
 
 use std::collections::BTreeMap;
@@ -12,8 +13,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
+use crate::encoding::{is_default, seconds, shared};
 use crate::{MachineId, UnknownFields};
 
 pub use step::{RolloutStep, VersionChange};
@@ -28,27 +31,34 @@ pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(10);
 pub const MAX_COPIES: usize = crate::limits::ROLLOUT.max;
 
 /// The record `rollout/<service>`: the latest update of a service.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     /// Distinguishes the requests for the same service.
+    #[serde(with = "shared")]
     pub id: Arc<str>,
     /// Who requested the rollout.
+    #[serde(with = "shared")]
     pub author: Arc<str>,
     /// When it was requested, in seconds since the Unix epoch.
     pub time: u64,
     /// `UpdateParallelism=`: how many copies may be down at a time because of the rollout.
     pub parallelism: u32,
     /// `UpdateSettleSec=`: how long a copy must run without a crash until the next one follows.
+    #[serde(with = "seconds")]
     pub settle_time: Duration,
     /// How far the rollout is.
     pub phase: RolloutPhase,
     /// Why the new version is withdrawn.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub failure: Option<RolloutFailure>,
     /// What is updated.
+    #[serde(with = "list")]
     pub copies: BTreeMap<CopyId, CopyUpdate>,
     /// The revision of the record's last write. A write that is based on an earlier one fails.
+    #[serde(skip)]
     pub revision: i64,
     /// What a later release has added to the record.
+    #[serde(flatten)]
     pub unknown_fields: UnknownFields,
 }
 
@@ -68,11 +78,12 @@ pub enum RolloutPhase {
 }
 
 /// The first copy that failed with the new version.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutFailure {
     /// The unit.
     pub unit: UnitName,
     /// Its machine; none if the new version fits no machine.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub machine: Option<MachineId>,
     /// What happened, in one line.
     pub reason: String,

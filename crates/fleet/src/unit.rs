@@ -6,8 +6,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
+use crate::encoding::{is_default, lenient_ending, lenient_state, millis};
 use crate::{Ending, MachineId, Requirements, UnknownFields, Versions};
 
 /// A unit of the cluster.
@@ -164,7 +166,7 @@ impl Assignment {
 
 /// The record `state/<unit>/<machine>`: the state of a unit on a machine, as the machine reports
 /// it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitState {
     /// The LoadState of systemd, such as `loaded` or `not-found`.
     pub load: String,
@@ -176,36 +178,47 @@ pub struct UnitState {
     pub hash: Hash,
     /// The state to which the agent has brought the unit. It is launched as soon as systemd has
     /// been asked to start it.
+    #[serde(rename = "current", with = "lenient_state", default)]
     pub current_state: DesiredState,
     /// Whether a start job is running and the unit is not active yet, so that the states of systemd
     /// are not final.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
     /// Why the agent could not carry out the assignment, in one line; empty if it could.
+    #[serde(default)]
     pub problem: String,
     /// How many times in a row the unit has failed on this machine, without the restarts by
     /// systemd. Only counted for units with `RescheduleAfter=`.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub failures: u32,
     /// Whether the machine could not write the unit file and cannot write others either, for
     /// example because its disk is full.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub unwritable: bool,
     /// The unit file that `problem` is about, if it is not the one that the machine has.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub rejected_hash: Option<Hash>,
     /// Why the unit has crashed since fleetd last started it, even if systemd has restarted it
     /// since; empty if it has not. Restarts are only observed for [`MAX_SETTLE_TIME`] after the
     /// start.
     ///
     /// [`MAX_SETTLE_TIME`]: crate::rollout::MAX_SETTLE_TIME
+    #[serde(default, skip_serializing_if = "is_default")]
     pub crash: String,
     /// Whether that crash was the failure of the start itself. False if an earlier release of fleetd
     /// reports the state.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub start_failed: bool,
     /// Since when the unit has its ActiveState, in seconds since the Unix epoch; 0 if that is
     /// unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub since: u64,
     /// How the latest run of the unit ended that fleetd has started. None while the unit is up, and
     /// if the ending is not known.
+    #[serde(with = "lenient_ending", default, skip_serializing_if = "is_default")]
     pub ending: Option<Ending>,
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
 }
 
@@ -219,7 +232,7 @@ impl UnitState {
 
 /// The record `reschedule/<unit>`: machines that did not run the unit. It counts for one version of
 /// the unit file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reschedule {
     /// The machine that the unit has left last.
     pub machine: MachineId,
@@ -227,17 +240,20 @@ pub struct Reschedule {
     pub hash: Hash,
     /// The latest attempt on each machine that the unit has left. Earlier versions of fleetd record
     /// none.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub attempts: BTreeMap<MachineId, FailedAttempt>,
 }
 
 /// An attempt to run a unit on a machine that the unit has left again.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedAttempt {
     /// When the unit left, since the Unix epoch.
+    #[serde(with = "millis")]
     pub at: Duration,
     /// How often the machine has been tried.
     pub count: u32,
     /// The condition that the machine did not meet; empty if the unit failed.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub condition: String,
 }
 

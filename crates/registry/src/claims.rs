@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use etcd::{Error, Range, RangeUpdate, RangeWatch, txn_records};
 use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, Txn};
-use fleet::{Assignment, MachineId, fence};
+use fleet::{Assignment, MachineId};
 use unitfile::UnitName;
 
 use crate::records::{self, Claim};
@@ -239,7 +239,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
-    pub async fn expire_claim(&self, unit: &UnitName, claim: &fence::Claim) -> Result<(), Error> {
+    pub async fn expire_claim(&self, unit: &UnitName, claim: &Claim) -> Result<(), Error> {
         let keyspace = &self.registry.keyspace;
         let machine_key = self.registry.machine_key(&claim.machine);
         let response = self

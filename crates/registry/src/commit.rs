@@ -238,23 +238,13 @@ impl Leadership {
             RecordChange::Removal(machine, unit) => {
                 self.write_record(&(machine, unit), Some(records::Assignment::REMOVAL))
             }
-            RecordChange::ScheduleHeader(machine, header) => {
-                let header = header.map(|header| records::ScheduleHeader {
-                    generation: header.generation,
-                    epoch: self.epoch,
-                });
-                self.write_record(&machine, header)
-            }
+            RecordChange::ScheduleHeader(machine, header) => self.write_record(&machine, header),
             RecordChange::Target(unit, machine) => {
                 let target = machine.map(|machine| records::Target { machine });
                 self.write_record(&unit, target)
             }
-            RecordChange::Lost(machine, lost) => {
-                self.write_record(&machine, lost.as_ref().map(records::Lost::from))
-            }
-            RecordChange::Reschedule(unit, reschedule) => {
-                self.write_record(&unit, reschedule.map(records::Reschedule::from))
-            }
+            RecordChange::Lost(machine, lost) => self.write_record(&machine, lost),
+            RecordChange::Reschedule(unit, reschedule) => self.write_record(&unit, reschedule),
             RecordChange::Destroyed(unit, None) => {
                 self.write_record::<records::Destroyed>(&unit, None)
             }

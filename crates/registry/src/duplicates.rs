@@ -8,7 +8,7 @@ use etcd_client::{GetOptions, Txn};
 use fleet::Machine;
 
 use crate::Registry;
-use crate::records::{self, Duplicate};
+use crate::records::Duplicate;
 
 impl Registry {
     /// Reports that `machine` was refused. The report expires after `ttl` unless it is repeated.
@@ -18,7 +18,7 @@ impl Registry {
     pub async fn report_duplicate(&self, machine: &Machine, ttl: Duration) -> Result<(), Error> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let (lease, _) = self.etcd.grant_lease(seconds).await?;
-        let duplicate = Duplicate(records::Machine::from(machine));
+        let duplicate = Duplicate(machine.clone());
         let put = self.keyspace.put_on_lease(&machine.id, &duplicate, lease);
         let txn = Txn::new().and_then([put]);
         let operation = "reporting a duplicate machine-id";
@@ -39,7 +39,11 @@ impl Registry {
         let machines = response.kvs().iter().filter_map(|record| {
             let id = self.keyspace.id::<Duplicate>(record.key())?;
             let stored = self.keyspace.decode::<Duplicate>(record)?;
-            Some(stored.value.0.into_machine(id, stored.create_revision))
+            Some(Machine {
+                id,
+                generation: stored.create_revision,
+                ..stored.value.0
+            })
         });
         Ok(machines.collect())
     }

@@ -120,10 +120,8 @@ impl Registry {
     async fn registration_owner(&self, id: &MachineId) -> Result<Option<Owner>, Error> {
         let response = self.etcd.get(JOINING, self.machine_key(id)).await?;
         Ok(response.kvs().first().map(|record| Owner {
-            machine: match self.keyspace.decode::<records::Machine>(record) {
-                Some(stored) => stored
-                    .value
-                    .into_machine(id.clone(), stored.create_revision),
+            machine: match self.keyspace.decode::<Machine>(record) {
+                Some(stored) => stored.into_machine(id.clone()),
                 None => machine_of_unknown_boot(id),
             },
             revision: record.mod_revision(),
@@ -255,11 +253,8 @@ impl Registry {
         lease: i64,
         guard: Compare,
     ) -> Result<TxnResponse, Error> {
-        let registration = records::Machine::from(machine);
-        let put = self
-            .keyspace
-            .put_on_lease(&machine.id, &registration, lease);
-        let read = self.keyspace.get::<records::Machine>(&machine.id);
+        let put = self.keyspace.put_on_lease(&machine.id, machine, lease);
+        let read = self.keyspace.get::<Machine>(&machine.id);
         let txn = Txn::new()
             .when([guard])
             .and_then([put, read.clone()])
@@ -278,7 +273,7 @@ impl Registry {
         response: &TxnResponse,
     ) -> Option<Membership> {
         let record = txn_records(response).into_iter().next()?;
-        let written = records::encode(&records::Machine::from(machine));
+        let written = records::encode(machine);
         if record.lease() != lease.id || record.value() != written {
             return None;
         }
@@ -304,7 +299,7 @@ impl Registry {
     }
 
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {
-        self.keyspace.key::<records::Machine>(id)
+        self.keyspace.key::<Machine>(id)
     }
 }
 

@@ -125,8 +125,8 @@ impl Membership {
             Event::new(EventKind::MachineLeaving).with_reason("it has handed its units over");
         let event_batch = self.event_batch(vec![event]);
         let mut writes = vec![
-            keyspace.put(id, &records::Lost::from(&lost)),
-            keyspace.put_on_lease(id, &records::Machine::from(&machine), self.lease),
+            keyspace.put(id, &lost),
+            keyspace.put_on_lease(id, &machine, self.lease),
         ];
         writes.extend(event_batch.map(|batch| batch.put(&self.registry)));
         let is_unnoticed = Compare::mod_revision(

@@ -17,15 +17,15 @@ impl Registry {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn cordon(&self, machine: &MachineId, cordon: Option<&Cordon>) -> Result<(), Error> {
-        let key = self.keyspace.key::<records::Cordon>(machine);
-        let (is_in_effect, write) = match cordon.map(records::Cordon::from) {
+        let key = self.keyspace.key::<Cordon>(machine);
+        let (is_in_effect, write) = match cordon {
             Some(cordon) => (
-                Compare::value(key, CompareOp::Equal, records::encode(&cordon)),
-                self.keyspace.put(machine, &cordon),
+                Compare::value(key, CompareOp::Equal, records::encode(cordon)),
+                self.keyspace.put(machine, cordon),
             ),
             None => (
                 Compare::create_revision(key, CompareOp::Equal, 0),
-                self.keyspace.delete::<records::Cordon>(machine),
+                self.keyspace.delete::<Cordon>(machine),
             ),
         };
         let event_batch = EventBatch::new(self, machine, vec![cordon_event(machine, cordon)]);

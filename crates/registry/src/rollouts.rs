@@ -34,12 +34,12 @@ impl Registry {
         &self,
         services: BTreeSet<UnitName>,
     ) -> Result<BTreeMap<UnitName, StoredRollout>, Error> {
-        let key = |service| self.keyspace.key::<records::Rollout>(&service);
+        let key = |service| self.keyspace.key::<Rollout>(&service);
         let ranges: Vec<Range> = services.into_iter().map(key).map(Range::key).collect();
         let (_, found) = self.read_ranges("reading rollouts", 0, &ranges).await?;
         let rollout = |record: &KeyValue| {
-            let service = self.keyspace.id::<records::Rollout>(record.key())?;
-            let stored = self.keyspace.decode::<records::Rollout>(record);
+            let service = self.keyspace.id::<Rollout>(record.key())?;
+            let stored = self.keyspace.decode::<Rollout>(record);
             let rollout = StoredRollout {
                 revision: record.mod_revision(),
                 rollout: stored.map(records::Stored::into_rollout),
@@ -61,20 +61,19 @@ impl Registry {
         rollout: &Rollout,
         files: &BTreeMap<Hash, &UnitFile>,
     ) -> Result<bool, Error> {
-        let record = records::Rollout::from(rollout);
         let mut writes: Vec<TxnOp> = files
             .iter()
             .map(|(hash, file)| self.keyspace.put(hash, &File::from(*file)))
             .collect();
-        writes.push(self.keyspace.put(service, &record));
-        let key = self.keyspace.key::<records::Rollout>(service);
+        writes.push(self.keyspace.put(service, rollout));
+        let key = self.keyspace.key::<Rollout>(service);
         let txn = Txn::new()
             .when([Compare::mod_revision(key, CompareOp::Equal, revision)])
             .and_then(writes)
-            .or_else([self.keyspace.get::<records::Rollout>(service)]);
+            .or_else([self.keyspace.get::<Rollout>(service)]);
         let response = self.etcd.txn("writing a rollout", txn).await?;
         // an earlier attempt whose answer was lost may have written it: ids are unique
-        let is_written = |stored: &KeyValue| stored.value() == records::encode(&record);
+        let is_written = |stored: &KeyValue| stored.value() == records::encode(rollout);
         Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
     }
 }
@@ -87,12 +86,12 @@ impl Leadership {
     /// Fails if etcd does not answer in time.
     pub async fn advance_rollout(&self, step: &RolloutStep) -> Result<Option<i64>, Error> {
         let keyspace = &self.registry.keyspace;
-        let rollout_key = keyspace.key::<records::Rollout>(&step.service);
+        let rollout_key = keyspace.key::<Rollout>(&step.service);
         let is_current = Compare::mod_revision(rollout_key, CompareOp::Equal, step.revision);
         let mut comparisons = vec![self.is_leader(), is_current];
         let mut writes = vec![match &step.rollout {
-            Some(rollout) => keyspace.put(&step.service, &records::Rollout::from(rollout)),
-            None => keyspace.delete::<records::Rollout>(&step.service),
+            Some(rollout) => keyspace.put(&step.service, rollout),
+            None => keyspace.delete::<Rollout>(&step.service),
         }];
         let mut unit_records = self.read_unit_records(step).await?;
         for (unit, change) in &step.versions {

@@ -66,9 +66,9 @@ impl Membership {
     fn write_state(&self, unit: &UnitName, state: Option<&UnitState>) -> TxnOp {
         let id = (unit.clone(), self.machine.id.clone());
         let keyspace = &self.registry.keyspace;
-        match state.map(records::UnitState::from) {
-            Some(state) => keyspace.put_on_lease(&id, &state, self.lease),
-            None => keyspace.delete::<records::UnitState>(&id),
+        match state {
+            Some(state) => keyspace.put_on_lease(&id, state, self.lease),
+            None => keyspace.delete::<UnitState>(&id),
         }
     }
 
@@ -149,7 +149,7 @@ impl Registry {
     pub(crate) fn units_with_states(&self, keys: &[Vec<u8>]) -> BTreeSet<UnitName> {
         let ids = keys
             .iter()
-            .filter_map(|key| self.keyspace.id::<records::UnitState>(key));
+            .filter_map(|key| self.keyspace.id::<UnitState>(key));
         ids.map(|(unit, _)| unit).collect()
     }
 }

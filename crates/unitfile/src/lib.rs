@@ -15,6 +15,7 @@ mod hash;
 mod name;
 mod parse;
 pub mod quote;
+mod serde_text;
 mod specifiers;
 mod syntax;
 mod unit_type;

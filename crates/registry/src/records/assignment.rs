@@ -4,21 +4,16 @@ use fleet::{DesiredState, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use super::{DecodeError, Record, Stored, is_default, text};
+use super::{DecodeError, Record, Stored, is_default};
 
 /// Written by the leader. The machine deletes an order to remove the unit when it has carried it
 /// out.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {
     /// Hash of the unit file; none in an order to remove the unit.
-    #[serde(
-        default,
-        with = "text::optional",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     hash: Option<Hash>,
     /// `inactive` orders the machine to stop and remove the unit.
-    #[serde(with = "text::required")]
     desired: DesiredState,
     /// When a client last asked to start the unit again, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "is_default")]

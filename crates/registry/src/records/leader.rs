@@ -3,13 +3,12 @@
 use fleet::{Cluster, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, Record, Stored, text};
+use super::{DecodeError, Record, Stored};
 
 /// Written by the machine that wins the election, on its lease. The leader deletes it when it
 /// resigns.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Leader {
-    #[serde(with = "text::required")]
     pub(crate) machine: MachineId,
 }
 

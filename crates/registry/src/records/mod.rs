@@ -28,8 +28,9 @@
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
-//! To add a kind of record, add a file with the value's struct and its [`Record`] implementation,
-//! and list it in [`KINDS`] and in this table.
+//! To add a kind of record, derive `Serialize` and `Deserialize` for its type in the model (see
+//! [`fleet::encoding`]), implement [`Record`] in a file here, and list it in [`KINDS`] and in this
+//! table. A record has a struct of its own only if the model has no type of the same shape.
 
 mod assignment;
 mod claim;
@@ -57,34 +58,31 @@ mod unit;
 mod unit_state;
 
 use etcd_client::KeyValue;
+use fleet::encoding::is_default;
 use fleet::{Cluster, RecordChange};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use assignment::Assignment;
-pub(crate) use claim::Claim;
 pub(crate) use commit::Commit;
-pub(crate) use cordon::Cordon;
 pub(crate) use destroyed::Destroyed;
 pub(crate) use duplicate::Duplicate;
 pub(crate) use epoch::Epoch;
 pub(crate) use event::{EventId, Events};
 pub(crate) use file::File;
+pub(crate) use fleet::fence::Claim;
+pub(crate) use fleet::{
+    Cordon, LostMachine as Lost, Machine, Reschedule, Rollout, ScheduleHeader, UnitState,
+};
 pub(crate) use forgotten::Forgotten;
 pub(crate) use keyspace::{Keyspace, Malformed};
 pub(crate) use leader::Leader;
-pub(crate) use lost::Lost;
-pub(crate) use machine::Machine;
 pub(crate) use metadata::Metadata;
 pub(crate) use move_request::MoveRequest;
-pub(crate) use reschedule::Reschedule;
-pub(crate) use rollout::Rollout;
-pub(crate) use schedule_header::ScheduleHeader;
 pub(crate) use sequence::Sequence;
 pub(crate) use target::Target;
 pub(crate) use text::Text;
 pub(crate) use unit::Unit;
-pub(crate) use unit_state::UnitState;
 
 /// Every kind of record.
 const KINDS: &[Kind] = &[
@@ -202,9 +200,4 @@ impl Kind {
 /// Parses a key without the cluster's prefix.
 fn parse_id<R: Record>(key: &str) -> Option<R::Id> {
     R::Id::parse(key.strip_prefix(R::PREFIX)?).ok()
-}
-
-/// Tells serde to omit a field that has its default value.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }

@@ -4,12 +4,11 @@ use fleet::{Cluster, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored, text};
+use super::{DecodeError, Record, Stored};
 
 /// Written by the API, deleted by the leader when it has moved the unit or cannot move it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct MoveRequest {
-    #[serde(with = "text::required")]
     pub(crate) machine: MachineId,
 }
 

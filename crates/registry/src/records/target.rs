@@ -4,12 +4,11 @@ use fleet::{MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored, text};
+use super::{DecodeError, Record, Stored};
 
 /// Written and deleted by the leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Target {
-    #[serde(with = "text::required")]
     pub(crate) machine: MachineId,
 }
 

@@ -1,8 +1,6 @@
-//! The text form of names and ids, in keys and in JSON.
+//! The text form of names and ids in keys.
 
-use fleet::event::EventKind;
-use fleet::rollout::{CopyState, RolloutPhase};
-use fleet::{DesiredState, MachineId};
+use fleet::MachineId;
 use unitfile::{Hash, UnitName};
 
 use super::DecodeError;
@@ -17,10 +15,10 @@ pub(crate) trait Text: Sized {
 }
 
 macro_rules! text_by_display {
-    ($($type:ty: $parse:expr),+ $(,)?) => {$(
+    ($($type:ty),+) => {$(
         impl Text for $type {
             fn parse(text: &str) -> Result<Self, DecodeError> {
-                Ok($parse(text)?)
+                Ok(text.parse()?)
             }
 
             fn format(&self) -> String {
@@ -30,16 +28,7 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display! {
-    UnitName: UnitName::parse,
-    MachineId: MachineId::parse,
-    Hash: str::parse::<Hash>,
-    DesiredState: str::parse::<DesiredState>,
-    EventKind: str::parse::<EventKind>,
-    CopyState: str::parse::<CopyState>,
-    RolloutPhase: str::parse::<RolloutPhase>,
-    String: str::parse::<String>,
-}
+text_by_display!(UnitName, MachineId, Hash, String);
 
 /// The id of a record that exists once.
 impl Text for () {
@@ -64,52 +53,5 @@ impl<A: Text, B: Text> Text for (A, B) {
 
     fn format(&self) -> String {
         format!("{}/{}", self.0.format(), self.1.format())
-    }
-}
-
-/// For `#[serde(with = "text::required")]`.
-pub(super) mod required {
-    use serde::de::Error as _;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::Text;
-
-    pub(crate) fn serialize<T: Text, S: Serializer>(
-        value: &T,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&value.format())
-    }
-
-    pub(crate) fn deserialize<'de, T: Text, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<T, D::Error> {
-        T::parse(&String::deserialize(deserializer)?).map_err(D::Error::custom)
-    }
-}
-
-/// For `#[serde(default, with = "text::optional", skip_serializing_if = "Option::is_none")]`.
-pub(super) mod optional {
-    use serde::de::Error as _;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use super::Text;
-
-    pub(crate) fn serialize<T: Text, S: Serializer>(
-        value: &Option<T>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        match value {
-            Some(value) => serializer.serialize_str(&value.format()),
-            None => serializer.serialize_none(),
-        }
-    }
-
-    pub(crate) fn deserialize<'de, T: Text, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<T>, D::Error> {
-        let text = Option::<String>::deserialize(deserializer)?;
-        let value = text.map(|text| T::parse(&text)).transpose();
-        value.map_err(D::Error::custom)
     }
 }

@@ -2,20 +2,18 @@
 
 use std::sync::Arc;
 
-use fleet::{Cluster, DesiredState, RecordChange, UnitRecord, UnknownFields, Versions};
+use fleet::{Cluster, DesiredState, RecordChange, UnitRecord, UnknownFields, Version, Versions};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use super::{DecodeError, Record, Stored, is_default, text};
+use super::{DecodeError, Record, Stored, is_default};
 
 /// Written and deleted by the API. The leader writes it during a rollout, and when an epoch begins,
 /// to restore what the records have lost.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Unit {
     /// Hash of the unit file.
-    #[serde(with = "text::required")]
     pub(crate) hash: Hash,
-    #[serde(with = "text::required")]
     pub(crate) desired: DesiredState,
     /// When the present version was submitted, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -37,19 +35,6 @@ pub(crate) struct Unit {
     unknown_fields: UnknownFields,
 }
 
-/// An earlier version of a unit.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Version {
-    #[serde(with = "text::required")]
-    hash: Hash,
-    #[serde(default, skip_serializing_if = "is_default")]
-    time: u64,
-    #[serde(default, skip_serializing_if = "is_default")]
-    author: String,
-    #[serde(flatten)]
-    unknown_fields: UnknownFields,
-}
-
 impl From<&UnitRecord> for Unit {
     fn from(record: &UnitRecord) -> Self {
         let versions = record.versions.as_deref();
@@ -60,7 +45,7 @@ impl From<&UnitRecord> for Unit {
             time: versions.map_or(0, |versions| versions.present.time),
             author: versions
                 .map_or_else(String::new, |versions| versions.present.author.to_string()),
-            history: earlier.iter().map(Version::from).collect(),
+            history: earlier.to_vec(),
             set: record.set.as_deref().unwrap_or_default().to_owned(),
             start: record.start_request,
             unknown_fields: record.unknown_fields.clone(),
@@ -73,14 +58,14 @@ impl From<Unit> for UnitRecord {
         let is_known = unit.time != 0 || !unit.author.is_empty() || !unit.history.is_empty();
         let versions = is_known.then(|| {
             Arc::new(Versions {
-                present: fleet::Version {
+                present: Version {
                     hash: unit.hash,
                     time: unit.time,
                     author: unit.author.into(),
                     // those of the present version are among the unit's
                     unknown_fields: UnknownFields::default(),
                 },
-                earlier: unit.history.into_iter().map(fleet::Version::from).collect(),
+                earlier: unit.history,
             })
         });
         UnitRecord {
@@ -90,28 +75,6 @@ impl From<Unit> for UnitRecord {
             versions,
             start_request: unit.start,
             unknown_fields: unit.unknown_fields,
-        }
-    }
-}
-
-impl From<&fleet::Version> for Version {
-    fn from(version: &fleet::Version) -> Self {
-        Version {
-            hash: version.hash,
-            time: version.time,
-            author: version.author.to_string(),
-            unknown_fields: version.unknown_fields.clone(),
-        }
-    }
-}
-
-impl From<Version> for fleet::Version {
-    fn from(version: Version) -> Self {
-        fleet::Version {
-            hash: version.hash,
-            time: version.time,
-            author: version.author.into(),
-            unknown_fields: version.unknown_fields,
         }
     }
 }

@@ -127,6 +127,27 @@ pub struct Machine {
     pub networks: Option<Networks>,
 }
 
+impl Machine {
+    /// Creates a machine of this release about which nothing else is known.
+    pub fn new(id: MachineId) -> Self {
+        Machine {
+            id,
+            address: String::new(),
+            hostname: String::new(),
+            metadata: BTreeMap::new(),
+            version: String::new(),
+            boot_id: String::new(),
+            generation: 0,
+            leaving: false,
+            capacity: Resources::default(),
+            min_epoch: 0,
+            protocols: Protocols::SUPPORTED,
+            own_units: BTreeMap::new(),
+            networks: None,
+        }
+    }
+}
+
 /// Omits the names that only a later release accepts.
 fn valid_units<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<UnitName, String>, D::Error> {
     let parse = |(unit, origin): (String, _)| Some((unit.parse().ok()?, origin));

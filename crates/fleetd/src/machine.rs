@@ -81,20 +81,14 @@ impl MachineFacts {
             configured => configured.to_owned(),
         };
         Ok(Machine {
-            id: self.machine_id()?,
             address,
             hostname: read(&self.hostname).unwrap_or_default(),
             metadata,
             version: VERSION.into(),
             boot_id: self.boot_id()?,
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            // the agent finds them
-            own_units: BTreeMap::new(),
             networks: Some(address::networks()),
-            leaving: false,
             capacity: self.capacity(),
+            ..Machine::new(self.machine_id()?)
         })
     }
 

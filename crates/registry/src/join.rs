@@ -19,7 +19,7 @@
 //! A registration that moves to another lease keeps its create-revision, the machine's generation:
 //! the schedule stays valid.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -305,21 +305,7 @@ impl Registry {
 
 /// Stands in for a malformed registration.
 fn machine_of_unknown_boot(id: &MachineId) -> Machine {
-    Machine {
-        id: id.clone(),
-        address: String::new(),
-        metadata: BTreeMap::new(),
-        version: String::new(),
-        hostname: String::new(),
-        boot_id: String::new(),
-        generation: 0,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: BTreeMap::new(),
-        networks: None,
-        leaving: false,
-        capacity: fleet::Resources::default(),
-    }
+    Machine::new(id.clone())
 }
 
 fn seconds(seconds: i64) -> Duration {

@@ -198,24 +198,15 @@ fn cluster(sections: [&str; 10], units: usize, machines: usize) -> Cluster {
 fn machine(id: MachineId, at: usize) -> Machine {
     let disk = if at.is_multiple_of(2) { "ssd" } else { "hdd" };
     Machine {
-        id,
-        address: String::new(),
         metadata: [("zone", (at % 10).to_string()), ("disk", disk.to_owned())]
             .map(|(key, value)| (key.to_owned(), value))
             .into(),
-        version: String::new(),
-        hostname: String::new(),
-        boot_id: String::new(),
         generation: 1,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: std::collections::BTreeMap::new(),
-        networks: None,
-        leaving: false,
         capacity: Resources {
             memory: 64 << 30,
             cpu: 32_000,
         },
+        ..Machine::new(id)
     }
 }
 

@@ -1,31 +1,19 @@
 //! Clusters for which planning would take minutes if every unit were compared with every other.
 #![allow(clippy::unwrap_used)]
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fleet::Change;
 use fleet::FileRecord;
-use fleet::{Cluster, DesiredState, Machine, MachineId, RecordChange, Resources, UnitRecord};
+use fleet::{Cluster, DesiredState, Machine, MachineId, RecordChange, UnitRecord};
 use scheduler::{PlanContext, plan};
 use unitfile::{UnitFile, UnitName};
 
 fn machine(id: &str) -> RecordChange {
     let id = MachineId::parse(id).unwrap();
     let machine = Machine {
-        id: id.clone(),
-        address: String::new(),
-        metadata: BTreeMap::new(),
-        version: String::new(),
-        hostname: String::new(),
-        boot_id: String::new(),
         generation: 1,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: BTreeMap::new(),
-        networks: None,
-        leaving: false,
-        capacity: Resources::default(),
+        ..Machine::new(id.clone())
     };
     RecordChange::Machine(id, Some(machine))
 }

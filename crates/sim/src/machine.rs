@@ -220,19 +220,10 @@ impl SimMachine {
 
     fn registration(&self) -> Machine {
         Machine {
-            id: self.id.clone(),
-            address: String::new(),
             metadata: self.metadata.clone(),
             version: "1.0.0".to_owned(),
-            hostname: String::new(),
             boot_id: format!("boot-{}", self.boot_count),
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: BTreeMap::new(),
-            networks: None,
-            leaving: false,
-            capacity: fleet::Resources::default(),
+            ..Machine::new(self.id.clone())
         }
     }
 }

@@ -547,18 +547,8 @@ fn id() -> MachineId {
 
 fn machine() -> Machine {
     Machine {
-        id: id(),
-        address: String::new(),
-        metadata: BTreeMap::new(),
         version: "1.0.0".to_owned(),
-        hostname: String::new(),
         boot_id: "boot-1".to_owned(),
-        generation: 0,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: BTreeMap::new(),
-        networks: None,
-        leaving: false,
-        capacity: fleet::Resources::default(),
+        ..Machine::new(id())
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::{Agent, Directories};
-use fleet::{DesiredState, Machine, MachineId, Resources, UnitRecord};
+use fleet::{DesiredState, Machine, MachineId, UnitRecord};
 use registry::{Membership, Precondition, Registry, UnitWrite};
 use store::Store;
 use systemd::FakeSystemd;
@@ -147,19 +147,9 @@ pub(crate) struct Member {
 impl Member {
     async fn join(registry: Registry, number: usize, root: PathBuf) -> Member {
         let machine = Machine {
-            id: MachineId::parse(&format!("{number:032x}")).expect("a machine id"),
             address: format!("10.{}.{}.{}", number >> 16, number >> 8 & 255, number & 255),
-            metadata: BTreeMap::new(),
-            version: String::new(),
-            hostname: String::new(),
             boot_id: "boot".to_owned(),
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: BTreeMap::new(),
-            networks: None,
-            leaving: false,
-            capacity: Resources::default(),
+            ..Machine::new(MachineId::parse(&format!("{number:032x}")).expect("a machine id"))
         };
         let membership = registry.join(&machine, TTL).await.expect("a membership");
         let directories = Directories {

@@ -13,11 +13,10 @@ mod run;
 #[path = "../../../scheduler/tests/fuzz/words.rs"]
 mod words;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Api;
-use fleet::{Machine, MachineId, Resources, v1};
+use fleet::{Machine, MachineId, v1};
 use fleetd::sockets;
 use registry::{Membership, Registry};
 use store::Store;
@@ -133,19 +132,10 @@ impl TestApi {
         let registry = Registry::from_channel(channel, "/fleet/", Duration::from_secs(5));
         let registry = registry.await.unwrap();
         let machine = Machine {
-            id: MachineId::parse("aaa").unwrap(),
             address: "10.0.0.1".into(),
-            metadata: BTreeMap::new(),
             version: "1.0.0".into(),
-            hostname: String::new(),
             boot_id: "boot".into(),
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: BTreeMap::new(),
-            networks: None,
-            leaving: false,
-            capacity: Resources::default(),
+            ..Machine::new(MachineId::parse("aaa").unwrap())
         };
         let member = registry.join(&machine, Duration::from_secs(3600)).await;
         let (directory, closing) = (tempfile::tempdir().unwrap(), CancellationToken::new());

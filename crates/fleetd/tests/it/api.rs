@@ -167,19 +167,11 @@ impl TestApi {
                 .map(|(k, v)| (k.to_owned(), v.to_owned()))
         };
         let machine = Machine {
-            id: MachineId::parse(id).unwrap(),
             address: address.to_owned(),
             metadata: metadata.iter().filter_map(pair).collect(),
             version: "1.0.0".into(),
-            hostname: String::new(),
             boot_id: "boot".into(),
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: BTreeMap::new(),
-            networks: None,
-            leaving: false,
-            capacity: fleet::Resources::default(),
+            ..Machine::new(MachineId::parse(id).unwrap())
         };
         let membership = self
             .registry

@@ -155,7 +155,6 @@ impl TestMachine {
 
     fn registration(&self, metadata: &[(&str, &str)]) -> Machine {
         Machine {
-            id: self.id.clone(),
             address: "10.0.0.1".into(),
             metadata: metadata
                 .iter()
@@ -164,13 +163,7 @@ impl TestMachine {
             version: "1.0.0".into(),
             hostname: format!("host-{}", self.id),
             boot_id: self.boot_id.into(),
-            generation: 0,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: std::collections::BTreeMap::new(),
-            networks: None,
-            leaving: false,
-            capacity: fleet::Resources::default(),
+            ..Machine::new(self.id.clone())
         }
     }
 

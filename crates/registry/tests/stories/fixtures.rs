@@ -21,19 +21,11 @@ pub(crate) fn unit(name: &str) -> UnitName {
 
 pub(crate) fn machine(name: &str, boot: &str) -> Machine {
     Machine {
-        id: id(name),
         address: format!("{name}.example"),
         metadata: BTreeMap::from([("disk".to_owned(), "ssd".to_owned())]),
         version: "1.0.0".to_owned(),
-        hostname: String::new(),
         boot_id: boot.to_owned(),
-        generation: 0,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: BTreeMap::new(),
-        networks: None,
-        leaving: false,
-        capacity: fleet::Resources::default(),
+        ..Machine::new(id(name))
     }
 }
 

@@ -15,9 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fleet::FileRecord;
-use fleet::{
-    Cluster, DesiredState, Machine, MachineId, RecordChange, Requirements, Resources, UnitRecord,
-};
+use fleet::{Cluster, DesiredState, Machine, MachineId, RecordChange, Requirements, UnitRecord};
 use scheduler::{Explainer, PlanContext, plan};
 use unitfile::{UnitFile, UnitName};
 
@@ -93,19 +91,9 @@ fn machine(id: &str, random: &mut Random) -> RecordChange {
     let pairs = pairs.into_iter().filter(|_| random.below(2) == 0);
     let metadata: BTreeMap<_, _> = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
     let machine = Machine {
-        id: id.clone(),
-        address: String::new(),
         metadata,
-        version: String::new(),
-        hostname: String::new(),
-        boot_id: String::new(),
         generation: 1,
-        min_epoch: 0,
-        protocols: fleet::Protocols::SUPPORTED,
-        own_units: BTreeMap::new(),
-        networks: None,
-        leaving: false,
-        capacity: Resources::default(),
+        ..Machine::new(id.clone())
     };
     RecordChange::Machine(id, Some(machine))
 }

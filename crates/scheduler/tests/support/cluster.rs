@@ -207,22 +207,13 @@ impl TestCluster {
             .map_or(0, |(_, size)| parse_memory(size).unwrap());
         let id = machine_id(id);
         let machine = Machine {
-            id: id.clone(),
-            address: String::new(),
             metadata: pairs
                 .into_iter()
                 .map(|(key, value)| (key.into(), value.into()))
                 .collect(),
-            version: String::new(),
-            hostname: String::new(),
-            boot_id: String::new(),
             generation: self.cluster.revision,
-            min_epoch: 0,
-            protocols: fleet::Protocols::SUPPORTED,
-            own_units: std::collections::BTreeMap::new(),
-            networks: None,
-            leaving: false,
             capacity: fleet::Resources { memory, cpu: 2000 },
+            ..Machine::new(id.clone())
         };
         self.apply(RecordChange::Machine(id, Some(machine)));
     }

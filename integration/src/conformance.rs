@@ -41,29 +41,5 @@ pub fn files(part: &str, extension: &str) -> Result<Vec<PathBuf>> {
 /// # Errors
 /// The output differs; the message shows the first different line.
 pub fn check(path: &Path, actual: &str) -> Result<()> {
-    if std::env::var_os("UPDATE").is_some() {
-        return fs::write(path, actual).with_context(|| format!("writing {}", path.display()));
-    }
-    let expected =
-        fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    let equal_lines = expected
-        .lines()
-        .zip(actual.lines())
-        .take_while(|(a, b)| a == b)
-        .count();
-    let line = |text: &str| {
-        text.lines()
-            .nth(equal_lines)
-            .unwrap_or("(the end)")
-            .to_owned()
-    };
-    ensure!(
-        expected == actual,
-        "{}:{}: expected\n    {}\nactual\n    {}",
-        path.display(),
-        equal_lines + 1,
-        line(&expected),
-        line(actual)
-    );
-    Ok(())
+    testkit::scenario::compare(path, actual).map_err(anyhow::Error::msg)
 }

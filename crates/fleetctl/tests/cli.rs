@@ -13,6 +13,7 @@ use std::sync::Mutex;
 
 use support::server::ApiVersion;
 use support::transcript::{TestEnvironment, Transcript};
+use testkit::scenario;
 
 /// How many transcripts are played at once. Most of them wait; with too many on a busy machine,
 /// requests exceed their time limits.
@@ -70,15 +71,11 @@ fn the_wait_ends_when_the_server_stays_unreachable() {
 
 /// Every transcript, once for each API version that it names.
 fn transcripts_with_versions() -> Vec<(PathBuf, ApiVersion)> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli");
     let mut transcripts = Vec::new();
-    for entry in directory.read_dir().unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "txt") {
-            let transcript = Transcript::parse(&std::fs::read_to_string(&path).unwrap());
-            for version in transcript.versions() {
-                transcripts.push((path.clone(), version));
-            }
+    for path in scenario::files("tests/cli", "txt") {
+        let transcript = Transcript::parse(&std::fs::read_to_string(&path).unwrap());
+        for version in transcript.versions() {
+            transcripts.push((path.clone(), version));
         }
     }
     transcripts
@@ -88,15 +85,6 @@ fn transcripts_with_versions() -> Vec<(PathBuf, ApiVersion)> {
 fn check(path: &Path, version: ApiVersion) -> Option<String> {
     let expected = std::fs::read_to_string(path).unwrap();
     let actual = Transcript::parse(&expected).play(version);
-    if actual == expected {
-        return None;
-    }
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, actual).unwrap();
-        return None;
-    }
-    Some(format!(
-        "{} differs with API {version:?}; actual output:\n{actual}",
-        path.display()
-    ))
+    let difference = scenario::compare(path, &actual).err()?;
+    Some(format!("API {version:?}: {difference}"))
 }

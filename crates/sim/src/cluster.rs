@@ -13,6 +13,7 @@ use fleet::{Cluster, MachineId};
 use registry::{Mirror, Registry};
 use store::MemoryLog;
 use tempfile::TempDir;
+use testkit::Rng;
 use tokio::time::{Instant, sleep};
 
 use crate::fault::Fault;
@@ -22,7 +23,6 @@ use crate::invariants::{
 use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT, SimMachine};
 use crate::network::Link;
 use crate::observer::Observer;
-use crate::rng::Rng;
 use crate::rollouts::{self, Releases};
 use crate::stats::Stats;
 use crate::store_server::StoreServer;
@@ -102,7 +102,7 @@ impl SimCluster {
             self.run_fault_period().await?;
             self.end_all_faults().await?;
             self.wait_until_converged().await;
-            if self.trace.violation().is_none() && self.rng.bool(0.5) {
+            if self.trace.violation().is_none() && self.rng.percent(50) {
                 self.lose_most_machines().await?;
             }
         }
@@ -128,7 +128,7 @@ impl SimCluster {
         let clock_scale = self.random_clock_scale();
         let mut machine =
             SimMachine::boot(id.clone(), link, self.ttl, clock_scale, self.disks.path());
-        if self.rng.bool(0.5) {
+        if self.rng.percent(50) {
             machine.metadata.insert("disk".to_owned(), "ssd".to_owned());
         }
         machine.start_fleetd().await;
@@ -202,7 +202,7 @@ impl SimCluster {
         let Some(fault) = Fault::random(&mut self.rng, &machines, leader.as_ref()) else {
             return Ok(());
         };
-        let until = Instant::now() + self.rng.fault_duration();
+        let until = Instant::now() + Fault::random_duration(&mut self.rng);
         self.stats.count_fault(&fault.kind.name());
         self.inject(fault, until).await
     }

@@ -27,7 +27,7 @@ type Invocations = BTreeMap<(MachineId, UnitName), Invocation>;
 impl SimCluster {
     /// Takes a backup of the store, with a low probability.
     pub(crate) fn maybe_back_up(&mut self) {
-        if self.rng.bool(0.02) {
+        if self.rng.percent(2) {
             self.trace.log("backup of the store");
             self.backup = Some(self.store.backup());
         }
@@ -36,7 +36,7 @@ impl SimCluster {
     /// Replaces the store by an empty one or by a backup. Then writes the orphaned units back, as
     /// an operator would. The cluster must have converged before.
     pub(crate) async fn lose_records(&mut self) -> Result<()> {
-        let backup = self.backup.take().filter(|_| self.rng.bool(0.7));
+        let backup = self.backup.take().filter(|_| self.rng.percent(70));
         let kind = match backup {
             Some(_) => "RecordsRestored",
             None => "RecordsLost",

@@ -1,10 +1,10 @@
 //! The kinds of faults.
 
 use std::fmt;
+use std::time::Duration;
 
 use fleet::MachineId;
-
-use crate::rng::Rng;
+use testkit::Rng;
 
 /// A fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,12 +108,22 @@ impl Fault {
         machines: &[MachineId],
         leader: Option<&MachineId>,
     ) -> Option<Fault> {
-        let kind = *rng.choose(&KINDS)?;
-        let machine = match leader.filter(|_| rng.bool(0.33)) {
+        let kind = rng.pick(&KINDS);
+        let machine = match leader.filter(|_| rng.percent(33)) {
             Some(leader) => leader.clone(),
-            None => rng.choose(machines)?.clone(),
+            None => rng.choose(machines)?,
         };
         Some(Fault { kind, machine })
+    }
+
+    /// Returns the duration of a fault: less than two seconds, about the length of a lease, or
+    /// longer.
+    pub(crate) fn random_duration(rng: &mut Rng) -> Duration {
+        match rng.range(0..=9) {
+            0..=2 => rng.millis(0..=2_000),
+            3..=6 => rng.millis(2_000..=30_000),
+            _ => rng.millis(30_000..=150_000),
+        }
     }
 
     /// Whether the fault keeps a machine from working.

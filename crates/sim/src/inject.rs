@@ -2,13 +2,12 @@
 
 use anyhow::{Context as _, Result};
 use fleetd::daemon::Shutdown;
+use testkit::{Rng, determinism};
 
 use crate::cluster::SimCluster;
-use crate::determinism;
 use crate::fault::{Fault, FaultKind};
 use crate::machine::{KEY_PREFIX, SimMachine};
 use crate::network::LinkState;
-use crate::rng::Rng;
 
 const HOUR_SECONDS: i64 = 3_600;
 
@@ -30,7 +29,7 @@ impl Fault {
             FaultKind::CompactStore => compact_store(cluster).await,
             FaultKind::DeposeLeader => depose_leader(cluster).await,
             FaultKind::SetClock => {
-                let forward = cluster.rng.bool(0.5);
+                let forward = cluster.rng.percent(50);
                 determinism::step_wall_clock(if forward { HOUR_SECONDS } else { -HOUR_SECONDS });
                 Ok(())
             }
@@ -47,7 +46,7 @@ impl Fault {
 
     /// Ends the fault.
     pub(crate) async fn end(&self, cluster: &mut SimCluster) -> Result<()> {
-        let reset_connections = cluster.rng.bool(0.5);
+        let reset_connections = cluster.rng.percent(50);
         match self.kind {
             FaultKind::DisconnectStore => {
                 update_all_links(cluster, |link| set_disconnected(link, false));
@@ -65,7 +64,7 @@ impl Fault {
                 }
             }
             FaultKind::SlowNetwork => machine.link.update(|link| link.max_delay_millis = 0),
-            FaultKind::FlakyNetwork => machine.link.update(|link| link.break_probability = 0.0),
+            FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 0),
             FaultKind::FreezeFleetd => machine.set_frozen(false),
             FaultKind::SystemdUnreachable => machine.systemd().set_unreachable(false),
             FaultKind::KillFleetd | FaultKind::StopFleetd | FaultKind::PowerLoss => {
@@ -122,7 +121,7 @@ async fn begin_on_machine(kind: FaultKind, machine: &mut SimMachine, rng: &mut R
                 .link
                 .update(|link| link.max_delay_millis = max_delay_millis);
         }
-        FaultKind::FlakyNetwork => machine.link.update(|link| link.break_probability = 0.05),
+        FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 5),
         FaultKind::ResetConnections => machine.link.reset_connections(),
         FaultKind::KillFleetd => machine.stop_fleetd(Shutdown::KeepUnits).await,
         FaultKind::FreezeFleetd if machine.runs_fleetd() => machine.set_frozen(true),

@@ -30,7 +30,6 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`seeds`], [`seed`] | run many seeds in parallel, and one seed in its own process |
-//! | [`determinism`], [`rng`] | seeded randomness and simulated clocks, also for the product's own code |
 //! | [`cluster`], [`machine`], [`network`], [`store_server`] | what is simulated |
 //! | [`workload`], [`units`] | the API requests and the units |
 //! | [`rollouts`] | updates of a service, some of which fail |
@@ -47,7 +46,6 @@
 mod cluster;
 mod convergence;
 mod data_loss;
-mod determinism;
 mod fault;
 mod freezable;
 mod inject;
@@ -56,7 +54,6 @@ mod machine;
 mod mass_failure;
 mod network;
 mod observer;
-mod rng;
 mod rollouts;
 pub mod seed;
 pub mod seeds;
@@ -69,3 +66,5 @@ mod workload;
 
 pub use simulation::Outcome;
 pub use stats::Stats;
+
+testkit::replace_libc!();

@@ -30,8 +30,8 @@ impl SimCluster {
         self.trace.log(format_args!("mass failure of {machines:?}"));
         self.stats.count_fault("MassFailure");
         let leases_expired = self.ttl + Duration::from_secs(2);
-        let until = Instant::now() + leases_expired + self.rng.fault_duration();
-        if let Some(&kind) = self.rng.choose(&KINDS) {
+        let until = Instant::now() + leases_expired + Fault::random_duration(&mut self.rng);
+        if let Some(kind) = self.rng.choose(&KINDS) {
             for machine in machines {
                 self.inject(Fault { kind, machine }, until).await?;
             }

@@ -6,17 +6,17 @@ use std::time::Duration;
 use fleet::rollout::{CopyId, CopyState, CopyUpdate, RolloutPhase};
 use fleet::{Cluster, DesiredState, Rollout, UnitRecord};
 use registry::{Error, Precondition, Registry, UnitWrite};
+use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::cluster::SimCluster;
-use crate::rng::Rng;
 
 const SERVICE: &str = "rolling@.service";
 const INSTANCES: u64 = 4;
 /// Versions 1 to 3 run, the last one fails.
 const VERSIONS: u64 = 4;
 /// How often a new version is requested, for each step of the simulation.
-const PROBABILITY: f64 = 0.03;
+const PERCENT: u64 = 3;
 
 /// Requests rollouts. Its random numbers do not influence the rest of the simulation.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl SimCluster {
     /// Requests a new version of the service, with a low probability.
     pub(crate) async fn maybe_release(&mut self) {
         let releases = &mut self.releases;
-        if !releases.rng.bool(PROBABILITY) {
+        if !releases.rng.percent(PERCENT) {
             return;
         }
         releases.requests += 1;

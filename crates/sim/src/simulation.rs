@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use serde::{Deserialize, Serialize};
+use testkit::{Rng, determinism};
 
 use crate::cluster::SimCluster;
-use crate::determinism;
-use crate::rng::Rng;
 use crate::stats::Stats;
 use crate::trace::Trace;
 
@@ -63,7 +62,7 @@ fn run_on_this_thread(seed: u64, rng: Rng, duration: Duration, verbose: bool) ->
         .start_paused(true)
         .build()?;
     runtime.block_on(async {
-        determinism::start_clocks();
+        determinism::start_clocks(|| tokio::time::Instant::now().into_std());
         let start = tokio::time::Instant::now();
         let trace = Trace::new(verbose);
         THREAD_TRACE.set(Some(trace.clone()));

@@ -1,8 +1,7 @@
 //! The units of the workload. The beginning of a unit's name decides its kind.
 
+use testkit::Rng;
 use unitfile::{UnitFile, UnitName};
-
-use crate::rng::Rng;
 
 /// The kinds of units: the beginning of their names and their `[X-Fleet]` section.
 const KINDS: [(&str, &str); 10] = [

@@ -2,9 +2,9 @@
 
 use fleet::{DesiredState, UnitRecord};
 use registry::{Precondition, Registry, UnitWrite, WriteOutcome};
+use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::rng::Rng;
 use crate::units;
 
 /// An API request for one unit.

@@ -3,21 +3,16 @@
 // Only the crate itself has no I/O.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use unitfile::UnitFile;
 
 #[test]
 fn files_parse_as_expected() {
     for path in unit_files(&crate_directory().join("tests/files")) {
-        let expected_path = path.with_extension("txt");
         let actual = describe(&fs::read(&path).unwrap());
-        if env::var_os("UPDATE").is_some() {
-            fs::write(&expected_path, &actual).unwrap();
-        }
-        let expected = fs::read_to_string(&expected_path).unwrap_or_default();
-        assert_eq!(actual, expected, "{}", path.display());
+        testkit::scenario::check(&path.with_extension("txt"), &actual);
     }
 }
 

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
 use integration::{Cluster, Lab, Machine};
+use testkit::{Rng, env_number};
 use unitfile::UnitFile;
 
 use crate::support::{SLEEP, ensure_failed_with, stories};
@@ -66,30 +67,9 @@ const PIECES: [&str; 44] = [
     "%%",
 ];
 
-/// A small generator of random numbers (PCG's multiplier).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        usize::try_from(self.0 >> 33).unwrap_or_default() % limit
-    }
-
-    fn unit_file(&mut self) -> String {
-        let mut text = "[Service]\nExecStart=/bin/echo x\nType=oneshot\n".to_owned();
-        for _ in 0..self.below(14) {
-            text += PIECES[self.below(PIECES.len())];
-        }
-        text
-    }
-}
-
-fn number(variable: &str, default: u64) -> u64 {
-    let value = std::env::var(variable).ok();
-    value.and_then(|text| text.parse().ok()).unwrap_or(default)
+fn random_unit_file(rng: &mut Rng) -> String {
+    let pieces: String = (0..rng.below(14)).map(|_| rng.pick(&PIECES[..])).collect();
+    format!("[Service]\nExecStart=/bin/echo x\nType=oneshot\n{pieces}")
 }
 
 #[test]
@@ -97,12 +77,12 @@ fn written_unit_files_mean_the_same_to_systemd() -> Result<()> {
     let mut lab = Lab::unique("unit-syntax")?;
     lab.boot(1)?;
     let machine = lab.machine("m1")?;
-    let mut random = Random(number("UNIT_FILE_SEED", 1));
+    let mut rng = Rng::new(env_number("UNIT_FILE_SEED").unwrap_or(1));
     let mut files = BTreeMap::new();
-    let count = number("UNIT_FILES", 400);
+    let count = env_number("UNIT_FILES").unwrap_or(400);
     let mut refused = 0;
     for index in 0..count {
-        let text = random.unit_file();
+        let text = random_unit_file(&mut rng);
         let Ok(file) = UnitFile::parse(text.as_bytes()) else {
             refused += 1;
             continue;

@@ -4,8 +4,6 @@
 //! `UPDATE=1 cargo test -p agent --test lifecycle` rewrites the steps.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use agent::lifecycle::{LocalUnit, Phase, Readiness, Scheduled, Step, steps};
 use fleet::{Assignment, DesiredState};
@@ -13,43 +11,10 @@ use unitfile::{Hash, UnitName};
 
 #[test]
 fn steps_are_as_in_the_scenarios() {
-    for path in scenario_files() {
-        let expected = fs::read_to_string(&path).unwrap();
-        let actual = play(&expected);
-        if env::var_os("UPDATE").is_some() {
-            fs::write(&path, &actual).unwrap();
-        } else {
-            assert_eq!(actual, expected, "{}", path.display());
-        }
-    }
-}
-
-fn scenario_files() -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lifecycle/scenarios");
-    let mut files: Vec<PathBuf> = fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    files.sort();
-    assert!(!files.is_empty());
-    files
-}
-
-/// Returns the text with the current results. Its blocks are separated by empty lines.
-fn play(text: &str) -> String {
-    let mut machine = Machine::default();
-    let mut blocks = Vec::new();
-    for block in text.trim_end().split("\n\n") {
-        let (input, _) = block.split_once("\n----").unwrap_or((block, ""));
-        let commands = input.lines().filter(|line| !line.starts_with('#'));
-        let output: String = commands.map(|command| machine.execute(command)).collect();
-        blocks.push(if output.is_empty() {
-            format!("{input}\n")
-        } else {
-            format!("{input}\n----\n{output}")
-        });
-    }
-    blocks.join("\n")
+    testkit::scenario::play("tests/lifecycle/scenarios", || {
+        let mut machine = Machine::default();
+        move |line: &str| machine.execute(line)
+    });
 }
 
 #[derive(Default)]

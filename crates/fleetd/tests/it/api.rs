@@ -30,7 +30,7 @@ use crate::scenario;
 
 #[tokio::test]
 async fn api_scenarios() {
-    for path in scenario::files("api") {
+    for path in scenario::files("tests/api", "txt") {
         let inputs = scenario::inputs(&std::fs::read_to_string(&path).unwrap());
         let mut api = TestApi::new().await;
         let mut outputs = Vec::new();

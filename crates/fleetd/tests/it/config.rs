@@ -8,7 +8,7 @@ use crate::scenario;
 
 #[test]
 fn configuration_scenarios() {
-    for path in scenario::files("config") {
+    for path in scenario::files("tests/config", "txt") {
         let inputs = scenario::inputs(&std::fs::read_to_string(&path).unwrap());
         let outputs: Vec<String> = inputs.iter().map(|input| load(input)).collect();
         scenario::check(&path, &scenario::print(&inputs, &outputs));

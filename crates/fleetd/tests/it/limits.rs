@@ -117,10 +117,6 @@ fn all_limits_are_documented() {
     const HEADER: &str = "|---|---|---|\n";
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/limits.md");
     let text = std::fs::read_to_string(&page).unwrap();
-    let (introduction, table) = text.split_once(HEADER).unwrap();
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(&page, format!("{introduction}{HEADER}{}", rows())).unwrap();
-    } else {
-        assert_eq!(table, rows(), "run this test with UPDATE=1");
-    }
+    let (introduction, _) = text.split_once(HEADER).unwrap();
+    testkit::scenario::check(&page, &format!("{introduction}{HEADER}{}", rows()));
 }

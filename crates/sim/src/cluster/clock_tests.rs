@@ -3,10 +3,10 @@
 
 use fleet::{DesiredState, UnitRecord};
 use registry::{Precondition, UnitWrite};
+use testkit::determinism;
 use unitfile::{UnitFile, UnitName};
 
 use super::*;
-use crate::determinism;
 
 const MOVE_DELAY: Duration = Duration::from_secs(600);
 const HOUR: i64 = 3_600;

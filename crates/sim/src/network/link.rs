@@ -9,6 +9,7 @@ use futures_util::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use registry::Channel;
 use store::Service;
+use testkit::Rng;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::body::Body;
@@ -17,7 +18,6 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt as _};
 
 use super::connection::{Connection, Direction};
-use crate::rng::Rng;
 use crate::store_server::StoreServer;
 
 /// A connection that is blocked for this time breaks. [`registry::Options`] sends a keep-alive ping
@@ -36,8 +36,8 @@ pub(crate) struct LinkState {
     pub(crate) endpoint_frozen: bool,
     /// The maximum delay of a message in milliseconds.
     pub(crate) max_delay_millis: u64,
-    /// The probability that a message breaks its connection.
-    pub(crate) break_probability: f64,
+    /// The percentage of messages that break their connection.
+    pub(crate) break_percent: u64,
     /// How often all connections were reset.
     resets: u64,
 }
@@ -192,14 +192,14 @@ impl Link {
     async fn delay(&self, connection: &Connection, direction: Direction) -> io::Result<()> {
         let LinkState {
             max_delay_millis,
-            break_probability,
+            break_percent,
             ..
         } = *self.state.borrow();
         if max_delay_millis > 0 {
             let earliest = Instant::now() + lock(&self.rng).millis(0..=max_delay_millis);
             sleep_until(connection.arrival_time(direction, earliest)).await;
         }
-        if break_probability > 0.0 && lock(&self.rng).bool(break_probability) {
+        if break_percent > 0 && lock(&self.rng).percent(break_percent) {
             connection.reset();
         }
         self.wait_until(|state| !state.blocks(direction)).await;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{CLIENT_TIMEOUT, Cluster};
 use super::history::{Effect, Operation, Register};
 use super::member::Process;
-use super::rng::Rng;
 use crate::node::{Node, ProposeError};
 use crate::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::proto::etcdserverpb::request_op::Request;

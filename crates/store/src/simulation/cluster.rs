@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::member::{Member, Process};
 use super::network::Network;
 use super::recorder::Recorder;
-use super::rng::Rng;
 use crate::members;
 use crate::new_identity;
 use crate::proto::storepb::Identity;

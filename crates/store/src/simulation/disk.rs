@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::sleep;
 
-use super::rng::Rng;
 use crate::MemoryLog;
 use crate::log::Batch;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
 use super::member::Process;
 use super::network::Quality;
-use super::rng::Rng;
 
 /// Causes one fault after the other until `end`, by which all of them have ended.
 pub(super) async fn cause(cluster: Arc<Cluster>, mut rng: Rng, end: Instant) {
@@ -143,7 +143,7 @@ async fn slow_clock(cluster: &Cluster, target: &Process, duration: Duration) {
 }
 
 async fn slow_disk(cluster: &Cluster, rng: &mut Rng, target: &Process, duration: Duration) {
-    let slowest = rng.choose(&[50, 500, 4_000]).unwrap_or(50);
+    let slowest = rng.pick(&[50, 500, 4_000]);
     let name = &target.name;
     cluster.recorder.event(format!(
         "writes of {name} take up to {slowest} ms for {duration:?}"
@@ -159,8 +159,8 @@ async fn slow_disk(cluster: &Cluster, rng: &mut Rng, target: &Process, duration:
 
 async fn bad_network(cluster: &Cluster, rng: &mut Rng, duration: Duration) {
     let quality = Quality {
-        slowest: rng.choose(&[5, 50, 400]).unwrap_or(5),
-        loss: rng.choose(&[0, 5, 30]).unwrap_or(0),
+        slowest: rng.pick(&[5, 50, 400]),
+        loss: rng.pick(&[0, 5, 30]),
         reorders: rng.percent(50),
     };
     cluster

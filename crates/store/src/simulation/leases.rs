@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Cluster;
-use super::rng::Rng;
 use crate::node::ProposeError;
 use crate::proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use crate::proto::storepb::command::Op;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use testkit::Rng;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::disk::SimulatedDisk;
 use super::network::{Network, SimulatedPeers};
-use super::rng::Rng;
 use crate::log::Log;
 use crate::node::{LocalMember, Node, Retention};
 use crate::proto::storepb::Identity;

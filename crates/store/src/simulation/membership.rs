@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
-use super::rng::Rng;
 
 /// Changes the members at random until `end`, and ends with `size` members.
 ///

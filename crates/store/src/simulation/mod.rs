@@ -29,9 +29,10 @@ mod membership;
 mod network;
 mod observer;
 mod recorder;
-mod rng;
 mod run;
 mod seeds;
 mod watchers;
 
 pub(crate) use disk::SimulatedDisk;
+
+testkit::replace_libc!();

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use raft::eraftpb::Message;
+use testkit::Rng;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::rng::Rng;
 use crate::members::Members;
 use crate::node::{Node, ReceivedSnapshot, Request};
 use crate::peers::Peers;

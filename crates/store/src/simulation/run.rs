@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use testkit::{Rng, determinism};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -11,7 +12,6 @@ use super::leases::Deadlines;
 use super::network::Quality;
 use super::observer::Observer;
 use super::recorder::{Recorder, Totals};
-use super::rng::{Rng, seed_thread};
 use super::watchers::Watcher;
 use super::{clients, faults, leases, membership};
 
@@ -28,7 +28,7 @@ const CLIENTS: usize = 5;
 /// # Errors
 /// The invariant that does not hold, and what led to that.
 pub(super) fn run(seed: u64) -> Result<Totals, String> {
-    seed_thread(seed);
+    determinism::seed_thread(Rng::new(seed));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -39,8 +39,8 @@ pub(super) fn run(seed: u64) -> Result<Totals, String> {
 
 async fn simulate(mut rng: Rng) -> Result<Totals, String> {
     let recorder = Arc::new(Recorder::new());
-    let size = rng.choose(&[3, 5]).unwrap_or(3);
-    let max_voters = rng.choose(&[3, size]).unwrap_or(3);
+    let size = rng.pick(&[3, 5]);
+    let max_voters = rng.pick(&[3, size]);
     recorder.event(format!("{size} members, at most {max_voters} voters"));
     let cluster = Cluster::start(Arc::clone(&recorder), max_voters, rng.fork()).await;
     let cluster = Arc::new(cluster);

@@ -2,15 +2,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use testkit::env_number;
+
 use super::recorder::Totals;
 use super::run::run;
 
 /// The number of seeds to run by default.
 const SEEDS: u64 = 12;
-
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 /// Runs a seed on a new thread. A panic is a violation.
 fn run_on_thread(seed: u64) -> Result<Totals, String> {
@@ -26,11 +24,11 @@ fn run_on_thread(seed: u64) -> Result<Totals, String> {
 
 #[test]
 fn clusters_keep_their_guarantees_under_faults() {
-    let (first, count) = match variable("STORE_SIM_SEED") {
+    let (first, count) = match env_number("STORE_SIM_SEED") {
         Some(seed) => (seed, 1),
         None => (
-            variable("STORE_SIM_FROM").unwrap_or(1),
-            variable("STORE_SIM_SEEDS").unwrap_or(SEEDS),
+            env_number("STORE_SIM_FROM").unwrap_or(1),
+            env_number("STORE_SIM_SEEDS").unwrap_or(SEEDS),
         ),
     };
     let next = AtomicU64::new(first);

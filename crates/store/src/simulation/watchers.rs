@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use testkit::Rng;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
@@ -11,7 +12,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::checks::{WatchedChange, check_watch};
 use super::cluster::Cluster;
 use super::observer::{Observer, describe};
-use super::rng::Rng;
 use crate::grpc::{Access, Api};
 use crate::proto::etcdserverpb::watch_request::RequestUnion;
 use crate::proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};

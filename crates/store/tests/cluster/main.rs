@@ -10,8 +10,6 @@ mod members;
 mod peers;
 mod repeat;
 mod requests;
-#[path = "../fuzz/rng.rs"]
-mod rng;
 mod same_answers;
 
 #[allow(clippy::all, missing_docs, dead_code, unreachable_pub)]

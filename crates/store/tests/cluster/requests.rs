@@ -1,6 +1,7 @@
 //! Requests to compare two clusters: some that are chosen, and any number of random ones.
 
 use prost::bytes::Bytes;
+use testkit::Rng;
 
 use crate::proto::etcdserverpb::compare::TargetUnion;
 use crate::proto::etcdserverpb::request_op::Request;
@@ -8,7 +9,6 @@ use crate::proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
-use crate::rng::Rng;
 
 /// A request to a member.
 #[derive(Debug, Clone)]

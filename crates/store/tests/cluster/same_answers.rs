@@ -7,12 +7,12 @@
 //! ```
 
 use tempfile::TempDir;
+use testkit::{Rng, env_number};
 
 use crate::answers::Connection;
 use crate::etcds::Cluster;
 use crate::members::Members;
 use crate::requests::{self, Call};
-use crate::rng::Rng;
 
 /// The revision at which the comparison starts. Earlier ones are compacted.
 const FIRST_REVISION: i64 = 10;
@@ -21,9 +21,8 @@ const REQUESTS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_requests_get_the_same_answers_as_from_etcd() {
-    let variable = |name: &str| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let first: u64 = variable("STORE_ANSWERS_SEED").unwrap_or(0);
-    let count = variable("STORE_ANSWERS_SEEDS").unwrap_or(3);
+    let first: u64 = env_number("STORE_ANSWERS_SEED").unwrap_or(0);
+    let count = env_number("STORE_ANSWERS_SEEDS").unwrap_or(3);
     let mut pair = Pair::start().await;
     while let Err(Interrupted) = pair.compare_chosen(first).await {
         pair = Pair::start().await;

@@ -19,13 +19,13 @@
 mod call;
 mod cost;
 mod request;
-mod rng;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
 use store::{DEFAULT_QUOTA_BYTES, MemoryLog, Options, Store};
 use tempfile::TempDir;
+use testkit::{Rng, env_number};
 
 use call::Calls;
 use cost::Cost;
@@ -33,7 +33,6 @@ use proto::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     PutRequest, RangeRequest, RangeResponse,
 };
-use rng::Rng;
 
 #[allow(clippy::all, missing_docs, dead_code, unreachable_pub)]
 mod proto {
@@ -52,9 +51,8 @@ const REQUESTS: usize = 40;
 
 #[test]
 fn no_request_exhausts_the_store_or_prevents_its_next_start() {
-    let variable = |name: &str| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let seed: Option<u64> = variable("STORE_FUZZ_SEED");
-    let Some(seconds) = variable("STORE_FUZZ_SECONDS") else {
+    let seed: Option<u64> = env_number("STORE_FUZZ_SEED");
+    let Some(seconds) = env_number("STORE_FUZZ_SECONDS") else {
         return seed.map_or(SEEDS, |seed| seed..seed + 1).for_each(run);
     };
     let now = || {

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use prost::bytes::Bytes;
+use testkit::Rng;
 
 use crate::proto::etcdserverpb::compare::TargetUnion;
 use crate::proto::etcdserverpb::request_op::Request;
@@ -9,7 +10,6 @@ use crate::proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
     PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use crate::rng::Rng;
 
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -63,14 +63,14 @@ fn valid(rng: &mut Rng) -> (&'static str, Vec<u8>) {
 /// Changes bytes as a defective or hostile client may.
 fn damage(rng: &mut Rng, message: &mut Vec<u8>) {
     if message.is_empty() {
-        return message.push(rng.next() as u8);
+        return message.push(rng.next_u64() as u8);
     }
     let at = rng.below(message.len());
     match rng.below(5) {
         0 => message[at] ^= 1 << rng.below(8),
         1 => message[at] = rng.pick(&[0, 1, 0x7f, 0x80, 0xff]),
         2 => message.truncate(at),
-        3 => message.insert(at, rng.next() as u8),
+        3 => message.insert(at, rng.next_u64() as u8),
         _ => {
             let length = rng.below((message.len() - at).min(64)) + 1;
             let part = message[at..at + length].to_vec();

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::rng::Rng;
+use testkit::Rng;
 
 /// A fault. Faults name their machine, so that a seed means the same in every run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,7 +121,7 @@ impl FaultSequence {
     }
 
     fn new_round(&mut self) -> Vec<Fault> {
-        let directory = if self.rng.bool() {
+        let directory = if self.rng.one_in(2) {
             Directory::UnitFiles
         } else {
             Directory::AgentState
@@ -146,17 +146,17 @@ impl FaultSequence {
     }
 
     fn machine(&mut self) -> String {
-        format!("m{}", self.rng.range(1, self.machines))
+        format!("m{}", self.rng.range(1..=self.machines))
     }
 
     /// A duration after which a lease has certainly expired.
     fn beyond_lease(&mut self) -> Duration {
-        super::TTL + Duration::from_millis(self.rng.range(1_500, 5_000))
+        super::TTL + self.rng.millis(1_500..=5_000)
     }
 
     /// A duration that no lease runs out in, even if its next renewal was due.
     fn within_lease(&mut self) -> Duration {
-        Duration::from_millis(self.rng.range(300, 2_000))
+        self.rng.millis(300..=2_000)
     }
 }
 

@@ -22,7 +22,6 @@ mod invariants;
 mod observe;
 mod probe;
 mod report;
-mod rng;
 mod workload;
 
 use std::path::PathBuf;

@@ -8,7 +8,7 @@
 mod parse;
 mod print;
 
-use std::path::Path;
+use testkit::scenario;
 
 use super::{State, check, check_range, check_txn, is_read_only};
 use crate::proto::etcdserverpb::RangeRequest;
@@ -17,31 +17,8 @@ use parse::{Command, Watch};
 
 #[test]
 fn scenarios_have_the_expected_responses() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
-    let mut played = 0;
-    for file in std::fs::read_dir(dir).unwrap() {
-        play_file(&file.unwrap().path());
-        played += 1;
-    }
-    assert!(played > 0, "there are no scenarios");
-}
-
-fn play_file(path: &Path) {
-    let expected = std::fs::read_to_string(path).unwrap();
-    let answered = play(&expected);
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &answered).unwrap();
-    } else if answered != expected {
-        let lines = answered.lines().zip(expected.lines());
-        let (line, (now, then)) = lines
-            .enumerate()
-            .find(|(_, (now, then))| now != then)
-            .unwrap_or((0, ("", "")));
-        panic!(
-            "{}:{}: expected\n  {then}\nbut it is\n  {now}",
-            path.display(),
-            line + 1
-        );
+    for path in scenario::files("tests/scenarios", "txt") {
+        scenario::check(&path, &play(&std::fs::read_to_string(&path).unwrap()));
     }
 }
 

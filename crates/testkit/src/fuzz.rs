@@ -3,11 +3,16 @@
 //! Each input is made from a seed, so that a failure can be repeated. `FUZZ_INPUTS` sets the number of
 //! inputs and `FUZZ_SEED` the first seed.
 
+mod input;
+pub mod words;
+
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use crate::input::Random;
+use crate::{Rng, env_number};
+
+pub use input::mutated;
 
 /// The processor time for one input in a build without optimization.
 const MAX_PROCESSOR_TIME: Duration = Duration::from_secs(10);
@@ -19,13 +24,14 @@ const MAX_TIME: Duration = Duration::from_secs(300);
 const MAX_MEMORY: u64 = 256 * 1024;
 
 /// Runs `target` for `count` seeds, or for as many as the environment sets.
-pub(crate) fn run(count: u64, mut target: impl FnMut(&mut Random) + Send + 'static) {
-    let (first, count) = (number("FUZZ_SEED", 0), number("FUZZ_INPUTS", count));
+pub fn run(count: u64, mut target: impl FnMut(&mut Rng) + Send + 'static) {
+    let first = env_number("FUZZ_SEED").unwrap_or(0);
+    let count = env_number("FUZZ_INPUTS").unwrap_or(count);
     let (done, progress) = mpsc::channel();
     let inputs = std::thread::spawn(move || {
         for seed in first..first + count {
             let before = memory_after_reset();
-            let result = catch_unwind(AssertUnwindSafe(|| target(&mut Random::new(seed))));
+            let result = catch_unwind(AssertUnwindSafe(|| target(&mut Rng::new(seed))));
             if let Err(panic) = result {
                 eprintln!("FUZZ_SEED={seed} FUZZ_INPUTS=1 repeats the input that failed");
                 resume_unwind(panic);
@@ -58,11 +64,6 @@ pub(crate) fn run(count: u64, mut target: impl FnMut(&mut Random) + Send + 'stat
     if let Err(panic) = inputs.join() {
         resume_unwind(panic);
     }
-}
-
-fn number(variable: &str, default: u64) -> u64 {
-    let value = std::env::var(variable).ok();
-    value.map_or(default, |value| value.parse().expect(variable))
 }
 
 /// The processor time of this process: fields 14 and 15 of `/proc/self/stat`, in hundredths of a

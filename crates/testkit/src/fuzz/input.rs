@@ -2,44 +2,11 @@
 
 use std::ops::Range;
 
-/// Marsaglia's xorshift generator, which returns the same numbers for a seed on every platform.
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn new(seed: u64) -> Self {
-        // spreads neighboring seeds
-        let mut random = Random((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-        for _ in 0..4 {
-            random.next();
-        }
-        random
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
-
-    /// A number below `limit`, or 0.
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
-        (self.next() >> 11) as usize % limit.max(1)
-    }
-
-    pub(crate) fn choose<'a, T: ?Sized>(&mut self, all: &[&'a T]) -> &'a T {
-        all[self.below(all.len())]
-    }
-}
+use crate::Rng;
 
 /// One of the samples with up to eight changes, and about `max_size` bytes at most.
-pub(crate) fn mutated(
-    random: &mut Random,
-    samples: &[&str],
-    words: &[&str],
-    max_size: usize,
-) -> Vec<u8> {
-    let mut input = random.choose(samples).as_bytes().to_vec();
+pub fn mutated(random: &mut Rng, samples: &[&str], words: &[&str], max_size: usize) -> Vec<u8> {
+    let mut input = random.pick(samples).as_bytes().to_vec();
     for _ in 0..random.below(9) {
         let (from, to) = range(random, &input);
         match random.below(10) {
@@ -47,7 +14,7 @@ pub(crate) fn mutated(
             1 => input[from..to].reverse(),
             2 => input.insert(from, random.below(256) as u8),
             3 => {
-                let other = random.choose(samples).as_bytes();
+                let other = random.pick(samples).as_bytes();
                 let (begin, end) = range(random, other);
                 input.splice(from..to, other[begin..end].iter().copied());
             }
@@ -57,7 +24,7 @@ pub(crate) fn mutated(
             }
             5 => repeat(random, &mut input, from..to, max_size),
             _ => {
-                let word = random.choose(words).as_bytes();
+                let word = random.pick(words).as_bytes();
                 let to = if random.below(2) == 0 { from } else { to };
                 input.splice(from..to, word.iter().copied());
             }
@@ -67,7 +34,7 @@ pub(crate) fn mutated(
 }
 
 /// A range of the input, usually a short one.
-fn range(random: &mut Random, input: &[u8]) -> (usize, usize) {
+fn range(random: &mut Rng, input: &[u8]) -> (usize, usize) {
     let from = random.below(input.len());
     let rest = input.len() - from;
     let longest = if random.below(4) == 0 {
@@ -89,7 +56,7 @@ fn lines(input: &[u8], from: usize, to: usize) -> (usize, usize) {
 }
 
 /// Repeats a range a few times, and sometimes as often as the maximum size allows.
-fn repeat(random: &mut Random, input: &mut Vec<u8>, range: Range<usize>, max_size: usize) {
+fn repeat(random: &mut Rng, input: &mut Vec<u8>, range: Range<usize>, max_size: usize) {
     let from = range.start;
     let piece = input[range].to_vec();
     let room = max_size.saturating_sub(input.len()) / piece.len().max(1);

@@ -1,7 +1,7 @@
 //! Samples and fragments of unit files with `[X-Fleet]` sections.
 
 /// Unit files.
-pub(crate) const UNIT_FILES: [&str; 4] = [
+pub const UNIT_FILES: [&str; 4] = [
     "[Unit]\nDescription=Key-value store, replica %i\n\n[Service]\nExecStart=/usr/bin/kv \\\n  --data /var/lib/kv\nMemoryMax=2G\nCPUQuota=150%\n\n[X-Fleet]\nConstraint=disk=ssd\nConstraint=cores>=4\nMaxPerMachine=1\nSpread=zone\nSticky=yes\n",
     "# a comment \\\n continued\n[Service]\nExecStart=/bin/sleep 1d\nTimeoutStopSec=5min 20s\n[X-Fleet]\nMachineOf=\"db.service\" \"all:redis@*.service\"\nConflicts=web@*.service old[a-z]*.service\nMachineMetadata=\"zone=a\" \"zone=b\"\nMachineMetadata=disk=ssd\n",
     "[X-Fleet]\nReplaces=*.service\nPrefer=80 zone in (a, b)\nAvoid=os=~debian-1[23]\nAvoidUnits=web@*.service\nMemoryReservation=512M\nCPUReservation=50%\nMoveDelaySec=1h 30min\nRescheduleAfter=3\nMoveOrder=start-first\n",
@@ -9,7 +9,7 @@ pub(crate) const UNIT_FILES: [&str; 4] = [
 ];
 
 /// Options, values and separators.
-pub(crate) const WORDS: [&str; 76] = [
+pub const WORDS: [&str; 76] = [
     "MachineID=",
     "MachineOf=",
     "MachineMetadata=",

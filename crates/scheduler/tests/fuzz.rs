@@ -1,15 +1,11 @@
 //! Parses, checks and schedules nearly valid unit files within limits on time and memory.
 //!
-//! `FUZZ_INPUTS=1000000 cargo test -p scheduler --test fuzz` runs longer; see `run.rs`.
+//! `FUZZ_INPUTS=1000000 cargo test -p scheduler --test fuzz` runs longer; see `testkit::fuzz`.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::disallowed_macros
 )]
-
-mod input;
-mod run;
-mod words;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,23 +13,23 @@ use std::sync::Arc;
 use fleet::FileRecord;
 use fleet::{Cluster, DesiredState, Machine, MachineId, RecordChange, Requirements, UnitRecord};
 use scheduler::{Explainer, PlanContext, plan};
+use testkit::Rng;
+use testkit::fuzz::words::{UNIT_FILES, WORDS};
+use testkit::fuzz::{self, mutated};
 use unitfile::{UnitFile, UnitName};
-
-use input::{Random, mutated};
-use words::{UNIT_FILES, WORDS};
 
 /// The size in bytes of the largest unit file that the API has ever accepted.
 const MAX_FILE_SIZE: usize = 1 << 20;
 
 #[test]
 fn nearly_valid_unit_files() {
-    run::run(300, |random| {
+    fuzz::run(300, |random| {
         let text = mutated(random, &UNIT_FILES, &WORDS, MAX_FILE_SIZE);
         let Ok(file) = UnitFile::parse(&text) else {
             return;
         };
         check_round_trip(&file);
-        let name = random.choose(&["app@7.service", "app.service", "app@.service", "a.timer"]);
+        let name = random.pick(&["app@7.service", "app.service", "app@.service", "a.timer"]);
         let name = UnitName::parse(name).unwrap();
         let requirements = Requirements::from_unit_file(&name, &file);
         if fleet::requirements::validate(&name, &file).is_ok() {
@@ -52,7 +48,7 @@ fn check_round_trip(file: &UnitFile) {
 }
 
 /// Recorded units are scheduled even if they would be refused today.
-fn schedule(random: &mut Random, name: &UnitName, file: UnitFile) {
+fn schedule(random: &mut Rng, name: &UnitName, file: UnitFile) {
     let mut cluster = Cluster::default();
     for id in ["a", "b", "c"] {
         cluster.apply(machine(id, random));
@@ -80,7 +76,7 @@ fn schedule(random: &mut Random, name: &UnitName, file: UnitFile) {
     Explainer::new(&cluster, &context).all_refusals(name);
 }
 
-fn machine(id: &str, random: &mut Random) -> RecordChange {
+fn machine(id: &str, random: &mut Rng) -> RecordChange {
     let id = MachineId::parse(id).unwrap();
     let pairs = [
         ("zone", "a"),

@@ -1,17 +1,11 @@
 //! Sends nearly valid request bodies. The API must answer all of them.
 //!
-//! `FUZZ_INPUTS=1000000 cargo test -p fleetd --test fuzz` runs longer; `run.rs` describes the
+//! `FUZZ_INPUTS=1000000 cargo test -p fleetd --test fuzz` runs longer; `testkit::fuzz` describes the
 //! variables.
 #![allow(clippy::unwrap_used)]
 
-#[path = "../it/http.rs"]
+#[path = "it/http.rs"]
 mod http;
-#[path = "../../../scheduler/tests/fuzz/input.rs"]
-mod input;
-#[path = "../../../scheduler/tests/fuzz/run.rs"]
-mod run;
-#[path = "../../../scheduler/tests/fuzz/words.rs"]
-mod words;
 
 use std::time::Duration;
 
@@ -21,11 +15,11 @@ use fleetd::sockets;
 use registry::{Membership, Registry};
 use store::Store;
 use tempfile::TempDir;
+use testkit::Rng;
+use testkit::fuzz::{self, mutated, words};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitFile;
-
-use input::{Random, mutated};
 
 /// Requests and valid bodies, which are mutated.
 const REQUESTS: [(&str, &[&str]); 6] = [
@@ -172,7 +166,7 @@ fn bodies() {
     let runtime = Runtime::new().unwrap();
     let mut api = runtime.block_on(TestApi::new());
     let mut count = 0;
-    run::run(400, move |random| {
+    fuzz::run(400, move |random| {
         count += 1;
         if count % INPUTS_PER_STORE == 0 {
             api = runtime.block_on(TestApi::new());
@@ -183,7 +177,7 @@ fn bodies() {
 }
 
 /// Returns a mutated body, or a well-formed one with a mutated unit file.
-fn request(random: &mut Random) -> (&'static str, Vec<u8>) {
+fn request(random: &mut Rng) -> (&'static str, Vec<u8>) {
     let (line, samples) = REQUESTS[random.below(REQUESTS.len())];
     if random.below(2) == 0 {
         return (line, mutated(random, samples, &WORDS, 5 << 20));

@@ -2,8 +2,9 @@
 //!
 //! The product and its dependencies draw random numbers in many places: retry delays, lease ids,
 //! the first branch of `select!`, the iteration order of hash maps. All of them call the C
-//! library's `getrandom`, so that is where the seed enters: a program that links this crate uses
-//! the `getrandom` below. On threads without a seed it asks the kernel.
+//! library's `getrandom`, so that is where the seed enters: a program with
+//! [`replace_libc!`](crate::replace_libc) uses the `getrandom` below. On threads without a seed it
+//! asks the kernel.
 //!
 //! Simulated time is tokio's paused clock. Some code reads the C library's `clock_gettime` instead,
 //! such as a new leader and h2. On simulation threads that function returns tokio's time. Its wall
@@ -16,46 +17,73 @@
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_uint, c_void};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::time::Instant;
+use crate::Rng;
 
-use crate::rng::Rng;
+type Clock = fn() -> Instant;
 
 thread_local! {
     static RNG: RefCell<Option<Rng>> = const { RefCell::new(None) };
-    /// When the simulated clocks were started.
-    static CLOCK_START: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// The simulated clock, and when it was started.
+    static CLOCK_START: Cell<Option<(Clock, Instant)>> = const { Cell::new(None) };
     /// The difference between wall clock and simulated time, in seconds.
     static WALL_CLOCK_OFFSET: Cell<i64> = const { Cell::new(0) };
+}
+
+/// Makes the program use [`getrandom`] and [`clock_gettime`] instead of those of the C library.
+#[macro_export]
+macro_rules! replace_libc {
+    () => {
+        const _: () = {
+            use std::ffi::{c_int, c_uint, c_void};
+
+            #[unsafe(no_mangle)]
+            unsafe extern "C" fn getrandom(to: *mut c_void, size: usize, flags: c_uint) -> isize {
+                // SAFETY: both functions have the same requirements
+                unsafe { $crate::determinism::getrandom(to, size, flags) }
+            }
+
+            #[unsafe(no_mangle)]
+            unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut c_void) -> c_int {
+                // SAFETY: both functions have the same requirements
+                unsafe { $crate::determinism::clock_gettime(clock, time.cast()) }
+            }
+        };
+    };
 }
 
 /// Draws all randomness of this thread from `rng`.
 ///
 /// Call this first on a new thread: numbers that were drawn before are not repeatable.
-pub(crate) fn seed_thread(rng: Rng) {
+pub fn seed_thread(rng: Rng) {
     RNG.set(Some(rng));
 }
 
+/// Whether this thread runs a simulation.
+pub fn is_seeded() -> bool {
+    RNG.with_borrow(Option::is_some)
+}
+
 /// Sets this thread's wall clock forward, or back, by a number of seconds.
-pub(crate) fn step_wall_clock(seconds: i64) {
+pub fn step_wall_clock(seconds: i64) {
     WALL_CLOCK_OFFSET.set(WALL_CLOCK_OFFSET.get() + seconds);
 }
 
-/// Starts this thread's simulated clocks. Call this within the tokio runtime of the simulation.
-pub(crate) fn start_clocks() {
-    CLOCK_START.set(Some(Instant::now()));
+/// Starts this thread's simulated clocks. `now` reads the clock of the simulation's runtime.
+pub fn start_clocks(now: Clock) {
+    CLOCK_START.set(Some((now, now())));
 }
 
 /// The simulated time since [`start_clocks`].
 fn elapsed() -> Duration {
     // Outside of a runtime, tokio itself calls `clock_gettime`: taking the value ends the
     // recursion.
-    let Some(start) = CLOCK_START.take() else {
+    let Some((now, start)) = CLOCK_START.take() else {
         return Duration::ZERO;
     };
-    let elapsed = start.elapsed();
-    CLOCK_START.set(Some(start));
+    let elapsed = now().duration_since(start);
+    CLOCK_START.set(Some((now, start)));
     elapsed
 }
 
@@ -74,8 +102,7 @@ fn fill_from_seed(bytes: &mut [u8]) -> bool {
 ///
 /// # Safety
 /// `buffer` must be valid for writes of `length` bytes.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
+pub unsafe fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
     if length > 0 {
         // SAFETY: guaranteed by the caller
         let bytes = unsafe { std::slice::from_raw_parts_mut(buffer.cast::<u8>(), length) };
@@ -92,9 +119,8 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint
 ///
 /// # Safety
 /// `time` must be valid for a write.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> c_int {
-    if RNG.with_borrow(Option::is_some) {
+pub unsafe fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> c_int {
+    if is_seeded() {
         let mut now = simulated_time(elapsed());
         if clock == libc::CLOCK_REALTIME {
             now.tv_sec += WALL_CLOCK_OFFSET.get();
@@ -115,60 +141,5 @@ fn simulated_time(elapsed: Duration) -> libc::timespec {
     libc::timespec {
         tv_sec: EPOCH + elapsed.as_secs() as i64,
         tv_nsec: i64::from(elapsed.subsec_nanos()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::collections::HashMap;
-    use std::hash::{BuildHasher, RandomState};
-    use std::time::SystemTime;
-
-    use super::*;
-
-    fn on_new_thread<T: Send>(rng: Option<Rng>, work: impl FnOnce() -> T + Send) -> T {
-        std::thread::scope(|scope| {
-            let seeded_work = || {
-                if let Some(rng) = rng {
-                    seed_thread(rng);
-                }
-                work()
-            };
-            scope.spawn(seeded_work).join().unwrap()
-        })
-    }
-
-    #[test]
-    fn a_seed_decides_the_iteration_order_of_hash_maps() {
-        let order = || {
-            let map: HashMap<u32, ()> = (0..100).map(|key| (key, ())).collect();
-            (
-                map.into_keys().collect::<Vec<_>>(),
-                RandomState::new().hash_one(7),
-            )
-        };
-        let seeded_order = |seed| on_new_thread(Some(Rng::new(seed)), order);
-        assert_eq!(seeded_order(1), seeded_order(1));
-        assert_ne!(seeded_order(1), seeded_order(2));
-        assert_ne!(on_new_thread(None, order), on_new_thread(None, order));
-    }
-
-    #[test]
-    fn wall_clock_and_monotonic_clock_follow_simulated_time() {
-        let runtime = || {
-            let mut builder = tokio::runtime::Builder::new_current_thread();
-            builder.enable_time().start_paused(true).build().unwrap()
-        };
-        let hour = Duration::from_secs(3600);
-        let elapsed = on_new_thread(Some(Rng::new(1)), || {
-            runtime().block_on(async {
-                start_clocks();
-                let (wall_clock, monotonic) = (SystemTime::now(), std::time::Instant::now());
-                tokio::time::sleep(hour).await;
-                (wall_clock.elapsed().unwrap(), monotonic.elapsed())
-            })
-        });
-        assert_eq!(elapsed, (hour, hour));
     }
 }

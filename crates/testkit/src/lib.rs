@@ -1,0 +1,22 @@
+//! What the tests of several crates share.
+//!
+//! | item | purpose |
+//! |---|---|
+//! | [`Rng`] | random numbers that a seed repeats |
+//! | [`determinism`] | the same for the product's own random numbers, and simulated clocks |
+//! | [`fuzz`] | nearly valid inputs, with limits on time and memory |
+//! | [`scenario`] | tests as text files with their expected output |
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+pub mod determinism;
+pub mod fuzz;
+mod rng;
+pub mod scenario;
+
+pub use rng::Rng;
+
+/// Returns the number in an environment variable, such as a seed. Panics if it is no number.
+pub fn env_number(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    Some(text.parse().expect(variable))
+}

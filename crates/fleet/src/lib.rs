@@ -12,6 +12,7 @@
 //! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
 //! | [`rollout`] | how a new version reaches the units of a service |
+//! | [`run`] | the runs of jobs, and the stamps of timers |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
@@ -44,6 +45,7 @@ mod remedy;
 pub mod requirements;
 pub mod resources;
 pub mod rollout;
+pub mod run;
 pub mod text;
 mod time_span;
 pub mod unit;

@@ -9,6 +9,7 @@ mod instances;
 mod job_wait;
 mod option_names;
 mod parse;
+mod port;
 mod references;
 mod section;
 mod selector;
@@ -16,6 +17,7 @@ mod ties;
 mod update_policy;
 mod validate;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::Resources;
@@ -25,6 +27,7 @@ pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use job_wait::{DEFAULT_JOB_WAIT, job_wait};
 pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION};
+pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
@@ -74,6 +77,8 @@ pub struct Requirements {
     /// `Address=`: the machine that runs the unit has these addresses; see
     /// [`address`](crate::address).
     pub addresses: Vec<UnitAddress>,
+    /// `Port=`: the unit listens on these ports. They do not affect its placement.
+    pub ports: BTreeSet<Port>,
     /// `RescheduleAfter=`: the unit is moved after this many consecutive failures.
     pub reschedule_after: Option<u32>,
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is active on

@@ -94,7 +94,7 @@ impl fmt::Display for Resources {
 }
 
 /// Formats bytes with at most one decimal: `512M`, `1.5G`.
-fn format_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     const SUFFIXES: [&str; 6] = ["", "K", "M", "G", "T", "P"];
     let mut amount = bytes as f64;
     let mut power = 0;

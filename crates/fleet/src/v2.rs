@@ -5,14 +5,17 @@
 mod check;
 mod cluster;
 mod credential;
+mod endpoint;
 mod event;
 mod explanation;
 mod fault_tolerance;
 mod journal;
 mod machine;
 mod rollout;
+mod run;
 mod simulation;
 mod unit;
+mod usage;
 
 pub use check::{CheckRequest, CheckResult, CheckedFile, FileProblem};
 pub use cluster::{
@@ -20,16 +23,19 @@ pub use cluster::{
     StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
+pub use endpoint::Endpoint;
 pub use event::Event;
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{Cordon, LostMachine, MachineStatus, MachineSummary};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
+pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use unit::{
     MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits, UnitAddress,
     UnitStatus, UnitSummary, WatchUnits,
 };
+pub use usage::{UnitUsage, Usage};
 
 // serde passes references.
 #[allow(clippy::trivially_copy_pass_by_ref)]

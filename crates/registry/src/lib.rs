@@ -13,6 +13,7 @@
 //! | request and carry out rollouts | [`Registry::put_rollout`], [`Leadership::advance_rollout`] |
 //! | submit units, cordon machines | [`Registry::put_units`], [`Registry::cordon`] |
 //! | manage members, users and join tokens | [`Registry::identity_records`] |
+//! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -37,6 +38,7 @@ mod mirror;
 mod operator_requests;
 mod records;
 mod rollouts;
+mod runs;
 mod schedule;
 mod snapshot;
 mod unit_states;
@@ -64,6 +66,7 @@ pub use membership::Membership;
 pub use metadata::MetadataChange;
 pub use mirror::Mirror;
 pub use rollouts::StoredRollout;
+pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
 pub use units::{Precondition, UnitWrite, WriteOutcome};

@@ -11,8 +11,8 @@ use fleet::{Cluster, MachineId, RecordChange};
 use crate::Registry;
 use crate::records::{self, Events, Keyspace, Malformed};
 
-/// All records except events, as of the last [`changed`](Mirror::changed). Keeps its content while
-/// etcd is unreachable.
+/// All records except events and run logs, as of the last [`changed`](Mirror::changed). Keeps its
+/// content while etcd is unreachable.
 ///
 /// A record that becomes malformed keeps its last valid value, except the leader's own records:
 /// they count as deleted, so that the leader writes them again.
@@ -27,7 +27,7 @@ pub struct Mirror {
 impl Registry {
     /// Creates a mirror. Waits for its initial content, through any outage.
     pub async fn mirror(&self) -> Mirror {
-        let listed = self.keyspace.everything_except_events();
+        let listed = self.keyspace.everything_except_history();
         let watched = self.keyspace.everything();
         let mut mirror = Mirror {
             cluster: Cluster::default(),

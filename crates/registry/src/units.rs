@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use etcd::{Error, txn_records};
-use etcd_client::{Compare, CompareOp, KeyValue, Txn};
+use etcd_client::{Compare, CompareOp, DeleteOptions, KeyValue, Txn, TxnOp};
 use fleet::{MachineId, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -106,12 +106,14 @@ impl Registry {
             let Some(record) = response.kvs().first() else {
                 return Ok(false);
             };
+            let runs = self.keyspace.runs_of(name);
             let is_unchanged =
                 Compare::mod_revision(key.clone(), CompareOp::Equal, record.mod_revision());
             let txn = Txn::new()
                 .when([is_unchanged])
                 .and_then([
                     self.keyspace.delete::<Unit>(name),
+                    TxnOp::delete(runs.start, Some(DeleteOptions::new().with_range(runs.end))),
                     self.keyspace.put(name, &Destroyed {}),
                 ])
                 .or_else([self.keyspace.get::<Unit>(name)]);

@@ -32,6 +32,7 @@ pub(super) const MOVE_DELAY: &str = "MoveDelaySec";
 pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
+pub(super) const PORT: &str = "Port";
 pub(super) const RESCHEDULE_AFTER: &str = "RescheduleAfter";
 pub(super) const MOVE_ORDER: &str = "MoveOrder";
 pub(super) const INSTANCES: &str = "Instances";
@@ -42,7 +43,7 @@ pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 30] = [
+pub const ALL: [&str; 31] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -66,6 +67,7 @@ pub const ALL: [&str; 30] = [
     MOVE_DELAY,
     FENCE,
     ADDRESS,
+    PORT,
     RESCHEDULE_AFTER,
     MOVE_ORDER,
     INSTANCES,

@@ -12,11 +12,12 @@ use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, FENCE, GLOBAL,
     LEGACY_BOOT_ID, LEGACY_CONFLICTS, LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA,
     MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MOVE_DELAY,
-    MOVE_ORDER, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY,
+    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY,
 };
 use super::section::{Section, split_key_value};
 use super::{
-    Expression, ExpressionError, MachineSelector, Peer, Requirements, TemplateReference, references,
+    Expression, ExpressionError, MachineSelector, Peer, Port, Requirements, TemplateReference,
+    references,
 };
 use crate::Resources;
 use crate::address::UnitAddress;
@@ -70,6 +71,7 @@ impl Requirements {
             move_delay: move_delay(section),
             fence: section.is_enabled(FENCE),
             addresses: addresses(section),
+            ports: ports(section),
             reschedule_after: reschedule_after(section),
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
             is_job: is_job(section.file),
@@ -183,6 +185,11 @@ fn addresses(section: &Section<'_>) -> Vec<UnitAddress> {
         }
     }
     addresses
+}
+
+fn ports(section: &Section<'_>) -> BTreeSet<Port> {
+    let values = section.values(PORT);
+    values.filter_map(|text| Port::parse(&text)).collect()
 }
 
 fn reschedule_after(section: &Section<'_>) -> Option<u32> {

@@ -6,12 +6,12 @@ use unitfile::{UnitFile, UnitName};
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
     FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
-    MEMORY_RESERVATION, MOVE_DELAY, MOVE_ORDER, PREFER, RESCHEDULE_AFTER, SPREAD, STICKY,
+    MEMORY_RESERVATION, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD, STICKY,
     UPDATE_PARALLELISM, UPDATE_SETTLE, WAIT_FOR_JOB,
 };
 use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
-use super::{Expression, ExpressionError, Peer, Requirements, SECTION, instances};
+use super::{Expression, ExpressionError, Peer, Port, Requirements, SECTION, instances, port};
 use crate::address::{self, UnitAddress};
 use crate::credentials::split_version;
 use crate::fence::{FenceError, max_stop_time};
@@ -314,6 +314,7 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(CPU_RESERVATION, &is_cpu, "a percentage such as 50%")?;
     let is_address = |value: &str| value.parse::<UnitAddress>().is_ok();
     check(ADDRESS, &is_address, address::EXPECTED)?;
+    check(PORT, &|value| Port::parse(value).is_some(), port::EXPECTED)?;
     check(MAX_PER_MACHINE, &is_positive, "a positive number")?;
     check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
     check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;

@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use etcd::Range;
 use etcd_client::{KeyValue, PutOptions, TxnOp};
+use fleet::run::RunLog;
 use fleet::{Cluster, MachineId, RecordChange};
 use unitfile::UnitName;
 
@@ -71,18 +72,16 @@ impl Keyspace {
         Range::prefix(&self.prefix)
     }
 
-    /// Returns the ranges that hold everything except events.
-    pub(crate) fn everything_except_events(&self) -> Vec<Range> {
-        let (all, events) = (self.everything(), self.range::<Events>());
-        let before = Range {
-            start: all.start,
-            end: events.start,
-        };
-        let after = Range {
-            start: events.end,
-            end: all.end,
-        };
-        vec![before, after]
+    /// Returns the ranges that hold everything except events and run logs.
+    pub(crate) fn everything_except_history(&self) -> Vec<Range> {
+        let all = self.everything();
+        let (events, runs) = (self.range::<Events>(), self.range::<RunLog>());
+        let gaps = [
+            (all.start, events.start),
+            (events.end, runs.start),
+            (runs.end, all.end),
+        ];
+        gaps.map(|(start, end)| Range { start, end }).into()
     }
 
     /// Returns the prefix of the [identity records](crate::IdentityRecords) in an external etcd.
@@ -106,6 +105,11 @@ impl Keyspace {
     /// Returns the range of a unit's states on all machines.
     pub(crate) fn states_of(&self, unit: &UnitName) -> Range {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, UnitState::PREFIX))
+    }
+
+    /// Returns the range of a unit's run logs on all machines.
+    pub(crate) fn runs_of(&self, unit: &UnitName) -> Range {
+        Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))
     }
 
     /// Returns the operation that writes a record.

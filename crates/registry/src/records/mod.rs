@@ -25,6 +25,7 @@
 //! | `reschedule/<unit>` | machines that skipped the unit or on which it kept failing | leader |
 //! | `claim/<unit>` | machine that may be running the unit (`Fence=yes`) | that machine |
 //! | `state/<unit>/<machine>` | state of the unit on the machine | that machine |
+//! | `run/<unit>/<machine>` | last runs of a job; stamp of a timer | that machine |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
@@ -50,6 +51,7 @@ mod metadata;
 mod move_request;
 mod reschedule;
 mod rollout;
+mod run_log;
 mod schedule_header;
 mod sequence;
 mod target;
@@ -103,6 +105,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<MoveRequest>(),
     Kind::of::<Reschedule>(),
     Kind::of::<Rollout>(),
+    Kind::of::<fleet::run::RunLog>(),
     Kind::of::<ScheduleHeader>(),
     Kind::of::<Sequence>(),
     Kind::of::<Target>(),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use fleet::run::Run;
 use fleet::{ActiveState, Ending};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -17,9 +18,10 @@ use zbus::{Message, OwnedObjectPath, OwnedVariant};
 
 use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD};
 use crate::ending::References;
-use crate::journal::Subject;
+use crate::journal::{self, Subject};
 use crate::{
-    ChangeQueue, Job, JobResult, Status, Systemd, SystemdError, instance_pattern, object_path,
+    ChangeQueue, Job, JobResult, Status, Systemd, SystemdError, TimerStamps, instance_pattern,
+    object_path,
 };
 
 /// Maximum number of concurrent start and stop calls. They keep PID 1 busy, and other clients still
@@ -125,6 +127,25 @@ impl Systemd for DbusSystemd {
 
     async fn explain_failure(&self, name: &UnitName, started_at: SystemTime) -> Option<String> {
         self.explain(name, Subject::FailedRun(started_at)).await
+    }
+
+    async fn latest_runs(
+        &self,
+        names: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, Run>, SystemdError> {
+        let calls = names.iter().cloned().map(|name| async move {
+            let run = self.latest_run(&name).await?;
+            Ok(run.map(|run| (name, run)))
+        });
+        collect_concurrently(calls).await
+    }
+
+    async fn last_line(&self, name: &UnitName, run: &Run) -> Option<String> {
+        journal::last_line(self.bus(), name, run).await
+    }
+
+    fn timer_stamps(&self) -> Option<TimerStamps> {
+        TimerStamps::of(self.bus())
     }
 
     async fn stop(&self, name: &UnitName) -> Result<Job, SystemdError> {

@@ -54,7 +54,7 @@ impl References {
 
 /// A condition or assertion: type, whether it is a trigger, whether it is negated, parameter, and
 /// result (negative if it is not met).
-type Condition = (String, bool, bool, String, i32);
+pub(crate) type Condition = (String, bool, bool, String, i32);
 
 /// Properties of every unit. Times are those of the monotonic clock in microseconds; 0 is never.
 #[derive(Debug, DeserializeDict, Type)]
@@ -248,7 +248,7 @@ impl ServiceProperties {
 
 /// Returns the first condition that is not met, as it stands in the unit file. A daemon-reload makes
 /// systemd forget which one that was; then all are listed.
-fn describe_unmet(conditions: &[Condition]) -> String {
+pub(crate) fn describe_unmet(conditions: &[Condition]) -> String {
     let unmet = conditions.iter().find(|(.., result)| *result < 0);
     let possible = match unmet {
         Some(condition) => std::slice::from_ref(condition),

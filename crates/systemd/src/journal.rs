@@ -4,6 +4,7 @@
 //! the line of the unit file that systemd rejects, or the last message of the program.
 
 mod failed_run;
+mod last_line;
 mod program_output;
 
 use std::process::Stdio;
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 
 use crate::Bus;
+pub(crate) use last_line::last_line;
 
 /// Timeout of journalctl. Without its output the explanation is omitted.
 const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,8 +31,8 @@ const MAX_LENGTH: usize = 200;
 /// The `MESSAGE_ID=` of messages that systemd logs at every start and stop (`sd-messages.h`). They
 /// explain nothing.
 const ROUTINE_MESSAGES: [&str; 10] = [
-    "7d4958e842da4a758f6c1cdc7b36dcc5", // Starting
-    "39f53479d3a045ac8e11786248231fbf", // Started
+    STARTING,
+    STARTED,
     "be02cf6855d2428ba40df7e9d022f03d", // Failed to start
     "de5b426a63be47a7b6ac3eaac82e2f6f", // Stopping
     "9d1aaa27d60140bd96365438aad20286", // Stopped
@@ -40,6 +42,10 @@ const ROUTINE_MESSAGES: [&str; 10] = [
     "ae8f7b866b0347b9af31fe1c80b127c0", // Consumed CPU time
     "0e4284a0caca4bfc81c0bb6786972673", // Skipped
 ];
+/// The message that a start job has begun. A service with `Type=simple` has none.
+const STARTING: &str = "7d4958e842da4a758f6c1cdc7b36dcc5";
+/// The message that a start job has succeeded.
+const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
 /// The message that systemd restarts a service because of `Restart=`.
 const RESTARTED: &str = "5eb03494b6584870a536b337290809b3";
 /// The message with the exit status of a process. It is used only if there is no better
@@ -69,6 +75,9 @@ struct Entry {
     priority: String,
     #[serde(rename = "_PID", default)]
     pid: String,
+    /// When the sender wrote the message, in microseconds since the Unix epoch. Output has none.
+    #[serde(rename = "_SOURCE_REALTIME_TIMESTAMP", default)]
+    sent_at: String,
     /// The option whose process has exited, such as `ExecStartPre`. Programs may give it any value.
     #[serde(rename = "COMMAND", default)]
     command: serde_json::Value,
@@ -95,8 +104,28 @@ impl Entry {
 /// Returns the message that explains the problem of a unit; none if there is no such message or no
 /// journal.
 pub(crate) async fn explain(bus: Bus, name: &UnitName, subject: Subject) -> Option<String> {
+    let mut period = Vec::new();
+    if let Subject::FailedRun(started_at) = subject {
+        let timestamp = started_at.duration_since(UNIX_EPOCH).ok()?.as_secs();
+        period.push(format!("--since=@{timestamp}"));
+    }
+    let entries = read_entries(bus, name, &period, JOURNALCTL_TIMEOUT).await?;
+    let has_stop_commands = match subject {
+        Subject::FailedRun(_) => has_stop_commands(bus, name).await,
+        Subject::RejectedFile => false,
+    };
+    choose_message(name, subject, &entries, has_stop_commands)
+}
+
+/// Returns the last entries of a unit, from new to old. `period` has options of journalctl.
+async fn read_entries(
+    bus: Bus,
+    name: &UnitName,
+    period: &[String],
+    limit: Duration,
+) -> Option<Vec<Entry>> {
     // journald may not have written the latest messages yet
-    read_output(Command::new("journalctl").arg("--sync")).await;
+    read_output(Command::new("journalctl").arg("--sync"), limit).await;
     let unit_option = match bus {
         Bus::System => "--unit",
         Bus::User => "--user-unit",
@@ -108,23 +137,16 @@ pub(crate) async fn explain(bus: Bus, name: &UnitName, subject: Subject) -> Opti
         .args(["--quiet", "--no-pager", "--reverse"])
         .args([
             "--output=json",
-            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND",
+            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,_SOURCE_REALTIME_TIMESTAMP",
         ])
         .args(["--lines", MAX_ENTRIES]);
-    if let Subject::FailedRun(started_at) = subject {
-        let timestamp = started_at.duration_since(UNIX_EPOCH).ok()?.as_secs();
-        command.arg(format!("--since=@{timestamp}"));
-    }
-    let output = read_output(&mut command).await?;
-    let entries: Vec<Entry> = output
-        .split(|byte| *byte == b'\n')
-        .filter_map(|line| serde_json::from_slice(line).ok())
-        .collect();
-    let has_stop_commands = match subject {
-        Subject::FailedRun(_) => has_stop_commands(bus, name).await,
-        Subject::RejectedFile => false,
-    };
-    choose_message(name, subject, &entries, has_stop_commands)
+    let output = read_output(command.args(period), limit).await?;
+    let lines = output.split(|byte| *byte == b'\n');
+    Some(
+        lines
+            .filter_map(|line| serde_json::from_slice(line).ok())
+            .collect(),
+    )
 }
 
 /// Whether systemd runs commands after the unit has failed.
@@ -134,12 +156,12 @@ async fn has_stop_commands(bus: Bus, name: &UnitName) -> bool {
         command.arg("--user");
     }
     command.args(["show", "--value", "--property=ExecStop,ExecStopPost", "--"]);
-    let commands = read_output(command.arg(name.as_str())).await;
+    let commands = read_output(command.arg(name.as_str()), JOURNALCTL_TIMEOUT).await;
     commands.is_some_and(|commands| !commands.trim_ascii().is_empty())
 }
 
 /// Returns up to [`MAX_BYTES`] of a command's output; none if it does not start or takes too long.
-async fn read_output(command: &mut Command) -> Option<Vec<u8>> {
+async fn read_output(command: &mut Command, limit: Duration) -> Option<Vec<u8>> {
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -149,7 +171,7 @@ async fn read_output(command: &mut Command) -> Option<Vec<u8>> {
         .ok()?;
     let mut output = Vec::new();
     let mut stdout = child.stdout.take()?.take(MAX_BYTES);
-    let read = timeout(JOURNALCTL_TIMEOUT, stdout.read_to_end(&mut output)).await;
+    let read = timeout(limit, stdout.read_to_end(&mut output)).await;
     read.ok()?.ok().map(|_| output)
 }
 

@@ -35,12 +35,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use fleet::run::Run;
 use fleet::{ActiveState, Ending};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
 mod change_queue;
 mod connection;
+mod control_groups;
 mod dbus;
 mod ending;
 mod error;
@@ -48,15 +50,18 @@ mod fake;
 mod install;
 mod job;
 mod journal;
+mod latest_run;
 mod lease_timer;
 mod object_path;
 mod own_job;
 mod shutdown_inhibitor;
 mod start_outcome;
+mod timer_stamp;
 mod tools;
 
 pub use change_queue::{ChangeQueue, ChangedUnits};
 pub use connection::Bus;
+pub use control_groups::ResourceUsage;
 pub use dbus::DbusSystemd;
 pub use error::SystemdError;
 pub use fake::{EndedInvocation, FakeSystemd, Invocation};
@@ -64,6 +69,7 @@ pub use job::{Job, JobResult};
 pub use lease_timer::{LEASE_END_SERVICE, LEASE_TARGET};
 pub use own_job::OwnJob;
 pub use shutdown_inhibitor::ShutdownInhibitor;
+pub use timer_stamp::TimerStamps;
 pub use tools::{JournalQuery, Tools};
 
 /// systemd's manager. The [crate page](crate) lists what holds for all calls.
@@ -118,6 +124,26 @@ pub trait Systemd: Send + Sync + 'static {
         _started_at: SystemTime,
     ) -> impl Future<Output = Option<String>> + Send {
         std::future::ready(None)
+    }
+
+    /// Returns the latest run of each service in `names`, without its last line. Services that have
+    /// not run since systemd loaded them are left out.
+    fn latest_runs(&self, _names: &[UnitName]) -> impl Reply<BTreeMap<UnitName, Run>> {
+        std::future::ready(Ok(BTreeMap::new()))
+    }
+
+    /// Returns the last line that a service has logged in a run that has ended.
+    fn last_line(
+        &self,
+        _name: &UnitName,
+        _run: &Run,
+    ) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(None)
+    }
+
+    /// Returns the stamps of timers with `Persistent=yes`; none if systemd keeps none.
+    fn timer_stamps(&self) -> Option<TimerStamps> {
+        None
     }
 
     /// Queues a stop job. For a unit that systemd does not know, the job has already succeeded.

@@ -2,6 +2,7 @@
 
 mod analyze;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -11,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use unitfile::UnitName;
 
-use crate::{Bus, instance_pattern};
+use crate::{Bus, ResourceUsage, control_groups, instance_pattern};
 
 /// Maximum time for `systemctl status`. systemd answers nothing while it reloads many units.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,6 +26,8 @@ pub struct Tools {
     systemd_run: PathBuf,
     /// Where unit files are written to be checked. PID 1 must see the same directory.
     runtime_directory: PathBuf,
+    /// The control group that has those of all units.
+    control_groups: Option<PathBuf>,
 }
 
 /// Selects entries of this machine's journal.
@@ -65,6 +68,7 @@ impl Tools {
             systemctl: "systemctl".into(),
             systemd_run: "systemd-run".into(),
             runtime_directory: "/run/fleet".into(),
+            control_groups: control_groups::root(bus),
         }
     }
 
@@ -76,6 +80,7 @@ impl Tools {
             systemctl: directory.join("systemctl"),
             systemd_run: directory.join("systemd-run"),
             runtime_directory: directory.to_owned(),
+            control_groups: Some(directory.join("cgroup")),
         }
     }
 
@@ -93,6 +98,23 @@ impl Tools {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
+    }
+
+    /// Returns the usage of the selected units that have processes, by name. Blocks while it reads
+    /// three small files for each.
+    ///
+    /// # Errors
+    /// The machine has only cgroup v1.
+    pub fn usage(
+        &self,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> io::Result<BTreeMap<String, ResourceUsage>> {
+        match &self.control_groups {
+            Some(root) => Ok(control_groups::usage(root, is_selected)),
+            None => Err(io::Error::other(
+                "cgroup v2 is not mounted; boot with systemd.unified_cgroup_hierarchy=1",
+            )),
+        }
     }
 
     /// Runs `systemctl status` for a unit.

@@ -20,6 +20,7 @@ use crate::liveness::Liveness;
 use crate::own_units::OwnUnits;
 use crate::publisher::Publisher;
 use crate::revision_file::RevisionFile;
+use crate::runs::{RunObserver, RunWriter};
 use crate::templates::template_status;
 use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
 
@@ -41,6 +42,8 @@ pub struct Agent<S> {
     pub(crate) own_units: watch::Sender<OwnUnits>,
     pub(crate) revision_file: RevisionFile,
     pub(crate) publisher: Publisher,
+    pub(crate) runs: RunObserver,
+    pub(crate) run_writer: Arc<RunWriter>,
     pub(crate) fence: Fence,
     pub(crate) addresses: Addresses,
     pub(crate) counters: Counters,
@@ -93,6 +96,7 @@ impl<S: Systemd> Agent<S> {
         files.write_drop_ins()?;
         revision_file.load(&registry);
         let fence = Fence::new(files.is_marked_lease_expired());
+        let run_writer = Arc::new(RunWriter::new(registry.clone()));
         Ok(Arc::new(Agent {
             registry,
             systemd,
@@ -102,7 +106,9 @@ impl<S: Systemd> Agent<S> {
             other_unit_directories,
             own_units: watch::Sender::default(),
             revision_file,
-            publisher: Publisher::default(),
+            publisher: Publisher::new(Arc::clone(&run_writer)),
+            runs: RunObserver::new(Arc::clone(&run_writer)),
+            run_writer,
             fence,
             addresses,
             counters: Counters::default(),

@@ -7,7 +7,7 @@ mod write;
 
 pub(crate) use write::run_blocking;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet::{Assignment, Requirements};
@@ -16,6 +16,7 @@ use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::agent::Agent;
 use crate::failure::Failure;
+use crate::runs::{Resumed, resume};
 use crate::start_gate::StartGate;
 
 /// Unit files to remove and to write, and the units to start afterwards.
@@ -35,6 +36,8 @@ pub(crate) struct PreparedBatch {
     pub(crate) changes: FileChanges,
     /// Units whose files are in place but that must not start yet.
     pub(crate) start_blockers: BTreeMap<UnitName, Failure>,
+    /// Jobs that need no start, because they have succeeded already.
+    pub(crate) finished_jobs: BTreeSet<UnitName>,
 }
 
 /// The change to each unit's file, or why it failed.
@@ -105,12 +108,30 @@ impl FileBatch {
                     .map(|name| (name, failure.clone())),
             );
         }
-        for name in self.starts.into_keys() {
-            changes.entry(name).or_insert(Ok(FileChange::Unchanged));
+        for name in self.starts.keys() {
+            changes
+                .entry(name.clone())
+                .or_insert(Ok(FileChange::Unchanged));
         }
+        // a machine that starts units without the cluster cannot read their runs
+        let is_member = self.start_gate.machine.is_some();
+        self.starts.retain(|name, _| {
+            is_member && changes[name].is_ok() && !start_blockers.contains_key(name)
+        });
+        let Agent {
+            files,
+            registry,
+            run_writer,
+            ..
+        } = &**agent;
+        let stamps = agent.systemd.timer_stamps();
+        let Resumed { finished, blocked } =
+            Box::pin(resume(&self.starts, files, registry, stamps, run_writer)).await;
+        start_blockers.extend(blocked);
         PreparedBatch {
             changes,
             start_blockers,
+            finished_jobs: finished,
         }
     }
 }

@@ -28,6 +28,11 @@ pub(crate) async fn stop_units<S: Systemd>(
             tracing::warn!(unit = %name, error = %with_causes(&error), "cannot write launch mark");
         }
     }
+    // a stop lets systemd forget a job that has just ended
+    agent
+        .runs
+        .observe(&agent.systemd, &agent.files, &names)
+        .await;
     let is_trigger = |name: &UnitName| matches!(name.suffix(), "socket" | "timer" | "path");
     let (triggers, others): (Vec<_>, Vec<_>) = names.into_iter().partition(is_trigger);
     let trigger_jobs = join_all(triggers.iter().map(|name| agent.systemd.stop(name))).await;
@@ -56,6 +61,8 @@ async fn stop_unit<S: Systemd>(
         None => agent.systemd.stop(&name).await,
     };
     let stopped = wait_until_down(agent, &name, job).await;
+    let unit = std::slice::from_ref(&name);
+    agent.runs.observe(&agent.systemd, &agent.files, unit).await;
     (name, stopped)
 }
 

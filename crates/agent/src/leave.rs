@@ -25,6 +25,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for asking etcd about handovers. systemd may stop the units meanwhile, because the machine
 /// shuts down.
 const HANDOVER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for recording runs. A job whose success is not recorded runs again on its next machine.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the leader to assign the units to other machines.
 const REASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -95,6 +97,7 @@ impl<S: Systemd> Agent<S> {
             .stop
             .max(longest_wait.saturating_add(limits.handover));
         let stops = Box::pin(self.stop_all(machine, jobs, others, limits.handover, results));
+        let mut records_as = machine;
         let handle_results = async {
             let mut releases = FuturesUnordered::new();
             loop {
@@ -105,6 +108,12 @@ impl<S: Systemd> Agent<S> {
                 };
                 match result {
                     Ok(_) => {
+                        if let Some(machine) = records_as {
+                            let flushed =
+                                timeout(RECORD_TIMEOUT, self.run_writer.flush(machine)).await;
+                            // an outage delays only the first unit
+                            records_as = matches!(flushed, Ok(Ok(()))).then_some(machine);
+                        }
                         on_stopped(&name);
                         stopped.push(name.clone());
                         releases.push(async move {
@@ -131,6 +140,10 @@ impl<S: Systemd> Agent<S> {
         };
         if timeout(stop_timeout, all_stopped).await.is_err() {
             tracing::warn!(timeout = ?stop_timeout, "some units did not stop in time");
+        }
+        if let Some(machine) = records_as {
+            let flush = self.run_writer.flush_with_lines(machine, &self.systemd);
+            let _ = timeout(RECORD_TIMEOUT, Box::pin(flush)).await;
         }
         let batch = FileBatch {
             removals: stopped,

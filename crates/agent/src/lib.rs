@@ -15,6 +15,7 @@
 //! | `start_gate` | units that must not start yet |
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
 //! | `templates` | templates that systemd instantiates |
 //! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |
 //! | `unit_files` | files on disk, and fleetd's notes about them |
@@ -42,6 +43,7 @@ mod publisher;
 mod reconciler;
 mod revision_file;
 mod run;
+mod runs;
 mod start_gate;
 mod task_result;
 mod templates;

@@ -18,6 +18,7 @@ use unitfile::{UnitFile, UnitName};
 
 use crate::event_queue::EventQueue;
 use crate::failure::with_causes;
+use crate::runs::RunWriter;
 
 /// After each write, changes are collected for this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
@@ -29,8 +30,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(80);
 const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The states of this machine's units, and the changes that are not published yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Publisher {
+    /// Runs are written before the states that follow from them.
+    runs: Arc<RunWriter>,
     content: Mutex<Content>,
     changed: Notify,
     /// The records may have been rolled back.
@@ -74,6 +77,15 @@ impl PublishBatch {
 }
 
 impl Publisher {
+    pub(crate) fn new(runs: Arc<RunWriter>) -> Self {
+        Publisher {
+            runs,
+            content: Mutex::default(),
+            changed: Notify::new(),
+            reset: Notify::new(),
+        }
+    }
+
     /// Sets the state of a unit; none if the unit was removed. `reason` explains the change, if
     /// that is known.
     pub(crate) fn set_state(
@@ -194,6 +206,7 @@ impl Publisher {
             events,
         } = batch;
         let published = async {
+            self.runs.flush(&membership.machine.id).await?;
             membership
                 .publish_with_events(&states, events.as_ref())
                 .await?;

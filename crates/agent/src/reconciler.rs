@@ -107,6 +107,10 @@ impl<S: Systemd> Reconciler<S> {
         let running = status.iter().filter(|(_, status)| status.is_up());
         let running: Vec<UnitName> = running.map(|(name, _)| name.clone()).collect();
         agent.systemd.remember(&running).await;
+        agent
+            .runs
+            .observe(&agent.systemd, &agent.files, &names)
+            .await;
         reconciler.read_endings(&status).await;
         reconciler.read_state_times(&status).await;
         reconciler.observe(status);

@@ -25,7 +25,7 @@ impl<S: Systemd> Agent<S> {
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
         let machine = memberships.borrow().machine.id.clone();
-        let last_schedule = self.keep_last_schedule(machine, reconciler.assigned_units());
+        let last_schedule = self.keep_last_schedule(machine.clone(), reconciler.assigned_units());
         let publisher = self.publisher.run(memberships.clone(), read_files);
         let addresses = self.keep_addresses(memberships.clone(), reconciler.result_sender());
         let lease_timer = self.keep_lease_timer_armed(memberships, reconciler.result_sender());
@@ -35,6 +35,7 @@ impl<S: Systemd> Agent<S> {
             Box::pin(lease_timer),
             Box::pin(addresses),
             Box::pin(last_schedule),
+            Box::pin(self.run_writer.run(&machine, &self.systemd)),
             self.release_names()
         );
         Ok(())

@@ -64,7 +64,7 @@ impl<S: Systemd> Agent<S> {
                 // the start would cancel the stop
                 let problem = format!("{other}, which it depends on, is still stopping");
                 blockers.insert(name.clone(), Failure::waiting(problem));
-            } else if !(requirements.global || requirements.fence || requirements.start_first) {
+            } else if waits_for_other_machines(requirements) {
                 may_run_elsewhere.push(name.clone());
             }
         }
@@ -133,6 +133,13 @@ impl<S: Systemd> Agent<S> {
         };
         units.into_iter().filter_map(blocker).collect()
     }
+}
+
+/// Whether a unit starts only when no other machine reports it as running. A fenced unit waits for
+/// its claim instead, but a job's claim may be released before its run is recorded.
+fn waits_for_other_machines(requirements: &Requirements) -> bool {
+    let has_claim_only = requirements.fence && !requirements.is_job;
+    !(requirements.global || requirements.start_first || has_claim_only)
 }
 
 fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {

@@ -310,6 +310,14 @@ impl ManagedUnit {
         self.operation.succeed();
     }
 
+    /// The job counts as started, because it has succeeded before a move or a reboot.
+    pub(crate) fn finished_earlier(&mut self) {
+        let started = self.phase.after(Transition::StartQueued);
+        self.phase = started.after(Transition::StartEnded);
+        self.ending = Some(Ending::Finished);
+        self.operation.succeed();
+    }
+
     /// The start job has ended.
     pub(crate) fn start_ended(&mut self, name: &UnitName, result: &JobResult) {
         match result {

@@ -50,6 +50,7 @@ async fn remove_file<S: Systemd>(
     }
     tracing::info!(unit = %name, "removing unit file");
     agent.files.remove(name)?;
+    agent.runs.forget(name);
     let reset = agent.systemd.reset_failed(name).await;
     reset.map_err(|error| Failure::of_systemd("reset-failed", &error))
 }

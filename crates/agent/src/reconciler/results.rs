@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use fleet::Ending;
 use systemd::Systemd;
 use unitfile::UnitName;
 
@@ -85,6 +86,7 @@ impl<S: Systemd> Reconciler<S> {
         let PreparedBatch {
             changes,
             mut start_blockers,
+            finished_jobs,
         } = batch;
         let is_written = |change: &Result<_, _>| matches!(change, Ok(FileChange::Written { .. }));
         if changes.values().any(is_written) {
@@ -108,7 +110,15 @@ impl<S: Systemd> Reconciler<S> {
                 }
             });
             self.agent.systemd.changes().push(name.clone());
-            if start {
+            if finished_jobs.contains(&name) {
+                tracing::info!(unit = %name, "job has finished already");
+                let marked = self.agent.files.mark_ended(&name, &Ending::Finished);
+                self.update_unit(&name, |unit| {
+                    marked?;
+                    unit.finished_earlier();
+                    Ok(())
+                });
+            } else if start {
                 self.start_unit(name);
             }
         }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use unitfile::UnitName;
 
 use super::Reconciler;
+use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::unit::ManagedUnit;
 
@@ -38,6 +39,13 @@ impl<S: Systemd> Reconciler<S> {
             return self.restart_dependents().await || may_find_missing_units;
         }
         let status = self.agent.read_status(&names).await;
+        let Agent {
+            runs,
+            systemd,
+            files,
+            ..
+        } = &*self.agent;
+        runs.observe(systemd, files, &names).await;
         let restarted = status.iter().filter(|(name, status)| {
             let unit = self.units.get(*name);
             changed.names.contains(*name) && unit.is_some_and(|unit| unit.may_be_restarted(status))

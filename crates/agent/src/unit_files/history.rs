@@ -92,6 +92,11 @@ impl UnitHistory {
         names(name).any(|name| history.has(&name))
     }
 
+    /// Whether the machine has the file of exactly this unit from the cluster.
+    pub fn has_file(&self, name: &str) -> bool {
+        self.lock().has(name)
+    }
+
     /// Whether a unit of this name belonged to the cluster at a time since the Unix epoch.
     pub fn covers(&self, name: &str, time: Duration) -> bool {
         let (history, now) = (self.lock(), now());

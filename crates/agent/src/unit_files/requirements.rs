@@ -59,9 +59,23 @@ impl UnitFiles {
         &self,
         name: &UnitName,
     ) -> Option<(UnitFile, Requirements)> {
+        self.file_with(name, requirements::SECTION)
+    }
+
+    /// Whether a unit is a job (`Type=oneshot`).
+    pub(crate) fn is_job(&self, name: &UnitName) -> bool {
+        let file = self.file_with(name, "oneshot");
+        file.is_some_and(|(_, requirements)| requirements.is_job)
+    }
+
+    /// Returns a unit's file if it contains `word`. Parsing all files would be expensive.
+    pub(crate) fn file_with(
+        &self,
+        name: &UnitName,
+        word: &str,
+    ) -> Option<(UnitFile, Requirements)> {
         let text = fs::read_to_string(self.path(name)).ok()?;
-        // most files have no such section, and parsing all of them would be expensive
-        if !text.contains(requirements::SECTION) {
+        if !text.contains(word) {
             return None;
         }
         let file = UnitFile::from_canonical(&text).ok()?;

@@ -1,0 +1,115 @@
+//! Notices new runs of jobs, and new stamps of timers.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use fleet::run::{Run, RunResult, RunUpdate, activated_unit, has_shared_stamp};
+use systemd::Systemd;
+use unitfile::{UnitName, UnitType};
+
+use super::{RunWriter, unix_millis};
+use crate::failure::with_causes;
+use crate::unit_files::UnitFiles;
+
+/// Passes what has changed in systemd on to a [`RunWriter`].
+#[derive(Debug)]
+pub(crate) struct RunObserver {
+    writer: Arc<RunWriter>,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    /// The latest observation of each unit.
+    latest: BTreeMap<UnitName, RunUpdate>,
+    /// The unit that each timer starts.
+    timers: BTreeMap<UnitName, UnitName>,
+}
+
+impl RunObserver {
+    pub(crate) fn new(writer: Arc<RunWriter>) -> Self {
+        let seen = Mutex::default();
+        RunObserver { writer, seen }
+    }
+
+    /// Looks at the jobs and timers among `names`. Call this before their states are published, and
+    /// before [`Systemd::endings`] lets systemd forget them.
+    pub(crate) async fn observe(
+        &self,
+        systemd: &impl Systemd,
+        files: &UnitFiles,
+        names: &[UnitName],
+    ) {
+        let of_type = |unit_type| {
+            let units = names.iter().filter(|name| !name.is_template());
+            units.filter(move |name| name.unit_type() == unit_type)
+        };
+        of_type(UnitType::Timer).for_each(|timer| self.observe_timer(systemd, files, timer));
+        let has_timer = |name: &UnitName| self.lock().timers.values().any(|unit| unit == name);
+        let is_job = |name: &&UnitName| files.is_job(name) || has_timer(name);
+        let jobs: Vec<UnitName> = of_type(UnitType::Service).filter(is_job).cloned().collect();
+        if jobs.is_empty() {
+            return;
+        }
+        match systemd.latest_runs(&jobs).await {
+            Ok(mut runs) => {
+                for job in &jobs {
+                    let run = runs.remove(job).or_else(|| self.forgotten_run(job));
+                    self.report(job, RunUpdate::Latest(run));
+                }
+            }
+            // all units count as changed when systemd is back
+            Err(error) => tracing::debug!(error = %with_causes(&error), "cannot read runs of jobs"),
+        }
+    }
+
+    /// Forgets a unit that has left the machine.
+    pub(crate) fn forget(&self, name: &UnitName) {
+        let mut seen = self.lock();
+        seen.latest.remove(name);
+        seen.timers.remove(name);
+    }
+
+    fn observe_timer(&self, systemd: &impl Systemd, files: &UnitFiles, timer: &UnitName) {
+        let Some((file, requirements)) = files.file_with(timer, "[Timer]") else {
+            return;
+        };
+        if let Some(unit) = activated_unit(timer, &file) {
+            self.lock().timers.insert(timer.clone(), unit);
+        }
+        if has_shared_stamp(&file, &requirements)
+            && let Some(stamp) = systemd.timer_stamps().and_then(|stamps| stamps.get(timer))
+        {
+            // rounded down, the stamp could precede the time at which the timer was due
+            self.report(
+                timer,
+                RunUpdate::TimerStamp(unix_millis(stamp).saturating_add(1)),
+            );
+        }
+    }
+
+    /// Returns the latest run of a job that systemd has removed from memory. If it was running, it
+    /// has just succeeded: systemd keeps failed units.
+    fn forgotten_run(&self, job: &UnitName) -> Option<Run> {
+        let Some(RunUpdate::Latest(Some(mut run))) = self.lock().latest.get(job).cloned() else {
+            return None;
+        };
+        if run.ended.is_none() {
+            run.ended = Some(unix_millis(SystemTime::now()));
+            run.result = RunResult::Succeeded;
+        }
+        Some(run)
+    }
+
+    fn report(&self, name: &UnitName, update: RunUpdate) {
+        let mut seen = self.lock();
+        if seen.latest.insert(name.clone(), update.clone()).as_ref() != Some(&update) {
+            self.writer.push(name, update);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -10,7 +10,7 @@ use members::ClusterHandle;
 use registry::{MemberRecord, RecordKind, Registry, UnitSnapshot};
 use scheduler::PlanContext;
 use systemd::Tools;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
@@ -37,6 +37,9 @@ const CHECK_DELAY: Duration = Duration::from_millis(200);
 /// How long the mirror may take to receive a change.
 const MAX_LAG: Duration = Duration::from_millis(100);
 
+/// How many pages of metrics are built at a time.
+const MAX_SCRAPES: usize = 4;
+
 /// The API of one fleetd. Cheap to clone.
 #[derive(Clone)]
 pub struct Api {
@@ -56,6 +59,9 @@ pub struct Api {
     pub(super) etcd_problems: watch::Receiver<EtcdProblems>,
     pub(super) request_metrics: Arc<RequestMetrics>,
     pub(super) write_component_metrics: Arc<dyn Fn(&Page) + Send + Sync>,
+    pub(super) is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Limits the memory of concurrent requests for `/metrics`, which no client limit covers.
+    pub(super) scrapes: Arc<Semaphore>,
     pub(super) machine_pages: Arc<PageCache<v1::Machine>>,
     pub(super) unit_pages: Arc<PageCache<v1::Unit>>,
     pub(super) state_pages: Arc<PageCache<v1::UnitState>>,
@@ -85,6 +91,8 @@ impl Api {
             etcd_problems: watch::Sender::default().subscribe(),
             request_metrics: Arc::default(),
             write_component_metrics: Arc::new(|_| {}),
+            is_leader: Arc::new(|| false),
+            scrapes: Arc::new(Semaphore::new(MAX_SCRAPES)),
             machine_pages: Arc::default(),
             unit_pages: Arc::default(),
             state_pages: Arc::default(),
@@ -120,6 +128,12 @@ impl Api {
     /// Sets the function that adds the metrics of the engine and the agent to `/metrics`.
     pub fn with_metrics(mut self, write: impl Fn(&Page) + Send + Sync + 'static) -> Self {
         self.write_component_metrics = Arc::new(write);
+        self
+    }
+
+    /// Sets the function that tells whether this machine leads, and so serves the cluster's metrics.
+    pub fn with_leadership(mut self, is_leader: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        self.is_leader = Arc::new(is_leader);
         self
     }
 

@@ -1,25 +1,94 @@
 //! `/metrics`, with any method: counters and gauges in the text format of Prometheus.
 //!
-//! The page is built for each request, from the counters that the components keep.
+//! The page is built for each request: from the counters that the components keep, the control groups
+//! of the units and, on the leader, the records.
 
+mod cluster;
 mod page;
 mod requests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use fleet::v2::UnitUsage;
+use members::ClusterHandle;
+use tokio::time::timeout;
 
-use super::Api;
+use crate::error::ApiError;
+use crate::selection::Selection;
+use crate::v2::cluster::status::describe_store;
+use crate::v2::usage;
+use crate::{Api, worker};
+use cluster::ClusterMetrics;
 use page::CONTENT_TYPE;
 
 pub use page::Page;
 pub(crate) use requests::RequestMetrics;
 
-pub(super) async fn get(State(api): State<Arc<Api>>) -> Response {
-    let page = Page::new();
-    (api.write_component_metrics)(&page);
-    api.request_metrics.write(&page);
-    ([(header::CONTENT_TYPE, CONTENT_TYPE)], page.encode()).into_response()
+/// Maximum time for reading the records: half of Prometheus' default timeout. The other metrics
+/// matter most while the records are unavailable.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let _turn = Arc::clone(&api.scrapes).acquire_owned().await;
+    let mut cluster = None;
+    if (api.is_leader)() {
+        let read = timeout(RECORDS_TIMEOUT, ClusterMetrics::read(&api)).await;
+        cluster = read.ok().and_then(Result::ok);
+    }
+    let usage = usage::measure(&api, Selection::default()).await;
+    let text = worker::measure(move || {
+        let page = Page::new();
+        (api.write_component_metrics)(&page);
+        api.request_metrics.write(&page);
+        write_usage(&page, &usage.unwrap_or_default());
+        if let Some(cluster) = &api.cluster {
+            write_store(&page, cluster);
+        }
+        if let Some(cluster) = cluster {
+            cluster.write(&page);
+        }
+        page.encode()
+    });
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text.await?).into_response())
+}
+
+fn write_usage(page: &Page, units: &[UnitUsage]) {
+    page.gauges(
+        "fleet_agent_unit_memory_bytes",
+        "Memory of a unit's processes",
+        &["unit"],
+        units.iter().map(|it| ([&it.unit], it.memory_bytes as f64)),
+    );
+    page.counters(
+        "fleet_agent_unit_cpu_seconds_total",
+        "Processor time of a unit since its start",
+        &["unit"],
+        units
+            .iter()
+            .map(|it| ([&it.unit], it.cpu_microseconds as f64 / 1e6)),
+    );
+}
+
+fn write_store(page: &Page, cluster: &ClusterHandle) {
+    let Some(store) = &cluster.store else {
+        return;
+    };
+    if let Some(failures) = describe_store(cluster, store.as_ref()).tolerated_failures() {
+        page.gauge(
+            "fleet_store_tolerated_failures",
+            "Machines that may still fail before the cluster takes no changes",
+            failures as f64,
+        );
+    }
+    page.gauge(
+        "fleet_store_backup_age_seconds",
+        "Age of this machine's latest automatic backup; +Inf if there is none",
+        store
+            .backup_age()
+            .map_or(f64::INFINITY, |age| age.as_secs_f64()),
+    );
 }

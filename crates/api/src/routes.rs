@@ -99,6 +99,13 @@ fn v2() -> Vec<Route> {
         /// units that machines run and the records do not have
         GET "/orphans" Viewer => orphans::list;
 
+        /// the last runs of jobs, latest first; `limit=N` for each job
+        GET "/runs" Viewer => v2::runs::list;
+        /// memory and processor time of the units that have processes
+        GET "/usage" Viewer => v2::usage::get;
+        /// where running units listen; `port=` selects a name or a number
+        GET "/endpoints" Viewer => v2::endpoints::list;
+
         /// names, versions, sizes, authors and units, but no values
         GET "/credentials" Viewer => credentials::list;
         /// takes many values:

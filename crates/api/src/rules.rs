@@ -19,7 +19,8 @@ use std::sync::Arc;
 pub(crate) use rollout::{RolloutChange, RolloutRequest, split_updates};
 pub(crate) use unit_request::{UnitChange, UnitRequest};
 pub(crate) use unit_write::{
-    check_addresses, check_credentials, check_machine, check_start, has_addresses, unit_write,
+    check_addresses, check_credentials, check_machine, check_start, has_addresses,
+    leaves_job_unchanged, unit_write,
 };
 
 /// How the units of a request are written.

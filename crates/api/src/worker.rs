@@ -12,6 +12,9 @@ static DECODERS: Semaphore = Semaphore::const_new(2);
 /// Maximum number of plans that are computed for requests at a time. Each uses a whole processor.
 static PLANNERS: Semaphore = Semaphore::const_new(1);
 
+/// Maximum number of requests that measure units at a time.
+static METERS: Semaphore = Semaphore::const_new(2);
+
 /// Decodes or validates a request.
 pub(super) async fn decode<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
@@ -24,6 +27,13 @@ pub(super) async fn plan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     run(&PLANNERS, work).await
+}
+
+/// Measures the units of this machine, or prints their metrics.
+pub(super) async fn measure<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    run(&METERS, work).await
 }
 
 async fn run<T: Send + 'static>(

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use fleet::protocol::{ADDRESSES, START_AGAIN};
 use fleet::{Machine, MachineId, Rollout};
-use registry::{RecordKind, StoredRollout, UnitSnapshot, UnitWrite, WriteOutcome};
+use registry::{RecordKind, StoredRollout, UnitSnapshot, WriteOutcome};
 use unitfile::{Hash, UnitName};
 
 use super::Api;
 use super::error::ApiError;
 use super::rules::{
     IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange, UnitRequest, WriteMode,
-    check_addresses, check_credentials, check_machine, check_start, has_addresses, split_updates,
-    unit_write,
+    check_addresses, check_credentials, check_machine, check_start, has_addresses,
+    leaves_job_unchanged, split_updates, unit_write,
 };
 use super::worker;
 use crate::clock;
@@ -242,20 +242,27 @@ impl Api {
         mode: &WriteMode,
     ) -> Result<Vec<(usize, StatusCode)>, ApiError> {
         let now = clock::unix_time();
-        let records: Vec<UnitWrite> = changes
-            .iter()
-            .map(|(i, change)| unit_write(&requests[*i], change, snapshot, mode, now))
-            .collect();
+        let (mut statuses, mut changed, mut records) = (Vec::new(), Vec::new(), Vec::new());
+        for (i, change) in changes {
+            let write = unit_write(&requests[*i], change, snapshot, mode, now);
+            if leaves_job_unchanged(&write, snapshot) {
+                statuses.push((*i, status(change)));
+            } else {
+                changed.push((*i, status(change)));
+                records.push(write);
+            }
+        }
         let outcomes = self
             .registry
             .put_units(&records)
             .await
             .map_err(|error| ApiError::registry("writing units", &error))?;
-        let written = changes.iter().zip(outcomes);
-        Ok(written
-            .filter(|(_, outcome)| matches!(outcome, WriteOutcome::Written(_)))
-            .map(|((i, change), _)| (*i, status(change)))
-            .collect())
+        let written = changed
+            .into_iter()
+            .zip(outcomes)
+            .filter(|(_, outcome)| matches!(outcome, WriteOutcome::Written(_)));
+        statuses.extend(written.map(|(status, _)| status));
+        Ok(statuses)
     }
 
     /// Returns a machine that cannot start launched units again, if the requests ask for that. The leader

@@ -299,6 +299,7 @@ impl<S: Systemd> Daemon<S> {
     ) -> Api {
         let machine_id = self.registration.borrow().machine.id.clone();
         let memberships = self.memberships.clone();
+        let engine = self.engine_status.subscribe();
         let metrics = ComponentMetrics {
             agent: self.agent.clone(),
             engine: self.engine_status.subscribe(),
@@ -314,6 +315,7 @@ impl<S: Systemd> Daemon<S> {
         .with_brake_percent(config.brake_percent)
         .with_cluster(cluster.map(|parts| parts.cluster.clone()))
         .with_tools(machine_id, tools, self.agent.unit_history())
+        .with_leadership(move || engine.borrow().leader_since_time.is_some())
         .with_metrics(move |page| metrics.write(page))
     }
 

@@ -162,12 +162,24 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
         "Units that should run on this machine and do not: failed, stopped or exited",
         down.count() as f64,
     );
-    let restarted = states.iter().filter(|(_, state)| state.restarts > 0);
+    page.gauges(
+        "fleet_agent_unit_up",
+        "1 if a unit on this machine is running",
+        &["unit"],
+        states.iter().map(|(name, state)| {
+            (
+                [name.as_str()],
+                f64::from(state.activity() == Activity::Running),
+            )
+        }),
+    );
     page.gauges(
         "fleet_agent_unit_restarts",
-        "Restarts of a unit by systemd since fleetd last started it; only units with restarts",
+        "Restarts of a unit by systemd since fleetd last started it",
         &["unit"],
-        restarted.map(|(name, state)| ([name.as_str()], f64::from(state.restarts))),
+        states
+            .iter()
+            .map(|(name, state)| ([name.as_str()], f64::from(state.restarts))),
     );
     let addresses: Vec<(String, f64)> = agent
         .addresses()

@@ -23,6 +23,9 @@ pub trait StoreControl: Send + Sync {
     /// Returns a backup of all records, including the CA's private key.
     fn backup(&self) -> BoxFuture<'_, anyhow::Result<Body>>;
 
+    /// Returns the age of this machine's latest automatic backup; none if there is none.
+    fn backup_age(&self) -> Option<Duration>;
+
     /// Replaces all records with those of a backup.
     fn restore(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<()>>;
 

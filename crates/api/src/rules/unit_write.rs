@@ -130,6 +130,15 @@ pub(crate) fn unit_write<'a>(
     }
 }
 
+/// Whether a write repeats the record of a job. It must be skipped: with a new revision, a finished job
+/// would run again on its next machine (see [`Launch`](fleet::run::Launch)).
+pub(crate) fn leaves_job_unchanged(write: &UnitWrite<'_>, snapshot: &UnitSnapshot) -> bool {
+    snapshot.cluster.units.get(&write.name).is_some_and(|unit| {
+        unit.requirements.as_ref().is_some_and(|it| it.is_job)
+            && write.record == UnitRecord::from(unit)
+    })
+}
+
 /// Whether no machine runs a launched unit because of earlier attempts, or one does not run it, which
 /// has not finished either.
 fn is_down(cluster: &Cluster, unit: &Unit) -> bool {

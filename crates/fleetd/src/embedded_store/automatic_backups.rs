@@ -52,6 +52,17 @@ pub(super) async fn run(store: Store, directory: PathBuf) {
     }
 }
 
+/// The directory for the backups of the store in `store_dir`.
+pub(super) fn directory(store_dir: &Path) -> PathBuf {
+    store_dir.with_file_name("backups")
+}
+
+/// The age of the latest backup in a directory.
+pub(super) fn latest_age(directory: &Path) -> Option<Duration> {
+    let now = Timestamp::now();
+    list(directory, now).last()?.age(now)
+}
+
 /// A complete backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Backup {
@@ -68,6 +79,11 @@ impl Backup {
         Some(Backup { time, path })
     }
 
+    /// Returns `None` for a backup that is dated in the future.
+    fn age(&self, now: Timestamp) -> Option<Duration> {
+        now.duration_since(self.time).try_into().ok()
+    }
+
     fn day(&self) -> Date {
         Offset::UTC.to_datetime(self.time).date()
     }
@@ -75,8 +91,7 @@ impl Backup {
 
 /// The time until the next backup: the interval at most, whatever the clock says.
 fn time_left(backups: &[Backup], now: Timestamp) -> Duration {
-    let last = backups.last().map(|last| now.duration_since(last.time));
-    let age = last.and_then(|age| Duration::try_from(age).ok());
+    let age = backups.last().and_then(|last| last.age(now));
     age.map_or(Duration::ZERO, |age| INTERVAL.saturating_sub(age))
 }
 

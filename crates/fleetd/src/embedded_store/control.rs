@@ -1,6 +1,7 @@
 //! The embedded store as the cluster API shows and controls it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use axum::body::Body;
@@ -15,7 +16,7 @@ use tokio::io::{AsyncWriteExt, BufWriter};
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 
-use super::EmbeddedStore;
+use super::{EmbeddedStore, automatic_backups};
 
 /// Access to a running store.
 struct Control {
@@ -66,6 +67,10 @@ impl StoreControl for Control {
             tokio::fs::remove_file(&path).await?;
             Ok(Body::from_stream(ReaderStream::new(file)))
         })
+    }
+
+    fn backup_age(&self) -> Option<Duration> {
+        automatic_backups::latest_age(&automatic_backups::directory(&self.dir))
     }
 
     fn restore(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<()>> {

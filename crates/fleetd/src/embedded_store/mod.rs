@@ -126,7 +126,7 @@ impl EmbeddedStore {
             current_revision(&store).await
         };
         let closing = CancellationToken::new();
-        let backups = automatic_backups::run(store.clone(), dir.with_file_name("backups"));
+        let backups = automatic_backups::run(store.clone(), automatic_backups::directory(&dir));
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));

@@ -41,6 +41,9 @@ async fn metrics_count_the_work_of_all_components() {
     let page = response.body;
     for (sample, value) in [
         ("fleet_member", 1.0),
+        ("fleet_cluster_units_down", 1.0),
+        (r#"fleet_cluster_unit_down{unit="picky.service"}"#, 1.0),
+        (r#"fleet_agent_unit_up{unit="web.service"}"#, 1.0),
         ("fleet_engine_elections_total", 1.0),
         ("fleet_engine_pending_units", 1.0),
         (
@@ -81,8 +84,8 @@ async fn metrics_count_the_work_of_all_components() {
     assert_documented(&page);
 }
 
-/// Compares the metrics with the table in `docs/reference/metrics.md`, which has three more:
-/// they are omitted until a request has failed, a unit was restarted, or one has an address.
+/// Compares the metrics with the table in `docs/reference/metrics.md`, which has more: they need a
+/// failed request, an address, real processes or a replicated store.
 fn assert_documented(page: &str) {
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let served: BTreeSet<String> = types
@@ -99,8 +102,15 @@ fn assert_documented(page: &str) {
     let differences: Vec<_> = documented.symmetric_difference(&served).collect();
     let without_rows = [
         "| `fleet_agent_address` | gauge |",
-        "| `fleet_agent_unit_restarts` | gauge |",
+        "| `fleet_agent_unit_cpu_seconds_total` | counter |",
+        "| `fleet_agent_unit_memory_bytes` | gauge |",
+        "| `fleet_job_last_run_duration_seconds` | gauge |",
+        "| `fleet_job_last_run_failed` | gauge |",
+        "| `fleet_job_last_run_timestamp_seconds` | gauge |",
+        "| `fleet_job_last_success_timestamp_seconds` | gauge |",
         "| `fleet_registry_operation_failed_count_total` | counter |",
+        "| `fleet_store_backup_age_seconds` | gauge |",
+        "| `fleet_store_tolerated_failures` | gauge |",
     ];
     assert_eq!(differences, without_rows);
 }

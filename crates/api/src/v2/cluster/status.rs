@@ -16,9 +16,18 @@ use super::responds;
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
+use crate::request::QueryParameters;
+use crate::v2::target_groups::{self, TargetGroup};
 
-pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
     let cluster = api.cluster()?;
+    if target_groups::are_requested(&query)? {
+        let members = known_members(cluster).into_iter().map(TargetGroup::from);
+        return Ok(json::response(&Vec::from_iter(members)));
+    }
     let mut status = match &cluster.store {
         Some(store) => with_store(cluster, store.as_ref()).await,
         None => with_etcd(&api, cluster).await,
@@ -43,6 +52,22 @@ async fn add_versions(api: &Api, status: &mut ClusterStatus) {
 
 /// Describes a cluster whose members store the records themselves.
 async fn with_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
+    let mut status = describe_store(cluster, store);
+    if !status.writable {
+        // only a leader hears from all members
+        join_all(
+            status
+                .members
+                .iter_mut()
+                .map(|member| connect(cluster, member)),
+        )
+        .await;
+    }
+    status
+}
+
+/// Describes such a cluster as far as this machine's store knows it.
+pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
     let status = store.status();
     let mut members = known_members(cluster);
     let listed: BTreeSet<String> = members.iter().map(|m| m.machine_id.clone()).collect();
@@ -63,10 +88,6 @@ async fn with_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> Cluste
         member.lag = in_store.map_or(0, |in_store| in_store.lag);
         let leader = status.leader.as_ref().map(MachineId::as_str);
         member.leader = leader == Some(&member.machine_id);
-    }
-    if status.leader.is_none() {
-        // only a leader hears from all members
-        join_all(members.iter_mut().map(|member| connect(cluster, member))).await;
     }
     members.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));
     ClusterStatus {

@@ -1,0 +1,115 @@
+//! `GET /fleet/v2/usage`: memory and processor time of units. The machines measure them for each
+//! request; nothing is stored.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{Request, Uri};
+use axum::response::Response;
+use fleet::v2::{UnitUsage, Usage};
+use fleet::{Cluster, MachineId};
+use futures_util::{StreamExt, stream};
+use http_body_util::Full;
+use members::request_member;
+use tokio::time::timeout;
+use unitfile::UnitName;
+
+use crate::error::ApiError;
+use crate::request::QueryParameters;
+use crate::selection::Selection;
+use crate::{Api, json, worker};
+
+/// How many machines are asked at a time.
+const CONCURRENT_REQUESTS: usize = 64;
+/// Maximum time for the answer of another machine.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum size of that answer.
+const MAX_BYTES: usize = 8 << 20;
+
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let selection = Selection::parse(&query)?;
+    let (this_machine, _) = api.this_machine()?;
+    let machines = if let Some(machine) = &selection.machine {
+        BTreeSet::from([machine.clone()])
+    } else {
+        let units = selection.clone();
+        api.query_latest(move |it| machines_of(it.cluster(), &units))
+            .await?
+    };
+    let (api, selection, query) = (&api, &selection, uri.query().unwrap_or_default());
+    let answers = stream::iter(machines).map(|machine| async move {
+        let units = if machine == *this_machine {
+            measure(api, selection.clone()).await
+        } else {
+            let answer = timeout(MEMBER_TIMEOUT, ask_member(api, &machine, query)).await;
+            answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        };
+        (machine, units)
+    });
+    let mut answers = answers.buffer_unordered(CONCURRENT_REQUESTS);
+    let mut usage = Usage::default();
+    while let Some((machine, units)) = answers.next().await {
+        match units {
+            Ok(units) => usage.units.extend(units),
+            Err(error) => drop(usage.errors.insert(machine.to_string(), error.to_string())),
+        }
+    }
+    usage.units.sort();
+    Ok(json::response(&usage))
+}
+
+/// Returns the machines on which selected units are up.
+fn machines_of(cluster: &Cluster, selection: &Selection) -> BTreeSet<MachineId> {
+    let units = cluster
+        .unit_states
+        .iter()
+        .filter(|(unit, _)| selection.has_unit(unit));
+    let states = units.flat_map(|(_, states)| states);
+    let up = states.filter(|(_, state)| state.occupies_machine());
+    up.map(|(machine, _)| machine.clone()).collect()
+}
+
+/// Measures the selected units on this machine. The machine's own units are left out.
+pub(crate) async fn measure(api: &Api, selection: Selection) -> io::Result<Vec<UnitUsage>> {
+    let failed = |error: ApiError| io::Error::other(error.message);
+    let (machine, tools) = api.this_machine().map_err(failed)?.clone();
+    let history = api.unit_history.clone();
+    let is_selected = move |name: &str| {
+        history.has_file(name) && UnitName::parse(name).is_ok_and(|it| selection.has_unit(&it))
+    };
+    let usage = worker::measure(move || tools.usage(is_selected)).await;
+    let units = usage
+        .map_err(failed)??
+        .into_iter()
+        .map(|(unit, usage)| UnitUsage {
+            unit,
+            machine_id: machine.to_string(),
+            memory_bytes: usage.memory_bytes,
+            cpu_microseconds: usage.cpu_microseconds,
+        });
+    Ok(units.collect())
+}
+
+async fn ask_member(api: &Api, machine: &MachineId, query: &str) -> io::Result<Vec<UnitUsage>> {
+    let Some(cluster) = &api.cluster else {
+        return Err(io::Error::other(ApiError::cannot_forward().message));
+    };
+    let request = Request::get(format!("/fleet/v2/usage?machine={machine}&{query}"));
+    let request = request.body(Full::default()).map_err(io::Error::other)?;
+    let response =
+        request_member(&cluster.connector, &cluster.access_list, machine, request).await?;
+    let mut usage: Usage = serde_json::from_slice(&response.read(MAX_BYTES).await?)?;
+    if let Some(error) = usage.errors.remove(machine.as_str()) {
+        return Err(io::Error::other(error));
+    }
+    // a machine answers only for itself
+    usage.units.retain(|it| it.machine_id == machine.as_str());
+    Ok(usage.units)
+}

@@ -21,6 +21,7 @@ mod endpoint;
 mod error;
 mod events;
 mod http;
+mod inspect;
 mod journal;
 mod json_lines;
 mod put_units;

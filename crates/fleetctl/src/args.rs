@@ -35,7 +35,9 @@ use environment::with_environment;
 pub(crate) use events::Events;
 pub(crate) use machines::{Cordon, Drain, Forget, Move, Rebalance, Uncordon, WhatIf};
 pub(crate) use point_in_time::PointInTime;
-pub(crate) use query::{ListMachines, ListUnitFiles, ListUnits, OutputFormat, TableOptions, Why};
+pub(crate) use query::{
+    ListEndpoints, ListMachines, ListUnitFiles, ListUnits, OutputFormat, Runs, TableOptions, Why,
+};
 pub(crate) use remote::{Journal, Restart, Ssh, SshOptions, Status};
 pub(crate) use transfer::{Export, Import, NewState};
 pub(crate) use units::{Blocking, Cat, History, LoadStart, StopUnload, Submit, Undo};
@@ -168,12 +170,15 @@ pub(crate) enum Command {
     /// Show events of units and machines
     #[command(after_help = help::EVENTS_HELP)]
     Events(Events),
+    /// Show the last runs of jobs and their results
+    #[command(after_help = help::RUNS_HELP)]
+    Runs(Runs),
     /// Print a unit file
     // fleet 1.0 accepts these one-letter aliases
     #[command(alias = "c", after_help = help::CAT_HELP)]
     Cat(Cat),
     /// List units and their states on each machine
-    #[command(after_help = "Fields: unit, machine, active, sub, load, hash, address")]
+    #[command(after_help = "Fields: unit, machine, active, sub, load, hash, address, memory, cpu")]
     ListUnits(ListUnits),
     /// List unit files and their desired states
     #[command(after_help = "Fields: unit, hash, dstate, state, target, global, desc")]
@@ -181,6 +186,9 @@ pub(crate) enum Command {
     /// List machines
     #[command(after_help = help::LIST_MACHINES_HELP)]
     ListMachines(ListMachines),
+    /// List the addresses and ports of running units
+    #[command(after_help = help::LIST_ENDPOINTS_HELP)]
+    ListEndpoints(ListEndpoints),
     /// Simulate lost, drained or added machines and new units
     #[command(after_help = help::WHAT_IF_HELP)]
     WhatIf(WhatIf),

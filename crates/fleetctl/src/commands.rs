@@ -17,6 +17,7 @@ mod handover;
 mod history;
 mod import;
 mod journal;
+mod list_endpoints;
 mod list_machines;
 mod list_unit_files;
 mod list_units;
@@ -27,6 +28,7 @@ mod move_unit;
 mod planned_changes;
 mod rebalance;
 mod restart;
+mod runs;
 mod scale;
 mod ssh;
 mod status;
@@ -89,6 +91,10 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Scale(options) => scale::run(&cluster().await?.client, options).await,
         Command::Restart(options) => restart::run(&cluster().await?.client, options).await,
         Command::History(options) => history::run(&cluster().await?.client, options).await,
+        Command::Runs(options) => runs::run(&cluster().await?.client, options).await,
+        Command::ListEndpoints(options) => {
+            list_endpoints::run(&cluster().await?.client, options).await
+        }
         Command::Undo(options) => undo::run(&cluster().await?.client, options).await,
         Command::Credential(options) => credential::run(&cluster().await?.client, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,

@@ -61,6 +61,15 @@ pub(crate) fn short_id(id: &str) -> &str {
     machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
 }
 
+/// Formats milliseconds as `12ms`, `3.4s` or `5min 2s`.
+pub(crate) fn duration(millis: u64) -> String {
+    match millis {
+        0..1000 => format!("{millis}ms"),
+        1000..60_000 => format!("{}.{}s", millis / 1000, millis % 1000 / 100),
+        _ => fleet::format_time_span(millis / 1000),
+    }
+}
+
 /// The text, or `-` if it is empty.
 pub(crate) fn or_dash(text: &str) -> String {
     match text {

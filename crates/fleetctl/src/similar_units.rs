@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use client::Client;
 use nix::sys::stat::fstat;
 
-use crate::unit_argument::UnitArgument;
+use crate::unit_argument::{UnitArgument, is_template};
 
 /// Maximum number of units to suggest.
 const MAX_SUGGESTIONS: usize = 3;
@@ -14,6 +14,25 @@ const MAX_SUGGESTIONS: usize = 3;
 /// The message of fleet 1.0, followed by similar units.
 pub(crate) async fn unit_not_found(client: &Client, name: &str) -> anyhow::Error {
     with_similar_units(client, name, &format!("Unit {name} does not exist.")).await
+}
+
+/// Fails if an argument is the name of a unit that does not exist. Templates and patterns may match
+/// nothing.
+pub(crate) async fn ensure_units_exist(
+    client: &Client,
+    arguments: &[UnitArgument],
+) -> anyhow::Result<()> {
+    for argument in arguments {
+        let name = &argument.name;
+        // the request of the command reports other errors
+        if !argument.is_pattern()
+            && !is_template(name)
+            && matches!(client.unit(name).await, Ok(None))
+        {
+            return Err(unit_not_found(client, name).await);
+        }
+    }
+    Ok(())
 }
 
 /// Adds similar units to a message about a unit that does not exist.

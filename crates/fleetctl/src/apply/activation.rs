@@ -5,27 +5,11 @@
 use std::collections::BTreeMap;
 
 use fleet::requirements::Peer;
+use fleet::run::activated_unit;
 use fleet::{DesiredState, Requirements, glob, requirements};
-use unitfile::{ParseError, UnitFile, UnitName, UnitOption, UnitType, expand_specifiers};
+use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
 
 use super::DesiredUnit;
-
-/// The unit that a timer, socket or path unit starts. `None` for other units.
-pub(super) fn activated_unit(name: &UnitName, file: &UnitFile) -> Option<UnitName> {
-    if name.is_template() {
-        return None;
-    }
-    let (section, option) = match name.unit_type() {
-        UnitType::Timer => ("Timer", "Unit"),
-        UnitType::Path => ("Path", "Unit"),
-        UnitType::Socket => ("Socket", "Service"),
-        _ => return None,
-    };
-    match file.values(section, option).last() {
-        Some(value) if !value.is_empty() => UnitName::parse(&expand_specifiers(value, name)).ok(),
-        _ => UnitName::parse(&format!("{}.service", name.stem())).ok(),
-    }
-}
 
 /// Loads each activated unit beside the unit that starts it, instead of starting it.
 ///

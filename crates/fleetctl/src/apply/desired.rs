@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fleet::run::activated_unit;
 use fleet::{DesiredState, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
-use super::activation::{
-    activated_unit, load_activated_units, load_dependencies, load_outcome_jobs,
-};
+use super::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
 use super::instances::instance;
 use crate::unit_directory::{DirectoryError, UnitDirectory};
 

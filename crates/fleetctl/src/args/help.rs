@@ -98,6 +98,20 @@ The cluster keeps the last five earlier versions. `fleetctl undo` returns to the
 Example:
   fleetctl history web@1";
 
+pub(super) const RUNS_HELP: &str = "\
+A job is a service with Type=oneshot, or one that a timer starts. MESSAGE has the cause of a failure
+and the last line that the job has logged.
+
+Examples:
+  fleetctl runs                                the latest run of each job, failures first
+  fleetctl runs backup                         the last ten runs of backup.service, latest first";
+
+pub(super) const LIST_ENDPOINTS_HELP: &str = "\
+A running unit has an endpoint for each Port= in its [X-Fleet] section.
+
+Example:
+  fleetctl list-endpoints 'web@*' --no-legend --fields=endpoint";
+
 pub(super) const UNDO_HELP: &str = "\
 Running units are updated one after the other, as with `fleetctl start --replace`. A second `undo`
 returns to the version before the first one.

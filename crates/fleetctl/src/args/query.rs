@@ -1,4 +1,4 @@
-//! Options of `why` and of the `list-*` commands.
+//! Options of `why`, `runs` and the `list-*` commands.
 
 use clap::{Args, ValueEnum};
 
@@ -37,6 +37,9 @@ pub(crate) struct ListUnits {
     /// Show only the units of this machine (name or ID prefix)
     #[arg(short = 'm', long, value_name = "MACHINE")]
     pub(crate) machine: Option<String>,
+    /// Also show memory and processor time
+    #[arg(long)]
+    pub(crate) usage: bool,
     /// Comma-separated columns [default in a pipe: unit,machine,active,sub]
     #[arg(long)]
     pub(crate) fields: Option<String>,
@@ -69,6 +72,32 @@ pub(crate) struct ListMachines {
     pub(crate) table: TableOptions,
     #[command(flatten)]
     ignored: Ignored,
+}
+
+/// Options of `list-endpoints`.
+#[derive(Debug, Args)]
+pub(crate) struct ListEndpoints {
+    /// Show only these units (names or patterns)
+    pub(crate) units: Vec<String>,
+    /// Show only ports with this name or number
+    #[arg(long)]
+    pub(crate) port: Option<String>,
+    /// Comma-separated columns
+    #[arg(long, default_value = "unit,endpoint,name,machine")]
+    pub(crate) fields: String,
+    /// Table format.
+    #[command(flatten)]
+    pub(crate) table: TableOptions,
+}
+
+/// Options of `runs`.
+#[derive(Debug, Args)]
+pub(crate) struct Runs {
+    /// Services or their timers (names or patterns)
+    pub(crate) units: Vec<String>,
+    /// Table format.
+    #[command(flatten)]
+    pub(crate) table: TableOptions,
 }
 
 /// Options of all tables.

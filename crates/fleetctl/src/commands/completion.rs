@@ -15,7 +15,7 @@ _fleetctl_units() {
     [[ $2 == -* || $3 == -* ]] && return
     case ${COMP_WORDS[1]} in
     load | start) ;;
-    cat | destroy | history | journal | move | restart | status | stop | undo | unload | why)
+    cat | destroy | history | journal | move | restart | runs | status | stop | undo | unload | why)
         compopt +o default +o bashdefault 2>/dev/null ;;
     *) return ;;
     esac

@@ -6,6 +6,7 @@
 mod filter;
 mod overview;
 mod row;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -27,7 +28,7 @@ use crate::{orphans, output};
 const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";
 
-const COLUMNS: [Column<Row>; 7] = [
+const COLUMNS: [Column<Row>; 9] = [
     Column {
         name: "unit",
         cell: |row, _| or_dash(&row.state.name),
@@ -62,21 +63,44 @@ const COLUMNS: [Column<Row>; 7] = [
             or_dash(addresses.map_or("", String::as_str))
         },
     },
+    Column {
+        name: "memory",
+        cell: |row, _| or_dash(&usage::memory(row)),
+    },
+    Column {
+        name: "cpu",
+        cell: |row, _| or_dash(&usage::cpu(row)),
+    },
 ];
 
 pub(crate) async fn run(client: &Client, options: &ListUnits) -> anyhow::Result<ExitCode> {
     let fields = options.fields.as_deref();
-    let columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
+    let mut columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
+    let has_usage_field = is_selected(&columns, "memory") || is_selected(&columns, "cpu");
+    if options.usage && !has_usage_field {
+        columns.extend(columns::select(&COLUMNS, "memory,cpu")?);
+    }
     let filter = Filter::new(client, options).await?;
     if options.table.output == OutputFormat::Json {
         let statuses = unit_statuses(client, &filter).await?;
-        output::print(&serde_json::to_string_pretty(&statuses)?);
+        let json = if options.usage {
+            let rows = statuses.iter().flat_map(Row::of_unit);
+            let mut rows: Vec<Row> = rows.filter(|row| filter.matches(row)).collect();
+            usage::add(client, &mut rows).await?;
+            serde_json::to_string_pretty(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))
+        } else {
+            serde_json::to_string_pretty(&statuses)
+        };
+        output::print(&json?);
         return Ok(ExitCode::SUCCESS);
     }
     let is_overview =
         std::io::stdout().is_terminal() && fields.is_none() && !options.table.no_legend;
     let (rows, orphans) = tokio::join!(rows(client, &filter, is_overview), client.orphans(),);
-    let rows = rows?;
+    let mut rows = rows?;
+    if options.usage || has_usage_field {
+        usage::add(client, &mut rows).await?;
+    }
     if is_overview {
         overview::print(rows, options.table.full);
     } else {

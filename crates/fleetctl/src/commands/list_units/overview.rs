@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use fleet::text::age;
 
 use super::row::{PENDING, Row};
+use super::usage;
 use crate::color::Color;
 use crate::format::{machine_id, or_dash};
 use crate::terminal_table;
@@ -33,11 +34,15 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
                 "" => or_dash(""),
                 id => machine_id(id, full),
             },
+            usage::memory(&row),
+            usage::cpu(&row),
             row.reason,
         ],
     });
     terminal_table::print(
-        &["UNIT", "STATE", "SINCE", "MACHINE", "REASON"],
+        &[
+            "UNIT", "STATE", "SINCE", "MACHINE", "MEMORY", "CPU", "REASON",
+        ],
         rows.collect(),
     );
 }

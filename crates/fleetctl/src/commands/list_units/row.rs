@@ -1,6 +1,6 @@
 //! A row of the list of units.
 
-use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::v2::{MachineUnitState, UnitStatus, UnitUsage};
 use fleet::{Activity, v1};
 
 /// The active state of a unit that waits for a machine.
@@ -17,6 +17,8 @@ pub(super) struct Row {
     pub(super) since: u64,
     /// Why the unit is pending or has failed; empty if it is not known.
     pub(super) reason: String,
+    /// What the unit uses, if that was requested and it has processes.
+    pub(super) usage: Option<UnitUsage>,
 }
 
 impl From<v1::UnitState> for Row {
@@ -26,6 +28,7 @@ impl From<v1::UnitState> for Row {
             activity: None,
             since: 0,
             reason: String::new(),
+            usage: None,
         }
     }
 }
@@ -60,6 +63,7 @@ impl Row {
             activity: Some(state.activity()),
             since: state.since,
             reason: state.reason().to_owned(),
+            usage: None,
         }
     }
 
@@ -76,6 +80,7 @@ impl Row {
             activity: None,
             since: 0,
             reason: status.pending_reason.clone(),
+            usage: None,
         }
     }
 }

@@ -1,0 +1,52 @@
+//! What units do: their runs, their usage and their endpoints.
+//!
+//! `units` are names, templates or patterns; none select all units.
+
+use fleet::v2::{Endpoint, UnitRun, Usage};
+
+use crate::client::percent_encode;
+use crate::{Client, ClientError};
+
+impl Client {
+    /// Returns the last `limit` runs of each job, latest first. A timer stands for its service.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn runs(&self, units: &[String], limit: usize) -> Result<Vec<UnitRun>, ClientError> {
+        self.get(&path("runs", units, "limit", Some(&limit.to_string())))
+            .await
+    }
+
+    /// Returns the memory and processor time of units, on all machines or on the one with this ID.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn usage(
+        &self,
+        units: &[String],
+        machine: Option<&str>,
+    ) -> Result<Usage, ClientError> {
+        self.get(&path("usage", units, "machine", machine)).await
+    }
+
+    /// Returns where running units listen: on all ports, or on those with this name or number.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn unit_endpoints(
+        &self,
+        units: &[String],
+        port: Option<&str>,
+    ) -> Result<Vec<Endpoint>, ClientError> {
+        self.get(&path("endpoints", units, "port", port)).await
+    }
+}
+
+fn path(route: &str, units: &[String], parameter: &str, value: Option<&str>) -> String {
+    let units = units.iter().map(|unit| ("unit", unit.as_str()));
+    let parameters: Vec<String> = units
+        .chain(value.map(|value| (parameter, value)))
+        .map(|(name, value)| format!("{name}={}", percent_encode(value)))
+        .collect();
+    format!("/fleet/v2/{route}?{}", parameters.join("&"))
+}

@@ -1,0 +1,54 @@
+//! `fleetctl list-endpoints [UNIT...]`: lists where running units listen (`Port=`).
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use client::Client;
+use fleet::v2::Endpoint;
+
+use crate::args::{ListEndpoints, OutputFormat};
+use crate::columns::{self, Column, Context};
+use crate::format::{machine_id, or_dash};
+use crate::output;
+use crate::similar_units::ensure_units_exist;
+use crate::unit_argument::parse_arguments;
+
+const COLUMNS: [Column<Endpoint>; 4] = [
+    Column {
+        name: "unit",
+        cell: |endpoint, _| endpoint.unit.clone(),
+    },
+    Column {
+        name: "endpoint",
+        cell: |endpoint, _| endpoint.host_and_port(),
+    },
+    Column {
+        name: "name",
+        cell: |endpoint, _| or_dash(&endpoint.port_name),
+    },
+    Column {
+        name: "machine",
+        cell: |endpoint, context| machine_id(&endpoint.machine_id, context.full),
+    },
+];
+
+pub(crate) async fn run(client: &Client, options: &ListEndpoints) -> anyhow::Result<ExitCode> {
+    let columns = columns::select(&COLUMNS, &options.fields)?;
+    let arguments = parse_arguments(&options.units);
+    ensure_units_exist(client, &arguments).await?;
+    let units: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
+    let endpoints = client.unit_endpoints(&units, options.port.as_deref()).await;
+    let endpoints = endpoints.context("Error retrieving endpoints")?;
+    if options.table.output == OutputFormat::Json {
+        output::print(&serde_json::to_string_pretty(&endpoints)?);
+    } else if !endpoints.is_empty() {
+        let context = Context {
+            full: options.table.full,
+            ..Context::default()
+        };
+        columns::print(&columns, &endpoints, &context, &options.table);
+    } else if !options.table.no_legend {
+        output::eprint("No endpoints; a running unit has one for each Port= in [X-Fleet]");
+    }
+    Ok(ExitCode::SUCCESS)
+}

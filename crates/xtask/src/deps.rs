@@ -23,7 +23,14 @@ const PACKAGES: [&str; 13] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 4] = ["nginx-light", "redis-server", "postgresql-15", "rpm"];
+const APPLICATIONS: [&str; 6] = [
+    "prometheus",
+    "jq",
+    "nginx-light",
+    "redis-server",
+    "postgresql-15",
+    "rpm",
+];
 
 /// The container engine, and what makes and serves an image for it.
 const CONTAINER_ENGINE: [&str; 3] = ["docker.io", "docker-registry", "busybox-static"];

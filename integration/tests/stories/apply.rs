@@ -72,7 +72,7 @@ const DEPLOY_GUIDE: &str = include_str!("../../../docs/guides/deploy.md");
 const CONNECT_GUIDE: &str = include_str!("../../../docs/guides/connect-services.md");
 
 /// Runs the commands in a section of a guide, in the directory of the unit files.
-fn run_commands(cluster: &Cluster, guide: &str, section: &str) -> Result<()> {
+pub(crate) fn run_commands(cluster: &Cluster, guide: &str, section: &str) -> Result<()> {
     let (_, text) = guide
         .split_once(&format!("## {section}\n"))
         .with_context(|| format!("the guide has no section {section}"))?;

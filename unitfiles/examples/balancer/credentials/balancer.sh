@@ -6,9 +6,9 @@ nginx="/usr/sbin/nginx -e stderr -c $CREDENTIALS_DIRECTORY/balancer.conf"
 # Writes a line such as "server 10.0.0.1:8081;" for each running web server. Fails if the cluster does
 # not answer or has none: nginx then keeps the servers that it has.
 find_servers() {
-    fleetctl --cluster "$CREDENTIALS_DIRECTORY/balancer.json" list-units 'web@*' \
-        --state running --no-legend --fields=unit,machine > units || return
-    sed 's|^web@\(.*\)\.service.*/\(.*\)$|server \2:808\1;|' units > found
+    fleetctl --cluster "$CREDENTIALS_DIRECTORY/balancer.json" list-endpoints 'web@*' \
+        --no-legend --fields=endpoint > endpoints || return
+    sed 's/.*/server &;/' endpoints > found
     test -s found
 }
 

@@ -1,0 +1,99 @@
+//! Jobs: their recorded runs, and what they do on their next machine.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use integration::{Cluster, wait_for};
+
+use crate::support::{ensure_failed_with, stories, wait_for_state, wait_until_moved};
+
+const STAMP: &str = "/var/lib/systemd/timers/stamp-backup.timer";
+
+fn job(command: &str) -> String {
+    format!("[Service]\nType=oneshot\nExecStart=/bin/sh -c '{command}'\n")
+}
+
+/// Waits until `fleetctl runs` lists these results and messages.
+fn wait_for_runs(cluster: &Cluster, unit: &str, expected: &[&str]) -> Result<()> {
+    wait_for(
+        &format!("{unit} to have the runs {expected:?}"),
+        Duration::from_secs(60),
+        || {
+            let table = cluster.fleetctl(&format!("runs --no-legend {unit}"));
+            let table = table.map_err(|error| error.to_string())?;
+            let results = table.lines().map(|line| {
+                let cells = line.split('\t').filter(|cell| !cell.is_empty());
+                Vec::from_iter(cells.skip(4)).join(" ")
+            });
+            results
+                .eq(expected.iter().copied())
+                .then_some(())
+                .ok_or(table)
+        },
+    )
+}
+
+/// Waits until a job is finished on a machine. Returns whether it has run there.
+fn has_run_on(cluster: &Cluster, unit: &str, machine: &str) -> Result<bool> {
+    wait_for(
+        &format!("{unit} to finish on {machine}"),
+        Duration::from_secs(60),
+        || match cluster.fleetctl(&format!("list-units --state finished --machine {machine}")) {
+            Ok(table) if table.contains(unit) => Ok(()),
+            other => Err(format!("{other:?}")),
+        },
+    )?;
+    Ok(cluster
+        .machine(machine)?
+        .read_file("/root/migrated")
+        .is_ok())
+}
+
+stories! {
+    jobs_continue_on_their_next_machine(3)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.fleetctl("cordon m1 m2")?;
+        cluster.start("migrate.service", &job("touch /root/migrated; echo first; echo on %H"))?;
+        cluster.start("prepare.service", &(job("echo on %H") + "RemainAfterExit=yes\n"))?;
+        cluster.write_unit("bad.service", &job("echo disk full; exit 3"))?;
+        ensure!(!cluster.try_fleetctl("start bad")?.status.success());
+        cluster.write_unit("long.service", &job("sleep infinity"))?;
+        cluster.fleetctl("start --no-block long")?;
+        let failure = "failed exit status 3: disk full";
+        wait_for_runs(cluster, "", &[failure, "running -", "succeeded on m3", "succeeded on m3"])?;
+        cluster.fleetctl("destroy bad")?;
+        ensure_failed_with(&cluster.try_fleetctl("runs bad")?, "does not exist")?;
+        cluster.fleetctl("submit bad")?;
+        wait_for_runs(cluster, "bad", &[])?;
+
+        // The timer last elapsed before a date that has passed, and m3 is lost before it catches up.
+        cluster.write_unit("backup.service", "[Service]\nExecStart=/bin/echo on %H\n")?;
+        let timer = "[Timer]\nOnCalendar=2020-01-01\nOnCalendar=2150-01-01\nPersistent=yes\n\
+                     AccuracySec=1ms\n[X-Fleet]\nMachineOf=backup.service\n";
+        cluster.fleetctl("load backup")?;
+        cluster.start("backup.timer", timer)?;
+        cluster.machine("m3")?.read(["touch", "--no-create", "--date=2019-01-01", STAMP])?;
+        cluster.machine("m3")?.read(["systemctl", "stop", "backup.timer"])?;
+        wait_for_state(cluster, "backup.timer", "inactive")?;
+        wait_for_runs(cluster, "backup.timer", &[])?;
+        // a repeated start changes nothing
+        cluster.fleetctl("start migrate")?;
+
+        cluster.fleetctl("uncordon m2")?;
+        cluster.machine("m3")?.kill()?;
+        wait_for_runs(cluster, "backup.timer", &["succeeded on m2"])?;
+        wait_for_runs(cluster, "long", &["running -", "lost -"])?;
+        wait_for_runs(cluster, "prepare", &["succeeded on m2", "succeeded on m3"])?;
+        ensure!(!has_run_on(cluster, "migrate.service", "m2")?);
+
+        cluster.fleetctl("stop long")?;
+        wait_for_runs(cluster, "long", &["failed signal 15", "lost -"])?;
+        cluster.fleetctl("uncordon m1")?;
+        cluster.fleetctl("drain m2")?;
+        wait_until_moved(cluster, "backup.timer", "m2")?;
+        ensure!(!has_run_on(cluster, "migrate.service", "m1")?);
+        cluster.fleetctl("restart migrate")?;
+        wait_for_runs(cluster, "migrate", &["succeeded on m1", "succeeded on m3"])?;
+        wait_for_runs(cluster, "backup", &["succeeded on m2"])
+    }
+}

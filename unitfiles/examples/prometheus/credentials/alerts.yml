@@ -1,0 +1,74 @@
+# "page": a service is down, or the cluster cannot repair itself. "ticket": it can wait until morning.
+# The rules aggregate the leader's metrics, so that an alert continues when the leader changes.
+groups:
+  - name: fleet
+    rules:
+      - alert: FleetUnitDown
+        expr: max by (unit) (fleet_cluster_unit_down)
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.unit }} should run and does not"
+          command: "fleetctl why {{ $labels.unit }}"
+
+      - alert: FleetUnitCrashing
+        expr: sum by (unit) (increase(fleet_agent_unit_restarts[10m])) > 3
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.unit }} keeps crashing"
+          command: "fleetctl journal {{ $labels.unit }}"
+
+      - alert: FleetNoLeader
+        expr: absent(fleet_cluster_machines)
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "No leader answers: units of lost machines are not replaced"
+          command: "fleetctl cluster status"
+
+      - alert: FleetMassFailure
+        expr: max(fleet_engine_mass_failure) == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "Many machines were lost at once, and their units wait"
+          command: "fleetctl list-machines"
+
+      - alert: FleetJobFailed
+        expr: max by (unit) (fleet_job_last_run_failed) == 1
+        labels: {severity: ticket}
+        annotations:
+          summary: "The last run of {{ $labels.unit }} failed"
+          command: "fleetctl runs {{ $labels.unit }}"
+
+      # Name your daily jobs here.
+      - alert: FleetJobOverdue
+        expr: time() - min by (unit) (fleet_job_last_success_timestamp_seconds{unit="backup.service"}) > 26 * 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.unit }} has not succeeded for 26 hours"
+          command: "fleetctl runs {{ $labels.unit }}"
+
+      - alert: FleetMachineDown
+        expr: up{job="fleet"} == 0 or fleet_member == 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.hostname }} is off or cannot reach the cluster"
+          command: "fleetctl cluster status"
+
+      - alert: FleetNoFailureTolerated
+        expr: max(fleet_store_tolerated_failures) == 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The cluster may stop taking changes when the next machine fails"
+          command: "fleetctl cluster status"
+
+      - alert: FleetBackupOverdue
+        expr: min(fleet_store_backup_age_seconds) > 25 * 3600
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "No machine has backed up the records for a day"
+          command: "journalctl -u fleet"

@@ -238,7 +238,11 @@ impl Leadership {
             RecordChange::Removal(machine, unit) => {
                 self.write_record(&(machine, unit), Some(records::Assignment::REMOVAL))
             }
-            RecordChange::ScheduleHeader(machine, header) => self.write_record(&machine, header),
+            RecordChange::ScheduleHeader(machine, header) => {
+                let epoch = self.epoch;
+                let header = header.map(|header| records::ScheduleHeader { epoch, ..header });
+                self.write_record(&machine, header)
+            }
             RecordChange::Target(unit, machine) => {
                 let target = machine.map(|machine| records::Target { machine });
                 self.write_record(&unit, target)

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{Fleet, Lab, Machine, wait_for};
 
 /// The working directory of fleetctl, with the unit files.
-const UNIT_FILES: &str = "/root/units";
+pub(crate) const UNIT_FILES: &str = "/root/units";
 
 /// The time limit for machines to join and for units to reach an expected state.
 const TIMEOUT: Duration = Duration::from_secs(120);

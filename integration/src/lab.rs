@@ -199,6 +199,11 @@ impl Lab {
         self.record.owner.is_none()
     }
 
+    /// The file with which a thread joins the lab's network (`setns`).
+    pub fn network_namespace(&self) -> String {
+        self.network().path()
+    }
+
     /// A command that runs on this host, but in the lab's network. It is killed when the lab is
     /// removed.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {

@@ -44,6 +44,7 @@ mod root;
 mod shell;
 mod ssh;
 mod wait;
+mod web_page;
 
 pub use cluster::{Backing, Cluster, Row};
 pub use etcd::Etcd;
@@ -54,3 +55,4 @@ pub use process::Process;
 pub use record::home;
 pub use ssh::Operator;
 pub use wait::wait_for;
+pub use web_page::{CHROMIUM_OPTIONS, WebPage};

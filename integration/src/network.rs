@@ -40,11 +40,16 @@ impl LabNetwork {
         self.ip("link set bridge up")
     }
 
+    /// The file of the namespace.
+    pub(crate) fn path(&self) -> String {
+        format!("/run/netns/{}", self.namespace)
+    }
+
     /// A command that runs in the namespace and in a control group.
     pub(crate) fn command(&self, cgroup: &Cgroup, program: impl AsRef<OsStr>) -> Command {
         let mut command = cgroup.command("nsenter");
         command
-            .arg(format!("--net=/run/netns/{}", self.namespace))
+            .arg(format!("--net={}", self.path()))
             .arg("--")
             .arg(program);
         command

@@ -68,6 +68,19 @@ impl AccessRules {
     }
 }
 
+/// Checks whether a caller may see the web page, and returns whether it offers actions. Each request that the
+/// page makes for the caller is checked like any other.
+///
+/// # Errors
+/// Describes what is missing.
+pub(crate) fn check_page(caller: &Caller) -> Result<bool, Denied> {
+    match caller {
+        Caller::Local | Caller::Machine(_) | Caller::Unencrypted => Ok(true),
+        Caller::User { role, .. } => Ok(*role >= Role::Operator),
+        Caller::Anonymous => Err(Denied::NoCertificate),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

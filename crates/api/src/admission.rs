@@ -26,10 +26,16 @@ const RESTORE: &str = "/fleet/v2/cluster/restore";
 /// What a response that continues with new events takes.
 const STREAM_BYTES: usize = 64 << 10;
 
+/// Marks a request as a part of another one that was admitted. Otherwise it could wait for that one.
+#[derive(Clone)]
+pub(super) struct Nested;
+
 /// Passes a request on when its client may have another one.
 pub(super) async fn limit(request: Request, next: Next) -> Response {
     let client = request.extensions().get::<Arc<ClientLimits>>().cloned();
-    let Some(client) = client.filter(|_| !UNLIMITED.contains(&request.uri().path())) else {
+    let is_exempt =
+        UNLIMITED.contains(&request.uri().path()) || request.extensions().get::<Nested>().is_some();
+    let Some(client) = client.filter(|_| !is_exempt) else {
         return next.run(request).await;
     };
     let is_read = *request.method() == Method::GET;

@@ -14,7 +14,7 @@ use super::error::ApiError;
 pub(super) struct Author(pub(super) Arc<str>);
 
 impl Author {
-    fn of(caller: Option<&Caller>) -> Self {
+    pub(super) fn of(caller: Option<&Caller>) -> Self {
         let name = match caller {
             Some(Caller::User { name, .. }) => name.clone(),
             Some(Caller::Machine(id)) => format!("root@{}", id.short()),

@@ -27,6 +27,7 @@ mod server;
 mod snapshot;
 mod v1;
 mod v2;
+mod web_page;
 mod worker;
 mod write_units;
 

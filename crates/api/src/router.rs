@@ -15,7 +15,7 @@ use members::Caller;
 use super::access::AccessRules;
 use super::error::ApiError;
 use super::routes::{self, Route};
-use super::{Api, admission, health, metrics};
+use super::{Api, admission, health, metrics, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
@@ -37,9 +37,12 @@ type MethodRoutes = MethodRouter<Arc<Api>>;
 
 /// Builds the router of the whole API.
 pub(super) fn router(api: Arc<Api>) -> Router {
+    let closing = api.closing.clone();
+    let routes = routes(api);
     // axum adds the `Allow` header after a router's own layers: only an outer router can remove it
     Router::new()
-        .fallback_service(routes(api))
+        .nest_service("/fleet/ui", web_page::router(routes.clone(), closing))
+        .fallback_service(routes)
         .layer(middleware::map_response(remove_allow_header))
         .layer(middleware::from_fn(admission::refuse_excess))
 }

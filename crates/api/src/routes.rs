@@ -121,7 +121,7 @@ fn v2() -> Vec<Route> {
 
         /// all machines with their hostnames, versions and cordons, also members that are off
         GET "/machines" Viewer => v2::machines::list;
-        /// the machine's units, and those that a drain leaves there
+        /// the machine's capacity, its units, and those that a drain leaves there
         GET "/machines/{id}" Viewer => v2::machines::get;
         /// cordons or drains a machine
         PUT "/machines/{id}/cordon" Operator => cordons::put;
@@ -170,6 +170,9 @@ fn v2() -> Vec<Route> {
 
         /// one JSON object for each event, on a line of its own, oldest first
         GET "/events" Viewer => events::list;
+        /// a number that changes with the cluster: `{"revision":812}`;
+        /// `after=812` waits up to 5 s for a change
+        GET "/revision" Viewer => v2::revision::get;
 
         /// journal entries of all machines, ordered by time
         POST "/journal" Viewer => journal::post;

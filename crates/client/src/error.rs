@@ -41,6 +41,9 @@ pub enum ClientError {
         /// What is wrong with the body.
         source: serde_json::Error,
     },
+    /// The server has sent options that do not form a unit file.
+    #[error(transparent)]
+    MalformedUnit(#[from] unitfile::ParseError),
     /// The request needs API v2, and the server is older.
     #[error("this command needs API v2, which this server does not support")]
     NoApiV2,

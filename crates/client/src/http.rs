@@ -112,8 +112,11 @@ impl Http {
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
+        extra_time: Duration,
     ) -> Result<Response<Incoming>, HttpError> {
-        let (_, response) = self.send(method, path, body, self.timeout).await?;
+        let (_, response) = self
+            .send(method, path, body, self.timeout + extra_time)
+            .await?;
         Ok(response)
     }
 

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `endpoint`, `connector`, `tls`, `servers`, `http` | from a URL to an HTTP response |
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
-//! | `v1`, `put_units`, `v2`, `cluster`, `credentials` | requests |
+//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `undo`, `page` | requests |
 //! | `events`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
 //! | `v1_status` | the status of units, assembled from API v1 |
 
@@ -23,13 +23,16 @@ mod events;
 mod http;
 mod inspect;
 mod journal;
+mod journal_entry;
 mod json_lines;
+mod page;
 mod put_units;
 mod reconnect;
 mod response;
 mod rollouts;
 mod servers;
 mod tls;
+mod undo;
 mod unit_file;
 mod unit_watch;
 mod v1;
@@ -43,10 +46,12 @@ pub use error::ClientError;
 pub use events::EventStream;
 pub use http::HttpError;
 pub use journal::{JournalItem, JournalStream};
+pub use journal_entry::JournalEntry;
 pub use put_units::put_error;
 pub use rollouts::RolloutWatch;
 pub use tls::{Credentials, TlsError, TlsOptions};
-pub use unit_file::{is_global, unit_file, unit_options};
+pub use undo::Undo;
+pub use unit_file::{is_global, unit_file, unit_options, version_file};
 pub use unit_watch::UnitWatch;
 
 /// Number of requests to send concurrently where API v1 needs one per unit.

@@ -32,6 +32,16 @@ impl Client {
         self.get(&path).await
     }
 
+    /// Lists the latest rollout of one service, or of each.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn rollouts(&self, service: Option<&str>) -> Result<Vec<Rollout>, ClientError> {
+        let query = service.map(|service| format!("?service={}", percent_encode(service)));
+        self.get(&format!("{ROLLOUTS}{}", query.unwrap_or_default()))
+            .await
+    }
+
     /// Follows the rollouts of these services.
     ///
     /// # Errors

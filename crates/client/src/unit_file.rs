@@ -1,6 +1,6 @@
 //! Unit files as the API transfers them: lists of options.
 
-use fleet::{Requirements, v1};
+use fleet::{Requirements, v1, v2};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption};
 
 /// The unit file of `unit`.
@@ -8,7 +8,19 @@ use unitfile::{ParseError, UnitFile, UnitName, UnitOption};
 /// # Errors
 /// If the options do not form a valid unit file.
 pub fn unit_file(unit: &v1::Unit) -> Result<UnitFile, ParseError> {
-    let options = unit.options.iter().map(|option| UnitOption {
+    from_options(&unit.options)
+}
+
+/// The unit file of `version`.
+///
+/// # Errors
+/// If the options do not form a valid unit file.
+pub fn version_file(version: &v2::UnitVersion) -> Result<UnitFile, ParseError> {
+    from_options(&version.options)
+}
+
+fn from_options(options: &[v1::UnitOption]) -> Result<UnitFile, ParseError> {
+    let options = options.iter().map(|option| UnitOption {
         section: option.section.clone(),
         name: option.name.clone(),
         value: option.value.clone(),

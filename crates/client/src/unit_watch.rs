@@ -1,6 +1,7 @@
 //! Watches the status of units: pushed by API v2, or polled with API v1.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use fleet::v2::{UnitStatus, WatchUnits};
 use http_body_util::BodyExt;
@@ -105,7 +106,12 @@ impl Client {
         let request_body = serde_json::to_vec(&request).unwrap_or_default();
         let response = self
             .http
-            .open_stream(Method::POST, "/fleet/v2/watch", Some(request_body))
+            .open_stream(
+                Method::POST,
+                "/fleet/v2/watch",
+                Some(request_body),
+                Duration::ZERO,
+            )
             .await?;
         match response.status() {
             StatusCode::OK => Ok(Some(response.into_body())),

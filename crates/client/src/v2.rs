@@ -1,6 +1,7 @@
 //! Requests of API v2. They fail with [`ClientError::NoApiV2`] on a server of fleet 1.0.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use fleet::v1::Machine;
 use fleet::v2::{
@@ -197,7 +198,10 @@ impl Client {
         path: &str,
         body: Option<Vec<u8>>,
     ) -> Result<Incoming, ClientError> {
-        let response = self.http.open_stream(method, path, body).await?;
+        let response = self
+            .http
+            .open_stream(method, path, body, Duration::ZERO)
+            .await?;
         let status = response.status();
         if status == StatusCode::OK {
             return Ok(response.into_body());

@@ -21,8 +21,8 @@ pub struct Resources {
 
 impl Resources {
     /// Whether both amounts are 0.
-    pub fn is_zero(self) -> bool {
-        self == Resources::default()
+    pub fn is_zero(&self) -> bool {
+        *self == Resources::default()
     }
 
     /// The sum of two amounts.

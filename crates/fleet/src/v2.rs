@@ -24,7 +24,7 @@ pub use cluster::{
 };
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use endpoint::Endpoint;
-pub use event::Event;
+pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{Cordon, LostMachine, MachineStatus, MachineSummary};

@@ -164,6 +164,8 @@ pub(crate) enum Command {
     /// Open a shell on a machine, or run a command there
     #[command(after_help = help::SSH_HELP)]
     Ssh(Ssh),
+    /// Open the web page of the cluster in a browser
+    Ui(crate::commands::ui::Options),
     /// Explain why a unit runs on its machine, or why it is pending
     #[command(after_help = help::WHY_HELP)]
     Why(Why),

@@ -34,6 +34,7 @@ mod ssh;
 mod status;
 mod stop_unload;
 mod submit;
+pub(crate) mod ui;
 mod uncordon;
 mod undo;
 mod unit_changes;
@@ -100,6 +101,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Status(options) => status::run(&cluster().await?, options).await,
         Command::Journal(options) => journal::run(&cluster().await?, options).await,
         Command::Ssh(options) => ssh::run(&cluster().await?, options).await,
+        Command::Ui(options) => ui::run(cluster().await?.client, options).await,
         Command::Why(options) => why::run(&cluster().await?.client, options).await,
         Command::Events(options) => events::run(&cluster().await?.client, options).await,
         Command::Cat(options) => cat::run(&cluster().await?.client, options).await,

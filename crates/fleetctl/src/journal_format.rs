@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use clap::ValueEnum;
+use client::JournalEntry;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use serde_json::{Map, Value};
 
 use crate::color::Color;
 use crate::escape;
@@ -109,16 +109,9 @@ pub(crate) struct Formatter {
     pub(crate) time_zone: TimeZone,
 }
 
-/// An entry of a journal.
-pub(crate) struct Entry {
-    /// The ID of the machine.
-    pub(crate) machine_id: String,
-    fields: Map<String, Value>,
-}
-
 impl Formatter {
     /// Formats an entry, given as a line of the API. Some modes omit entries without a message.
-    pub(crate) fn format(&self, line: &str, entry: &Entry) -> Vec<u8> {
+    pub(crate) fn format(&self, line: &str, entry: &JournalEntry) -> Vec<u8> {
         match self.mode {
             JournalMode::Json => format!("{}\n", without_machine(line)).into(),
             JournalMode::JsonSse => format!("data: {}\n\n", without_machine(line)).into(),
@@ -140,8 +133,8 @@ impl Formatter {
         format!("{}\n", escape::text(&String::from_utf8_lossy(message)))
     }
 
-    fn short(&self, entry: &Entry) -> Option<String> {
-        let message = printable(&entry.bytes("MESSAGE")?);
+    fn short(&self, entry: &JournalEntry) -> Option<String> {
+        let message = entry.message()?;
         let mut prefix = self.time(entry, self.mode.time_format()?);
         if let Some(host) = entry.text("_HOSTNAME") {
             prefix += &format!(" {host}");
@@ -171,7 +164,7 @@ impl Formatter {
     }
 
     /// The program or the unit that an entry belongs to.
-    fn identifier(&self, entry: &Entry) -> String {
+    fn identifier(&self, entry: &JournalEntry) -> String {
         let fields: &[&str] = match (self.names_unit, self.mode) {
             // messages of systemd about a unit name it in the field UNIT
             (true, _) => &["UNIT", "_SYSTEMD_UNIT"],
@@ -183,15 +176,15 @@ impl Formatter {
         texts.next().unwrap_or_else(|| "unknown".to_owned())
     }
 
-    fn verbose(&self, entry: &Entry) -> Vec<u8> {
+    fn verbose(&self, entry: &JournalEntry) -> Vec<u8> {
         let time = self.time(entry, "%a %Y-%m-%d %H:%M:%S%.6f %Z");
         let cursor = entry.text("__CURSOR").unwrap_or_default();
         let mut text = format!("{time} [{cursor}]\n");
         for (name, value) in entry
-            .all_fields()
+            .printable_fields()
             .filter(|(name, _)| !name.starts_with("__"))
         {
-            text += &format!("    {name}={}\n", printable(&value));
+            text += &format!("    {name}={value}\n");
         }
         if self.is_terminal {
             escape::text(&text).into_owned().into_bytes()
@@ -201,7 +194,7 @@ impl Formatter {
     }
 
     /// When the entry was logged; if that is unknown, when journald received it.
-    fn time(&self, entry: &Entry, format: &str) -> String {
+    fn time(&self, entry: &JournalEntry, format: &str) -> String {
         let micros = |fields: [&str; 2]| -> i64 {
             let mut texts = fields.iter().filter_map(|field| entry.text(field));
             texts.find_map(|text| text.parse().ok()).unwrap_or(0)
@@ -220,74 +213,6 @@ impl Formatter {
     }
 }
 
-impl Entry {
-    /// Parses a line of the API. `None` if it is malformed.
-    pub(crate) fn parse(line: &str) -> Option<Self> {
-        let mut fields: Map<String, Value> = serde_json::from_str(line).ok()?;
-        let machine_id = fields.remove("machineID")?.as_str()?.to_owned();
-        Some(Entry { machine_id, fields })
-    }
-
-    /// A field as text. `None` if the entry does not have it.
-    pub(crate) fn text(&self, name: &str) -> Option<String> {
-        let bytes = self.bytes(name)?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
-    }
-
-    fn bytes(&self, name: &str) -> Option<Cow<'_, [u8]>> {
-        values(self.fields.get(name)?).into_iter().next()
-    }
-
-    /// All fields, those that journald has added first. A field can have several values.
-    fn all_fields(&self) -> impl Iterator<Item = (&String, Cow<'_, [u8]>)> {
-        let is_address = |(name, _): &(&String, &Value)| name.starts_with("__");
-        let addresses = self.fields.iter().filter(is_address);
-        let others = self.fields.iter().filter(move |field| !is_address(field));
-        let all = addresses.chain(others);
-        all.flat_map(|(name, field)| values(field).into_iter().map(move |value| (name, value)))
-    }
-
-    fn pretty(&self) -> Vec<u8> {
-        // a map of JSON values can always be encoded
-        let mut text = serde_json::to_vec_pretty(&self.fields).unwrap_or_default();
-        text.push(b'\n');
-        text
-    }
-
-    fn export(&self) -> Vec<u8> {
-        let mut text = Vec::new();
-        for (name, value) in self.all_fields() {
-            text.extend(name.as_bytes());
-            let is_text = std::str::from_utf8(&value)
-                .is_ok_and(|text| !text.contains(|char: char| char.is_control() && char != '\t'));
-            if is_text {
-                text.push(b'=');
-            } else {
-                text.push(b'\n');
-                text.extend((value.len() as u64).to_le_bytes());
-            }
-            text.extend(&*value);
-            text.push(b'\n');
-        }
-        text.push(b'\n');
-        text
-    }
-}
-
-/// The values of a field. Each is a string, or a list of bytes if it is not text.
-fn values(field: &Value) -> Vec<Cow<'_, [u8]>> {
-    match field {
-        Value::String(text) => vec![Cow::Borrowed(text.as_bytes())],
-        Value::Array(items) if items.iter().all(Value::is_u64) => {
-            let bytes = items.iter().map(|item| item.as_u64()?.try_into().ok());
-            let bytes: Option<Vec<u8>> = bytes.collect();
-            bytes.map(Cow::Owned).into_iter().collect()
-        }
-        Value::Array(items) => items.iter().flat_map(values).collect(),
-        _ => Vec::new(),
-    }
-}
-
 /// The entry as journalctl prints it: the API adds the machine as the first field.
 fn without_machine(line: &str) -> Cow<'_, str> {
     let after_name = line.strip_prefix("{\"machineID\":\"");
@@ -295,58 +220,6 @@ fn without_machine(line: &str) -> Cow<'_, str> {
         Some((_, fields)) => format!("{{{fields}").into(),
         None => line.into(),
     }
-}
-
-/// A message without colors, or its size if it is not printable.
-fn printable(message: &[u8]) -> String {
-    let Ok(text) = std::str::from_utf8(message) else {
-        return blob(message.len());
-    };
-    let text = strip_sequences(text).replace('\t', "        ");
-    let line = text.strip_suffix('\n').unwrap_or(&text);
-    let line = line.strip_suffix('\r').unwrap_or(line);
-    if line.contains(|char: char| char.is_control() && char != '\n') {
-        blob(text.len())
-    } else {
-        line.to_owned()
-    }
-}
-
-fn blob(size: usize) -> String {
-    let mut unit = 1;
-    for letter in ["B", "K", "M"] {
-        if size < unit * 1024 {
-            let tenths = size * 10 / unit;
-            return match unit {
-                1 => format!("[{size}B blob data]"),
-                _ => format!("[{}.{}{letter} blob data]", tenths / 10, tenths % 10),
-            };
-        }
-        unit *= 1024;
-    }
-    format!("[{}M blob data]", size >> 20)
-}
-
-/// Removes colors and titles (ECMA-48: CSI and OSC sequences).
-fn strip_sequences(text: &str) -> String {
-    let mut stripped = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, sequence)) = rest.split_once('\x1b') {
-        stripped += before;
-        let end = match sequence.chars().next() {
-            Some('[') => sequence[1..].find(|char: char| ('@'..='~').contains(&char)),
-            Some(']') => sequence[1..].find('\x07'),
-            _ => None,
-        };
-        rest = match end {
-            Some(end) => &sequence[end + 2..],
-            None => {
-                stripped.push('\x1b');
-                sequence
-            }
-        };
-    }
-    stripped + rest
 }
 
 #[cfg(test)]
@@ -365,7 +238,7 @@ mod tests {
             has_colors: false,
             time_zone: TimeZone::UTC,
         };
-        let entry = Entry::parse(&line).unwrap();
+        let entry = JournalEntry::parse(&line).unwrap();
         String::from_utf8(formatter.format(&line, &entry)).unwrap()
     }
 

@@ -32,6 +32,9 @@ const APPLICATIONS: [&str; 6] = [
     "rpm",
 ];
 
+/// The browser in which the web page is tested.
+const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
+
 /// The container engine, and what makes and serves an image for it.
 const CONTAINER_ENGINE: [&str; 3] = ["docker.io", "docker-registry", "busybox-static"];
 
@@ -55,6 +58,14 @@ pub(crate) fn ensure() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_applications() -> Result<()> {
     ensure_installed(&APPLICATIONS)
+}
+
+/// Installs missing packages of the browser.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_browser() -> Result<()> {
+    ensure_installed(&BROWSER)
 }
 
 /// Installs missing packages of the container engine that `cargo xtask test --all` uses.

@@ -172,13 +172,14 @@ fn run_stories(all: bool) -> Result<()> {
         "tests on real machines need root; skip them with --no-lab"
     );
     deps::ensure_applications()?;
+    deps::ensure_browser()?;
     let skipped = if all {
         deps::ensure_container_engine()?;
         deps::ensure_releases()?;
         previous_release::build()?;
         ""
     } else {
-        "--skip ::on_etcd --skip container_engine:: --skip upgrades::"
+        "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster::"
     };
     // with more, leases of machines expire by mistake
     let threads = waiting_threads(2);

@@ -55,4 +55,5 @@ mod unit_lifecycle;
 mod unit_syntax;
 mod unit_types;
 mod upgrades;
+mod web_page;
 mod wrong_clock;

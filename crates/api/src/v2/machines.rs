@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use fleet::v2::{self, MachineStatus, MachineSummary};
-use fleet::{Cluster, MachineId};
+use fleet::{Cluster, MachineId, Resources};
 use registry::RecordKind;
 
 use crate::Api;
@@ -81,7 +81,18 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
     }
     let units = cluster.targets.iter().filter(|(_, machine)| *machine == id);
     let drain_blocked = explainer.drain_blocked(id).into_iter();
+    let assigned = cluster.schedule.get(id).into_iter().flatten();
+    let reserved = assigned
+        .filter(|(unit, _)| !unit.is_template())
+        .filter_map(|(unit, _)| cluster.units.get(unit)?.requirements.as_ref())
+        .fold(Resources::default(), |sum, it| sum.plus(it.reservation));
     Some(MachineStatus {
+        capacity: cluster
+            .machines
+            .get(id)
+            .map(|it| it.capacity)
+            .unwrap_or_default(),
+        reserved,
         machine_id: id.to_string(),
         primary_ip: address(cluster, id),
         live,

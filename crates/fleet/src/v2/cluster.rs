@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::is_zero;
+use super::{MachineSummary, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -169,6 +169,19 @@ pub struct Member {
     /// How many writes the machine's copy is behind the leader.
     #[serde(skip_serializing_if = "is_zero")]
     pub lag: u64,
+}
+
+impl Member {
+    /// What identifies a member.
+    pub fn summary(&self) -> MachineSummary {
+        let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
+        MachineSummary {
+            machine_id: self.machine_id.clone(),
+            hostname: self.hostname.clone(),
+            primary_ip: host.trim_matches(['[', ']']).to_owned(),
+            ..MachineSummary::default()
+        }
+    }
 }
 
 /// The part of a machine in the replicated store.

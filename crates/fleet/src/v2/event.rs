@@ -31,6 +31,13 @@ pub struct Event {
     pub reason: String,
 }
 
+/// A state of the cluster's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revision {
+    /// Changes whenever a unit, a machine or the list of events does.
+    pub revision: i64,
+}
+
 // serde passes references.
 #[allow(clippy::trivially_copy_pass_by_ref)]
 fn is_one(count: &usize) -> bool {

@@ -75,6 +75,34 @@ pub struct MachineFit {
     pub refusals: Vec<Refusal>,
 }
 
+impl MachineFit {
+    /// Whether the machine has the unit or could run it, and if not, why.
+    pub fn status(&self) -> String {
+        if self.scheduled {
+            return "scheduled".to_owned();
+        }
+        if self.refusals.is_empty() {
+            return if self.failed {
+                "eligible, but the unit kept failing there".to_owned()
+            } else {
+                "eligible".to_owned()
+            };
+        }
+        let reasons: Vec<&str> = self
+            .refusals
+            .iter()
+            .map(|refusal| refusal.reason.as_str())
+            .collect();
+        reasons.join("; ")
+    }
+
+    /// What an operator can do so that the machine may run the unit.
+    pub fn remedy(&self) -> String {
+        let remedies = self.refusals.iter().map(|refusal| refusal.remedy.as_str());
+        remedies.collect::<Vec<_>>().join(" and ")
+    }
+}
+
 /// A reason why a machine may not run the unit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(default)]

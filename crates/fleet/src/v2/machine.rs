@@ -6,6 +6,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 use super::is_zero;
+use crate::Resources;
 
 /// Keeps new units off a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -110,4 +111,10 @@ pub struct MachineStatus {
     /// or they are sticky.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub drain_blocked: BTreeMap<String, String>,
+    /// The memory and CPU that the machine has.
+    #[serde(skip_serializing_if = "Resources::is_zero")]
+    pub capacity: Resources,
+    /// The memory and CPU that its units reserve.
+    #[serde(skip_serializing_if = "Resources::is_zero")]
+    pub reserved: Resources,
 }

@@ -70,15 +70,10 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
         .iter()
         .find(|fit| fit.machine_id == explanation.closest_machine_id);
     if let Some(fit) = closest {
-        let remedies: Vec<&str> = fit
-            .refusals
-            .iter()
-            .map(|refusal| refusal.remedy.as_str())
-            .collect();
         text += &format!(
             "Closest machine: {}; remedy: {}.\n",
             machine(fit, full),
-            remedies.join(" and ")
+            fit.remedy()
         );
     }
     text + &table::render(&machine_rows(&explanation.machines, full))
@@ -190,7 +185,7 @@ fn format_claim(unit: &str, claim: &FenceClaim, full: bool) -> String {
 fn machine_rows(machines: &[MachineFit], full: bool) -> Vec<Vec<String>> {
     let mut groups: BTreeMap<String, Vec<&MachineFit>> = BTreeMap::new();
     for fit in machines {
-        groups.entry(machine_status(fit)).or_default().push(fit);
+        groups.entry(fit.status()).or_default().push(fit);
     }
     let mut by_first_machine: Vec<(String, Vec<&MachineFit>)> = groups.into_iter().collect();
     by_first_machine.sort_by(|(_, a), (_, b)| a[0].machine_id.cmp(&b[0].machine_id));
@@ -203,26 +198,6 @@ fn machine_rows(machines: &[MachineFit], full: bool) -> Vec<Vec<String>> {
         rows.push(vec![name, unit_range(&group), status]);
     }
     rows
-}
-
-/// Whether a machine has the unit or could run it, and if not, why.
-fn machine_status(fit: &MachineFit) -> String {
-    if fit.scheduled {
-        return "scheduled".to_owned();
-    }
-    if fit.refusals.is_empty() {
-        return if fit.failed {
-            "eligible, but the unit kept failing there".to_owned()
-        } else {
-            "eligible".to_owned()
-        };
-    }
-    let reasons: Vec<&str> = fit
-        .refusals
-        .iter()
-        .map(|refusal| refusal.reason.as_str())
-        .collect();
-    reasons.join("; ")
 }
 
 /// The lowest and the highest number of units on these machines.

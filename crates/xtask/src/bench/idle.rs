@@ -1,13 +1,16 @@
 //! `bench idle`: processor time and memory of fleetd when nothing changes.
 
+use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use integration::{Cluster, Machine};
+use integration::{CHROMIUM_OPTIONS, Cluster, Fleet, Machine};
 
 use super::cpu::{cpu_time, resident_memory};
+use crate::build::{Profile, build_fleet};
+use crate::deps;
 
 /// Options of `cargo xtask bench idle`.
 #[derive(Args)]
@@ -18,6 +21,9 @@ pub(crate) struct Options {
     /// Duration of the measurement in seconds
     #[arg(long, default_value_t = 60)]
     seconds: u64,
+    /// Measure again with the web page open in this many browsers
+    #[arg(long, default_value_t = 3)]
+    browsers: usize,
 }
 
 /// Starts the units, waits until the cluster is idle, and measures.
@@ -29,8 +35,42 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     )?;
     let names: Vec<String> = (1..=options.units).map(|n| format!("idle@{n}")).collect();
     cluster.fleetctl(&format!("start {}", names.join(" ")))?;
-    sleep(Duration::from_secs(5));
+    measure(cluster, options, "")?;
+    if options.browsers == 0 {
+        return Ok(());
+    }
+    deps::ensure_browser()?;
+    let mut page = cluster.web_page(
+        &Fleet::from_folder(build_fleet(Profile::Release)?)?,
+        "alice",
+        "viewer",
+    )?;
+    for number in 0..options.browsers {
+        let profile = cluster.lab.folder().join(format!("browser{number}"));
+        let mut browser = cluster.lab.command("chromium");
+        // the port keeps a headless browser running; it ends with the lab
+        browser
+            .args(CHROMIUM_OPTIONS)
+            .arg("--remote-debugging-port=0");
+        browser
+            .arg(format!("--user-data-dir={}", profile.display()))
+            .arg(page.next_link()?);
+        browser
+            .stderr(Stdio::null())
+            .spawn()
+            .context("starting chromium")?;
+    }
+    // printed when the last browser has opened the page
+    page.next_link()?;
+    measure(
+        cluster,
+        options,
+        &format!(", the web page open in {} browsers", options.browsers),
+    )
+}
 
+fn measure(cluster: &Cluster, options: &Options, condition: &str) -> Result<()> {
+    sleep(Duration::from_secs(5));
     println!("Measuring for {} s", options.seconds);
     let times_before: Vec<Duration> = cluster
         .lab
@@ -41,7 +81,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     let duration = Duration::from_secs(options.seconds);
     sleep(duration);
     println!(
-        "\n{} units on three machines, idle for {} s",
+        "\n{} units on three machines, idle for {} s{condition}",
         options.units, options.seconds
     );
     for (machine, time_before) in cluster.lab.machines().iter().zip(times_before) {

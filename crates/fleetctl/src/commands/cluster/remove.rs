@@ -23,22 +23,11 @@ pub(super) async fn run(client: &Client, options: &RemoveMember) -> anyhow::Resu
 
 /// Finds the ID of a member.
 fn find(members: &[Member], text: &str) -> anyhow::Result<String> {
-    let members: Vec<MachineSummary> = members.iter().map(summary).collect();
+    let members: Vec<MachineSummary> = members.iter().map(Member::summary).collect();
     match machines::select(&members, text) {
         Err(error) if error.is::<NotFound>() => {
             bail!("no member matches {text:?}; see \"fleetctl cluster status\"")
         }
         found => Ok(found?.machine_id.clone()),
-    }
-}
-
-/// What identifies a member.
-pub(super) fn summary(member: &Member) -> MachineSummary {
-    let host = member.address.rsplit_once(':').map_or("", |(host, _)| host);
-    MachineSummary {
-        machine_id: member.machine_id.clone(),
-        hostname: member.hostname.clone(),
-        primary_ip: host.trim_matches(['[', ']']).to_owned(),
-        ..MachineSummary::default()
     }
 }

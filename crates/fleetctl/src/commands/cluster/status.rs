@@ -5,7 +5,6 @@ use client::Client;
 use fleet::v2::{ClusterStatus, Member, StoreRole};
 
 use super::releases;
-use super::remove::summary;
 use crate::args::{ClusterStatus as Options, OutputFormat};
 use crate::{format, output, table};
 
@@ -13,7 +12,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let response = client.cluster_status().await;
     let status = response.context("Unable to get the state of the cluster")?;
     // without a leader this is the only source of the names
-    format::use_machine_names(status.members.iter().map(summary).collect());
+    format::use_machine_names(status.members.iter().map(Member::summary).collect());
     output::print(&match options.output {
         OutputFormat::Json => serde_json::to_string_pretty(&status)?,
         OutputFormat::Text => describe(&status, options.full),

@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use jiff::tz::TimeZone;
 
 use crate::args::Journal;
-use crate::journal_format::{Entry, Formatter};
+use crate::journal_format::Formatter;
 use crate::{color, output};
 
 /// Prints the entries of all machines.
@@ -79,7 +79,7 @@ impl Printer {
     }
 
     fn format(&mut self, line: &str) -> Vec<u8> {
-        let Some(entry) = Entry::parse(line) else {
+        let Some(entry) = client::JournalEntry::parse(line) else {
             return Vec::new();
         };
         let mut text = self.note_boot(&entry);
@@ -89,7 +89,7 @@ impl Printer {
 
     /// The note that journalctl prints between the entries of two boots. Boots of several machines
     /// overlap.
-    fn note_boot(&mut self, entry: &Entry) -> Vec<u8> {
+    fn note_boot(&mut self, entry: &client::JournalEntry) -> Vec<u8> {
         if self.has_several_machines || !self.formatter.mode.has_notes() {
             return Vec::new();
         }

@@ -1,0 +1,108 @@
+//! What operators can do. A `GET` shows the consequences and the equivalent command; only a `POST` to the
+//! same address changes the cluster.
+
+pub(crate) mod machine;
+mod restart;
+pub(crate) mod unit;
+
+use axum::http::StatusCode;
+use axum::response::Redirect;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::Visit;
+use crate::error::{Error, Result};
+use crate::page::{Page, Section};
+use crate::widgets::command;
+
+/// A command of `fleetctl` that the page offers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Action {
+    Start,
+    Stop,
+    Restart,
+    Move,
+    Undo,
+    Cordon,
+    Drain,
+    Uncordon,
+}
+
+impl Action {
+    /// The text of its button.
+    pub(crate) fn label(self) -> String {
+        format!("{self:?}")
+    }
+
+    /// The name of the command, which is also the end of the address.
+    fn name(self) -> String {
+        self.label().to_lowercase()
+    }
+
+    /// Returns to the view at `path`, which confirms the request.
+    fn requested(self, path: &str) -> Redirect {
+        Redirect::to(&format!("{path}?requested={}", self.name()))
+    }
+}
+
+/// The fields of all forms.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Fields {
+    /// The machine of a move, or the version of an undo.
+    to: String,
+    /// The reason of a cordon.
+    reason: String,
+}
+
+impl Fields {
+    fn parse(body: &str) -> Result<Self> {
+        serde_urlencoded::from_str(body)
+            .map_err(|error| Error::new(StatusCode::BAD_REQUEST, format!("Invalid form: {error}")))
+    }
+}
+
+/// The buttons of the unit or machine at `path`. Viewers get none.
+pub(crate) fn buttons(visit: &Visit, path: &str, actions: &[Action]) -> Markup {
+    html! {
+        @if visit.is_operator {
+            div.actions { @for action in actions { a.button href={ (path) "/" (action.name()) } { (action.label()) } } }
+        }
+    }
+}
+
+/// Tells a viewer at once what the API would answer after the confirmation.
+fn check_role(visit: &Visit) -> Result<()> {
+    let message = format!(
+        "{} has the role viewer; actions need the role operator.",
+        visit.user
+    );
+    visit
+        .is_operator
+        .then_some(())
+        .ok_or(Error::new(StatusCode::FORBIDDEN, message))
+}
+
+/// Asks for a confirmation. `arguments` are those of the command, `back` is the view to return to.
+fn confirmation(
+    section: Section,
+    action: Action,
+    arguments: &[&str],
+    back: &str,
+    consequences: &Markup,
+) -> Page {
+    let title = format!("{} {}", action.label(), arguments.join(" to "));
+    let body = html! {
+        h1 { (title) "?" }
+        section.narrow {
+            form method="post" {
+                (consequences)
+                h2 { "Command line" }
+                p { (command(&action.name(), arguments)) }
+                div.actions { button.primary { (action.label()) } a.button href=(back) { "Cancel" } }
+            }
+        }
+    };
+    Page::new(section, title, body).without_updates()
+}

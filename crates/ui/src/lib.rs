@@ -1,0 +1,67 @@
+//! The web page of the cluster, which `fleetctl ui` passes on to a browser.
+//!
+//! The page is a client of the HTTP API. It sends its requests as the user who looks at it, so it can
+//! show and change only what that user's `fleetctl` can. `maud` escapes every text.
+//!
+//! | file | content |
+//! |---|---|
+//! | `pages/` | one file for each view |
+//! | `actions/` | what an operator can do: first the consequences, then the request |
+//! | `unit_row`, `unit_view`, `machine_index` | the answers of the API, arranged for the views |
+//! | `layout`, `widgets`, `paging`, `links`, `diff`, `simulation` | what the views share |
+//! | `live`, `assets/live.js` | updates without a reload |
+
+mod actions;
+mod diff;
+mod error;
+mod layout;
+mod links;
+mod live;
+mod machine_index;
+mod page;
+mod pages;
+mod paging;
+mod simulation;
+mod unit_row;
+mod unit_view;
+mod visit;
+mod widgets;
+
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::{MethodRouter, get};
+use axum::{Router, middleware};
+
+pub use visit::Visit;
+
+/// Returns the routes of the page. Each request must have a [`Visit`] as an extension.
+pub fn router() -> Router {
+    use pages::{events, home, journal, machine, machines, rollouts, unit, units};
+    let unit_action = get(actions::unit::propose).post(actions::unit::perform);
+    let machine_action = get(actions::machine::propose).post(actions::machine::perform);
+    let style = asset("text/css", include_str!("../assets/style.css"));
+    let script = asset("text/javascript", include_str!("../assets/live.js"));
+    let icon = asset("image/svg+xml", include_str!("../assets/icon.svg"));
+    Router::new()
+        .route("/", get(home::get))
+        .route("/units", get(units::get))
+        .route("/units/{name}", get(unit::get))
+        .route("/units/{name}/journal", get(journal::get))
+        .route("/units/{name}/journal/follow", get(journal::follow))
+        .route("/units/{name}/{action}", unit_action)
+        .route("/machines", get(machines::get))
+        .route("/machines/{name}", get(machine::get))
+        .route("/machines/{name}/what-if", get(machine::what_if))
+        .route("/machines/{name}/{action}", machine_action)
+        .route("/rollouts", get(rollouts::get))
+        .route("/events", get(events::get))
+        .route("/changes", get(live::changes))
+        .route("/style.css", style)
+        .route("/live.js", script)
+        .route("/icon.svg", icon)
+        .fallback(async || error::Error::no_such_page())
+        .layer(middleware::from_fn(layout::render))
+}
+
+fn asset(content_type: &'static str, content: &'static str) -> MethodRouter {
+    get(move || async move { ([(CONTENT_TYPE, content_type)], content) })
+}

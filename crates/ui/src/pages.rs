@@ -1,0 +1,11 @@
+//! The views. Each handler reads from the API, then renders without further I/O.
+
+pub(crate) mod events;
+pub(crate) mod home;
+pub(crate) mod journal;
+pub(crate) mod machine;
+pub(crate) mod machines;
+pub(crate) mod rollouts;
+pub(crate) mod store;
+pub(crate) mod unit;
+pub(crate) mod units;

@@ -1,0 +1,200 @@
+//! `/`: is anything wrong, what is moving, what has changed lately, and may another machine fail?
+
+use axum::Extension;
+use fleet::text::{names, unit_count};
+use fleet::v1;
+use fleet::v2::{ClusterStatus, Orphan, Rollout};
+use maud::{Markup, html};
+
+use super::machines::{self, Tile};
+use super::{events, rollouts, store};
+use crate::Visit;
+use crate::error::Result;
+use crate::links::unit_link;
+use crate::machine_index::MachineIndex;
+use crate::page::{Page, Section};
+use crate::paging::more;
+use crate::unit_row::{self, UnitRow};
+use crate::widgets::{Health, ago, command, count, excerpt};
+
+/// Entries of one kind that a list shows.
+const LISTED: usize = 6;
+/// Machines that the map shows, those with problems first.
+const MAPPED: usize = 12;
+/// How many seconds a failed rollout counts as a problem.
+const RECENT_ROLLOUT: u64 = 86_400;
+
+/// Entries of a list. Only the first ones of each kind are rendered.
+#[derive(Default)]
+struct Findings {
+    count: usize,
+    groups: Vec<Markup>,
+}
+
+impl Findings {
+    /// Adds entries of one kind. `address` is the view that has all of them.
+    fn add<T>(
+        &mut self,
+        items: impl Iterator<Item = T>,
+        address: Option<&str>,
+        render: impl Fn(&T) -> Markup,
+    ) {
+        let items: Vec<T> = items.collect();
+        self.count += items.len();
+        self.groups.push(html! {
+            @for item in items.iter().take(LISTED) { li { (render(item)) } }
+            @if items.len() > LISTED { li { (more(items.len(), LISTED, address)) } }
+        });
+    }
+
+    fn list(&self, empty: &str) -> Markup {
+        html! {
+            @if self.count == 0 { p.muted { (empty) } } @else { ul.list { @for group in &self.groups { (group) } } }
+        }
+    }
+}
+
+/// The state of the whole cluster.
+struct Overview<'a> {
+    units: &'a [UnitRow<'a>],
+    machines: &'a MachineIndex,
+    rollouts: &'a [Rollout],
+    now: u64,
+}
+
+pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
+    let Visit { client, now, .. } = &visit;
+    let latest = [("lines", LISTED.to_string())];
+    let (statuses, machines, rollouts, events) = tokio::try_join!(
+        client.unit_statuses(),
+        MachineIndex::read(client),
+        client.rollouts(None),
+        client.events(&latest),
+    )?;
+    let (orphans, duplicates) = tokio::try_join!(client.orphans(), client.duplicate_machines())?;
+    // machines without certificates are no members of anything
+    let status = client.cluster_status().await.ok();
+    let units = unit_row::rows(&statuses, *now);
+    let overview = Overview {
+        units: &units,
+        machines: &machines,
+        rollouts: &rollouts,
+        now: *now,
+    };
+    let mut problems = overview.problems();
+    add_cluster_problems(&mut problems, status.as_ref(), &orphans, &duplicates);
+    let (health, title) = match problems.count {
+        0 => (Health::Good, "No problems".to_owned()),
+        number => (Health::Bad, count(number, "problem")),
+    };
+    let tiles = machines::tiles(&machines, &units);
+    let body = html! {
+        div.title { h1.verdict.(health.class()) { (title) } p.muted { (overview.totals()) } }
+        @if problems.count > 0 { section #problems aria-label="Problems" { (problems.list("")) } }
+        @if statuses.is_empty() {
+            section { p { "The cluster has no units yet. Start a directory of unit files with " (command("apply", &["DIR"])) "." } }
+        }
+        div.columns {
+            div {
+                section #progress { h2 { "In progress" } (overview.progress(&tiles).list("No unit is starting, stopping or moving.")) }
+                section #tolerance { h2 { "Fault tolerance" } (store::tolerance(status.as_ref(), &machines)) }
+            }
+            section #events {
+                div.heading { h2 { "Latest changes" } a href="/events" { "All events" } }
+                (events::list(&events, &machines))
+            }
+        }
+        div.heading { h2 { "Machines" } a href="/machines" { "All machines" } }
+        (machines::map(&tiles[..tiles.len().min(MAPPED)]))
+        (more(tiles.len(), MAPPED, Some("/machines")))
+    };
+    Ok(Page::new(Section::Overview, title, body))
+}
+
+impl Overview<'_> {
+    fn totals(&self) -> String {
+        let running = self.units.iter().filter(|unit| unit.health == Health::Good);
+        let online = self.machines.iter().filter(|machine| machine.summary.live);
+        let machines = count(self.machines.iter().len(), "machine");
+        format!(
+            "{} running, {} of {machines} online",
+            unit_count(running.count()),
+            online.count()
+        )
+    }
+
+    fn problems(&self) -> Findings {
+        let mut problems = Findings::default();
+        let lost = self.machines.iter().filter(|machine| !machine.summary.live);
+        problems.add(lost, Some("/machines"), |machine| {
+            html! { (machine.badge()) " " b { (machine.link()) } " " (machines::absence(machine, self.now)) }
+        });
+        let units = self.units.iter().filter(|unit| unit.health.is_problem());
+        problems.add(units, Some("/units?state=problem"), |unit| self.unit(unit));
+        let is_recent = |rollout: &Rollout| self.now.saturating_sub(rollout.time) < RECENT_ROLLOUT;
+        let failed = self
+            .rollouts
+            .iter()
+            .filter(|it| it.failure.is_some() && is_recent(it));
+        problems.add(failed, Some("/rollouts"), |it| {
+            rollouts::summary(it, self.machines, self.now)
+        });
+        problems
+    }
+
+    fn progress(&self, tiles: &[Tile<'_>]) -> Findings {
+        let mut progress = Findings::default();
+        let active = self.rollouts.iter().filter(|it| rollouts::is_active(it));
+        progress.add(active, Some("/rollouts"), |it| {
+            rollouts::summary(it, self.machines, self.now)
+        });
+        let draining = tiles.iter().filter(|tile| tile.units_to_drain() > 0);
+        progress.add(draining, Some("/machines"), |tile| {
+            html! { (Health::Busy.badge("draining")) " " b { (tile.machine.link()) } " " (unit_count(tile.units_to_drain())) " left" }
+        });
+        let units = self.units.iter().filter(|unit| unit.health == Health::Busy);
+        progress.add(units, Some("/units?state=changing"), |unit| self.unit(unit));
+        progress
+    }
+
+    fn unit(&self, unit: &UnitRow<'_>) -> Markup {
+        html! {
+            (unit.badge()) " " b { (unit_link(unit.name)) }
+            @if !unit.machine.is_empty() { " on " (self.machines.link(unit.machine)) }
+            " " (ago(unit.since, self.now))
+            p.reason { (excerpt(unit.reason)) }
+        }
+    }
+}
+
+/// Adds the problems that belong to no unit and to no machine of the cluster.
+fn add_cluster_problems(
+    problems: &mut Findings,
+    status: Option<&ClusterStatus>,
+    orphans: &[Orphan],
+    duplicates: &[v1::Machine],
+) {
+    let etcd = status.iter().flat_map(|status| &status.etcd_problems);
+    problems.add(
+        etcd,
+        None,
+        |problem| html! { (Health::Warning.badge("etcd")) " " (problem) },
+    );
+    let members = status.iter().flat_map(|status| &status.members);
+    problems.add(members.filter(|member| member.behind), None, |member| {
+        html! { (Health::Bad.badge("behind")) " The store of " (member.hostname) " does not keep up. Its disk may be full." }
+    });
+    let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
+    problems.add(orphans.iter().take(1), None, |_| {
+        html! {
+            (Health::Warning.badge("orphaned")) " " (names(&orphans))
+            p.reason { "The cluster's store has lost running units. " (command("import --from-machines", &[])) " writes them back." }
+        }
+    });
+    problems.add(duplicates.iter(), None, |machine| {
+        html! {
+            (Health::Bad.badge("duplicate")) " " (machine.primary_ip)
+            p.reason { "Another machine has the ID " (machine.id) ". Give this one a new /etc/machine-id." }
+        }
+    });
+}

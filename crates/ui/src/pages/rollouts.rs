@@ -1,0 +1,124 @@
+//! `/rollouts`: the latest update of each service, those in progress first.
+
+use std::cmp::Reverse;
+
+use axum::Extension;
+use axum::extract::Query;
+use fleet::format_time_span;
+use fleet::rollout::RolloutPhase;
+use fleet::v2::{Rollout, RolloutUnit};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::Visit;
+use crate::error::Result;
+use crate::links::unit_link;
+use crate::machine_index::MachineIndex;
+use crate::page::{Page, Section};
+use crate::paging::{self, more};
+use crate::unit_row::{is_template, natural_order};
+use crate::widgets::{Health, ago, command, excerpt, table, version};
+
+const PAGE_SIZE: usize = 20;
+/// Targets that are listed for each rollout, those that are being updated first.
+const LISTED: usize = 12;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Parameters {
+    page: usize,
+}
+
+pub(crate) async fn get(
+    Extension(visit): Extension<Visit>,
+    Query(parameters): Query<Parameters>,
+) -> Result<Page> {
+    let (mut rollouts, machines) = tokio::try_join!(
+        visit.client.rollouts(None),
+        MachineIndex::read(&visit.client)
+    )?;
+    rollouts.sort_by_key(|rollout| Reverse((is_active(rollout), rollout.time)));
+    let (shown, pages) = paging::page(&rollouts, PAGE_SIZE, parameters.page, "/rollouts");
+    let body = html! {
+        h1 { "Rollouts" }
+        @if shown.is_empty() {
+            section { p.muted { "No rollouts. " (command("apply", &["DIR"])) " starts one when the file of a running unit has changed." } }
+        }
+        @for rollout in shown { section { (summary(rollout, &machines, visit.now)) (details(rollout, &machines)) } }
+        (pages)
+    };
+    Ok(Page::new(Section::Rollouts, "Rollouts", body))
+}
+
+pub(crate) fn is_active(rollout: &Rollout) -> bool {
+    !matches!(
+        rollout.state.parse(),
+        Ok(RolloutPhase::Succeeded | RolloutPhase::Failed)
+    )
+}
+
+/// The units of a rollout without the template, which does not run.
+fn targets(rollout: &Rollout) -> Vec<&RolloutUnit> {
+    rollout
+        .units
+        .iter()
+        .filter(|unit| !is_template(&unit.name))
+        .collect()
+}
+
+/// Says who has started a rollout, how far it is, and why it has failed.
+pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> Markup {
+    let badge = match rollout.state.parse() {
+        Ok(RolloutPhase::Succeeded) => Health::Good.badge("rolled out"),
+        Ok(RolloutPhase::Failed) => Health::Warning.badge("withdrawn"),
+        Ok(RolloutPhase::Restoring) => Health::Warning.badge("restoring"),
+        _ => Health::Busy.badge("rolling out"),
+    };
+    let targets = targets(rollout);
+    let updated = targets
+        .iter()
+        .filter(|unit| health(unit) == Health::Good)
+        .count();
+    html! {
+        (badge) " " b { (unit_link(&rollout.service)) }
+        @if let Some(unit) = targets.first() { " version " (version(&unit.to)) }
+        @if !rollout.author.is_empty() { " by " (rollout.author) }
+        " " (ago(rollout.time, now))
+        @if let Some(failure) = &rollout.failure {
+            p.reason {
+                (unit_link(&failure.unit))
+                @if !failure.machine_id.is_empty() { " on " (machines.link(&failure.machine_id)) }
+                ": " (excerpt(&failure.reason))
+            }
+        } @else if is_active(rollout) {
+            progress max=(targets.len()) value=(updated) aria-label="Updated units" {}
+            p.reason {
+                (updated) " of " (targets.len()) " updated; each must run for " (format_time_span(rollout.settle_seconds))
+            }
+        }
+    }
+}
+
+fn details(rollout: &Rollout, machines: &MachineIndex) -> Markup {
+    let mut targets = targets(rollout);
+    targets.sort_by_key(|unit| (health(unit), natural_order(&unit.name)));
+    let rows = targets.iter().take(LISTED).map(|unit| {
+        let versions = html! { (version(&unit.from)) " → " (version(&unit.to)) };
+        [
+            unit_link(&unit.name),
+            health(unit).badge(&unit.state),
+            machines.link(&unit.machine_id),
+            versions,
+        ]
+    });
+    html! { (table(["Unit", "State", "Machine", "Version"], rows, "")) (more(targets.len(), LISTED, None)) }
+}
+
+fn health(unit: &RolloutUnit) -> Health {
+    match unit.state.as_str() {
+        "pending" | "restored" => Health::Warning,
+        "updating" | "restoring" => Health::Busy,
+        "updated" => Health::Good,
+        _ => Health::Idle,
+    }
+}

@@ -1,0 +1,76 @@
+//! `fleetctl ui` of a user whose computer is in the lab's network.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Lines};
+use std::process::{Child, ChildStdout, Stdio};
+
+use anyhow::{Context, Result};
+
+use crate::cluster::UNIT_FILES;
+use crate::{Cluster, Fleet};
+
+/// Options for a Chromium in the lab. The lab needs root, as whom Chromium has no sandbox.
+pub const CHROMIUM_OPTIONS: [&str; 8] = [
+    "--headless",
+    "--no-sandbox",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--disable-background-networking",
+    "--disable-component-update",
+];
+
+/// A running `fleetctl ui`, which is killed when this is dropped.
+#[derive(Debug)]
+pub struct WebPage {
+    fleetctl: Child,
+    links: Lines<BufReader<ChildStdout>>,
+}
+
+impl Cluster {
+    /// Adds a user with a role, and runs `fleetctl ui` as that user.
+    ///
+    /// # Errors
+    /// The user cannot be added, or fleetctl is not built.
+    pub fn web_page(&self, fleet: &Fleet, user: &str, role: &str) -> Result<WebPage> {
+        self.fleetctl(&format!("cluster user add {user} --role {role}"))?;
+        let content = self
+            .fleetctl_machine()?
+            .read_file(format!("{UNIT_FILES}/{user}.json"))?;
+        let file = self.lab.folder().join(format!("{user}.json"));
+        fs::write(&file, content).with_context(|| format!("writing {}", file.display()))?;
+        let mut command = self.lab.command(fleet.programs().join("fleetctl"));
+        command
+            .args(["ui", "--no-browser", "--request-timeout=10", "--cluster"])
+            .arg(file);
+        command.env("HOME", self.lab.folder());
+        let mut fleetctl = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .context("starting fleetctl ui")?;
+        let stdout = fleetctl.stdout.take().context("fleetctl has no output")?;
+        Ok(WebPage {
+            fleetctl,
+            links: BufReader::new(stdout).lines(),
+        })
+    }
+}
+
+impl WebPage {
+    /// Waits for the next link. fleetctl prints it when the previous one has been used.
+    ///
+    /// # Errors
+    /// fleetctl has ended.
+    pub fn next_link(&mut self) -> Result<String> {
+        Ok(self.links.next().context("fleetctl ui has ended")??)
+    }
+}
+
+impl Drop for WebPage {
+    fn drop(&mut self) {
+        let _ = self.fleetctl.kill();
+        let _ = self.fleetctl.wait();
+    }
+}

@@ -32,6 +32,14 @@ pub struct Run {
 }
 
 impl Run {
+    /// The reason and the last line, as far as the run has them.
+    pub fn message(&self) -> String {
+        match (self.reason.as_str(), self.last_line.as_str()) {
+            ("", text) | (text, "") => text.to_owned(),
+            (reason, line) => format!("{reason}: {line}"),
+        }
+    }
+
     /// How long the run took, in milliseconds; none if it has no end.
     pub fn duration(&self) -> Option<u64> {
         Some(self.ended?.saturating_sub(self.started))

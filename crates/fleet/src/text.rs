@@ -23,6 +23,15 @@ pub fn unit_count(count: usize) -> String {
     }
 }
 
+/// Formats milliseconds as `12ms`, `3.4s` or `5min 2s`.
+pub fn duration(millis: u64) -> String {
+    match millis {
+        0..1000 => format!("{millis}ms"),
+        1000..60_000 => format!("{}.{}s", millis / 1000, millis % 1000 / 100),
+        _ => format_time_span(millis / 1000),
+    }
+}
+
 /// How long ago a time was, in its largest unit: `3h ago`. Empty if the time is unknown.
 pub fn age(since: u64, now: u64) -> String {
     if since == 0 {

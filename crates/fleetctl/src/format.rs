@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
-pub(crate) use fleet::text::{names, unit_count};
+pub(crate) use fleet::text::{duration, names, unit_count};
 use fleet::v1;
 use fleet::v2::MachineSummary;
 
@@ -59,15 +59,6 @@ pub(crate) fn machine(id: &str, address: &str, full: bool) -> String {
 /// The name of a machine or the first characters of its ID, to be typed in a command.
 pub(crate) fn short_id(id: &str) -> &str {
     machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
-}
-
-/// Formats milliseconds as `12ms`, `3.4s` or `5min 2s`.
-pub(crate) fn duration(millis: u64) -> String {
-    match millis {
-        0..1000 => format!("{millis}ms"),
-        1000..60_000 => format!("{}.{}s", millis / 1000, millis % 1000 / 100),
-        _ => fleet::format_time_span(millis / 1000),
-    }
 }
 
 /// The text, or `-` if it is empty.

@@ -18,6 +18,7 @@ const NAVIGATION: &[(Section, &str, &str)] = &[
     (Section::Overview, "/", "Overview"),
     (Section::Units, "/units", "Units"),
     (Section::Machines, "/machines", "Machines"),
+    (Section::Jobs, "/jobs", "Jobs"),
     (Section::Rollouts, "/rollouts", "Rollouts"),
     (Section::Events, "/events", "Events"),
 ];

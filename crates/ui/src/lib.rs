@@ -35,7 +35,7 @@ pub use visit::Visit;
 
 /// Returns the routes of the page. Each request must have a [`Visit`] as an extension.
 pub fn router() -> Router {
-    use pages::{events, home, journal, machine, machines, rollouts, unit, units};
+    use pages::{events, home, jobs, journal, machine, machines, rollouts, unit, units};
     let unit_action = get(actions::unit::propose).post(actions::unit::perform);
     let machine_action = get(actions::machine::propose).post(actions::machine::perform);
     let style = asset("text/css", include_str!("../assets/style.css"));
@@ -52,6 +52,7 @@ pub fn router() -> Router {
         .route("/machines/{name}", get(machine::get))
         .route("/machines/{name}/what-if", get(machine::what_if))
         .route("/machines/{name}/{action}", machine_action)
+        .route("/jobs", get(jobs::get))
         .route("/rollouts", get(rollouts::get))
         .route("/events", get(events::get))
         .route("/changes", get(live::changes))

@@ -11,6 +11,7 @@ pub(crate) enum Section {
     Overview,
     Units,
     Machines,
+    Jobs,
     Rollouts,
     Events,
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod events;
 pub(crate) mod home;
+pub(crate) mod jobs;
 pub(crate) mod journal;
 pub(crate) mod machine;
 pub(crate) mod machines;

@@ -1,8 +1,16 @@
 //! Divides long lists into pages, so that the size of a view does not depend on that of the cluster.
 
 use maud::{Markup, html};
+use serde::Deserialize;
 
 use crate::links::with_query;
+
+/// The query of a view that has pages and no filter.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Parameters {
+    pub(crate) page: usize,
+}
 
 /// Returns the items of a page, counted from 1, and the links to its neighbors. `address` is that of the
 /// first page.

@@ -119,9 +119,16 @@ fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
     browser.type_into("input", HOSTILE)?;
     browser.activate("Cordon")?;
 
+    let job =
+        format!("[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo \"{HOSTILE}\"; sleep 1'\n");
+    cluster.start("backup.service", &job)?;
+
     let unit_path = "/units/a%5Cx2d%3Ab.service";
     for (path, selector, text) in [
-        ("/", "#events", HOSTILE_AS_TEXT),
+        ("/", ".map", "backup"),
+        ("/jobs", "td", HOSTILE_AS_TEXT),
+        ("/units/backup", "#runs", "succeeded"),
+        (unit_path, "#state", "of memory"),
         ("/events?kind=cordoned", "main", HOSTILE_AS_TEXT),
         ("/machines?q=name%3Dm1", ".map", "m1 cordoned"),
         ("/machines/m1", "dl", HOSTILE_AS_TEXT),

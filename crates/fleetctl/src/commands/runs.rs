@@ -65,9 +65,6 @@ fn cells(row: &UnitRun, full: bool) -> Vec<String> {
         machine_id(&row.machine_id, full),
         or_dash(&run.duration().map(duration).unwrap_or_default()),
         run.result.as_str().to_owned(),
-        match (run.reason.as_str(), run.last_line.as_str()) {
-            ("", text) | (text, "") => or_dash(text),
-            (reason, line) => format!("{reason}: {line}"),
-        },
+        or_dash(&run.message()),
     ]
 }

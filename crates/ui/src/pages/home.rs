@@ -1,9 +1,11 @@
 //! `/`: is anything wrong, what is moving, what has changed lately, and may another machine fail?
 
+use std::collections::HashSet;
+
 use axum::Extension;
 use fleet::text::{names, unit_count};
 use fleet::v1;
-use fleet::v2::{ClusterStatus, Orphan, Rollout};
+use fleet::v2::{ClusterStatus, Orphan, Rollout, UnitRun};
 use maud::{Markup, html};
 
 use super::machines::{self, Tile};
@@ -59,6 +61,8 @@ struct Overview<'a> {
     units: &'a [UnitRow<'a>],
     machines: &'a MachineIndex,
     rollouts: &'a [Rollout],
+    /// The last run of each job.
+    runs: &'a [UnitRun],
     now: u64,
 }
 
@@ -72,6 +76,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         client.events(&latest),
     )?;
     let (orphans, duplicates) = tokio::try_join!(client.orphans(), client.duplicate_machines())?;
+    let runs = client.runs(&[], 1).await?;
     // machines without certificates are no members of anything
     let status = client.cluster_status().await.ok();
     let units = unit_row::rows(&statuses, *now);
@@ -79,6 +84,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         units: &units,
         machines: &machines,
         rollouts: &rollouts,
+        runs: &runs,
         now: *now,
     };
     let mut problems = overview.problems();
@@ -131,6 +137,26 @@ impl Overview<'_> {
         });
         let units = self.units.iter().filter(|unit| unit.health.is_problem());
         problems.add(units, Some("/units?state=problem"), |unit| self.unit(unit));
+        // the state of a job no longer shows its failure after a move or a reboot
+        let unlisted = self
+            .units
+            .iter()
+            .filter(|unit| unit.health == Health::Idle && !unit.machine.is_empty());
+        let unlisted: HashSet<&str> = unlisted
+            .filter(|unit| !unit.is_global)
+            .map(|unit| unit.name)
+            .collect();
+        let runs = self
+            .runs
+            .iter()
+            .filter(|it| it.run.result.is_failure() && unlisted.contains(&*it.unit));
+        problems.add(runs, Some("/jobs"), |UnitRun { unit, run, .. }| {
+            html! {
+                (Health::Bad.badge(&format!("run {}", run.result.as_str()))) " " b { (unit_link(unit)) }
+                " " (ago(run.started / 1000, self.now))
+                p.reason { (excerpt(&run.message())) }
+            }
+        });
         let is_recent = |rollout: &Rollout| self.now.saturating_sub(rollout.time) < RECENT_ROLLOUT;
         let failed = self
             .rollouts

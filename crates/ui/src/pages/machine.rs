@@ -1,34 +1,32 @@
 //! `/machines/NAME`: a machine with its units, its load and its cordon.
 
+use std::cmp::Reverse;
+
 use axum::Extension;
 use axum::extract::{Path, Query};
 use fleet::format_time_span;
+use fleet::resources::format_size;
 use fleet::text::unit_count;
-use fleet::v2::{Cordon, MachineStatus, SimulationRequest};
+use fleet::v2::{Cordon, MachineStatus, SimulationRequest, UnitUsage};
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use super::{events, machines};
 use crate::error::Result;
-use crate::links::with_query;
+use crate::links::{unit_link, with_query};
 use crate::machine_index::{MachineIndex, MachineRow};
 use crate::page::{Page, Section};
 use crate::widgets::{command, fact};
 use crate::{Visit, actions, paging, simulation, unit_row};
 
 const PAGE_SIZE: usize = 100;
+/// How many of the units with the most memory are named.
+const LARGEST: usize = 3;
 const EVENTS: usize = 15;
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Parameters {
-    page: usize,
-}
 
 pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
     Path(name): Path<String>,
-    Query(parameters): Query<Parameters>,
+    Query(parameters): Query<paging::Parameters>,
 ) -> Result<Page> {
     let client = &visit.client;
     let machines = MachineIndex::read(client).await?;
@@ -40,6 +38,11 @@ pub(crate) async fn get(
     let (units, events) = tokio::try_join!(client.unit_statuses(), client.events(&query))?;
     // a lost machine has no status
     let status = client.machine(machine.id()).await.unwrap_or_default();
+    let usage = if status.live {
+        client.usage(&[], Some(machine.id())).await?.units
+    } else {
+        Vec::new()
+    };
     let mut units = unit_row::rows(&units, visit.now);
     units.retain(|unit| unit.machine == machine.id());
     for unit in &mut units {
@@ -59,7 +62,7 @@ pub(crate) async fn get(
                     h2 { "Load" }
                     @if machine.summary.live { a href={ (machine.path()) "/what-if" } { "What if it is lost?" } }
                 }
-                (load(&status, units.len()))
+                (load(&status, units.len(), usage))
             }
         }
         @if status.cordon.as_ref().is_some_and(|cordon| cordon.drain.is_some()) && !status.drain_blocked.is_empty() {
@@ -95,10 +98,23 @@ fn describe_cordon(cordon: &Cordon) -> Markup {
     }
 }
 
-fn load(status: &MachineStatus, units: usize) -> Markup {
+fn load(status: &MachineStatus, units: usize, mut usage: Vec<UnitUsage>) -> Markup {
+    usage.sort_by_key(|unit| Reverse(unit.memory_bytes));
+    let memory = usage
+        .iter()
+        .map(|unit| unit.memory_bytes)
+        .fold(0, u64::saturating_add);
     html! {
         dl {
             (fact("Assigned", unit_count(units)))
+            @if !usage.is_empty() {
+                (fact("In use", html! {
+                    (format_size(memory)) " of memory"
+                    @for unit in usage.iter().take(LARGEST) {
+                        div.muted { (unit_link(&unit.unit)) " " (format_size(unit.memory_bytes)) }
+                    }
+                }))
+            }
             @if !status.capacity.is_zero() {
                 (fact("Capacity", status.capacity.to_string()))
                 (fact("Reserved", html! {

@@ -8,7 +8,6 @@ use fleet::format_time_span;
 use fleet::rollout::RolloutPhase;
 use fleet::v2::{Rollout, RolloutUnit};
 use maud::{Markup, html};
-use serde::Deserialize;
 
 use crate::Visit;
 use crate::error::Result;
@@ -23,15 +22,9 @@ const PAGE_SIZE: usize = 20;
 /// Targets that are listed for each rollout, those that are being updated first.
 const LISTED: usize = 12;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Parameters {
-    page: usize,
-}
-
 pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
-    Query(parameters): Query<Parameters>,
+    Query(parameters): Query<paging::Parameters>,
 ) -> Result<Page> {
     let (mut rollouts, machines) = tokio::try_join!(
         visit.client.rollouts(None),

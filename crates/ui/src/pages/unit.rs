@@ -6,10 +6,14 @@ mod versions;
 
 use axum::Extension;
 use axum::extract::{Path, Query};
-use fleet::v2::UnitVersion;
+use client::Client;
+use fleet::resources::format_size;
+use fleet::run::MAX_RUNS;
+use fleet::text::duration;
+use fleet::v2::{UnitStatus, UnitVersion};
 use maud::{Markup, html};
 
-use super::{events, journal, rollouts};
+use super::{events, jobs, journal, rollouts};
 use crate::error::Result;
 use crate::links::{unit_link, unit_path, with_query};
 use crate::live::Update;
@@ -38,7 +42,12 @@ pub(crate) async fn get(
         client.unit_versions(&versioned.name),
         client.rollouts(Some(service.as_str()))
     )?;
-    let journal = journal::latest(&visit, &unit, JOURNAL_LINES, &update).await;
+    let selected = [unit.name().to_owned()];
+    let runs = client.runs(&selected, MAX_RUNS).await?;
+    let (journal, resources) = tokio::join!(
+        journal::latest(&visit, &unit, JOURNAL_LINES, &update),
+        resources(client, unit.status())
+    );
     let (rows, path) = (unit.rows(*now), unit_path(unit.name()));
     let rollout = rollouts
         .iter()
@@ -60,7 +69,7 @@ pub(crate) async fn get(
             @if let Some(rollout) = rollout { section #rollout { (rollouts::summary(rollout, &unit.machines, *now)) } }
             @if !unit.unit.is_template() {
                 div.columns {
-                    section #state { h2 { "State" } (state(&unit, versions.first(), *now)) }
+                    section #state { h2 { "State" } dl { (state(&unit, versions.first(), *now)) (resources) } }
                     section #placement { h2 { "Placement" } (placement::explain(&unit)) }
                 }
             }
@@ -70,6 +79,9 @@ pub(crate) async fn get(
                     (unit_row::table(&rows[..rows.len().min(LISTED)], &unit.machines, *now, ""))
                     (more(rows.len(), LISTED, Some(&with_query("/units", &[("q", &pattern(&unit.unit))]))))
                 }
+            }
+            @if !runs.is_empty() {
+                section #runs { h2 { "Runs" } (jobs::runs(&runs[..runs.len().min(MAX_RUNS)], &unit.machines)) }
             }
         }
         section #journal {
@@ -101,28 +113,49 @@ fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
         .iter()
         .find(|state| state.machine_id == status.machine_id);
     html! {
-        dl {
-            (fact("Desired", desired))
-            @if let Some(state) = state {
-                (fact("Actual", html! {
-                    (state.active) @if state.sub != state.active { " (" (state.sub) ")" }
-                    " " (ago(state.since, now))
-                }))
-                @if state.restarts > 0 { (fact("Restarts", state.restarts)) }
-            }
-            (fact("Machine", unit.machines.link(&status.machine_id)))
-            (fact("Version", html! {
-                @if let Some(current) = current { (diff::submission(current, now)) }
-                @if !status.next_hash.is_empty() { "; next " (version(&status.next_hash)) }
-                @if let Some(state) = state.filter(|state| state.hash != status.hash) { "; the machine has " (version(&state.hash)) }
+        (fact("Desired", desired))
+        @if let Some(state) = state {
+            (fact("Actual", html! {
+                (state.active) @if state.sub != state.active { " (" (state.sub) ")" }
+                " " (ago(state.since, now))
             }))
-            @for address in &status.addresses {
-                (fact("Address", html! {
-                    code { (address.address) } " on "
-                    @if address.machine_id.is_empty() { "no machine" } @else { (unit.machines.link(&address.machine_id)) }
-                }))
-            }
-            @if unit.service() != unit.unit { (fact("Service", unit_link(unit.service().as_str()))) }
+            @if state.restarts > 0 { (fact("Restarts", state.restarts)) }
+        }
+        (fact("Machine", unit.machines.link(&status.machine_id)))
+        (fact("Version", html! {
+            @if let Some(current) = current { (diff::submission(current, now)) }
+            @if !status.next_hash.is_empty() { "; next " (version(&status.next_hash)) }
+            @if let Some(state) = state.filter(|state| state.hash != status.hash) { "; the machine has " (version(&state.hash)) }
+        }))
+        @for address in &status.addresses {
+            (fact("Address", html! {
+                code { (address.address) } " on "
+                @if address.machine_id.is_empty() { "no machine" } @else { (unit.machines.link(&address.machine_id)) }
+            }))
+        }
+        @if unit.service() != unit.unit { (fact("Service", unit_link(unit.service().as_str()))) }
+    }
+}
+
+/// The ports, memory and processor time of a unit that runs on one machine, as far as they can be read.
+async fn resources(client: &Client, unit: &UnitStatus) -> Markup {
+    if unit.machine_id.is_empty() {
+        return html! {};
+    }
+    let selected = std::slice::from_ref(&unit.name);
+    let (endpoints, usage) = tokio::join!(
+        client.unit_endpoints(selected, None),
+        client.usage(selected, None)
+    );
+    html! {
+        @for endpoint in endpoints.unwrap_or_default() {
+            (fact("Port", html! { code { (endpoint.host_and_port()) } " " (endpoint.port_name) }))
+        }
+        @for usage in usage.unwrap_or_default().units {
+            (fact("Usage", html! {
+                (format_size(usage.memory_bytes)) " of memory, "
+                (duration(usage.cpu_microseconds / 1000)) " of processor time"
+            }))
         }
     }
 }

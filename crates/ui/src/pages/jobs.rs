@@ -1,0 +1,67 @@
+//! `/jobs`: the last run of each job, failures first.
+
+use axum::Extension;
+use axum::extract::Query;
+use fleet::run::RunResult;
+use fleet::text::duration;
+use fleet::v2::UnitRun;
+use maud::{Markup, Render, html};
+
+use crate::error::Result;
+use crate::links::unit_link;
+use crate::machine_index::MachineIndex;
+use crate::page::{Page, Section};
+use crate::widgets::{Health, excerpt, table, time};
+use crate::{Visit, paging};
+
+const PAGE_SIZE: usize = 100;
+
+pub(crate) async fn get(
+    Extension(visit): Extension<Visit>,
+    Query(parameters): Query<paging::Parameters>,
+) -> Result<Page> {
+    let (mut latest, machines) =
+        tokio::try_join!(visit.client.runs(&[], 1), MachineIndex::read(&visit.client))?;
+    latest.sort_by_key(|it| !it.run.result.is_failure());
+    let (shown, pages) = paging::page(&latest, PAGE_SIZE, parameters.page, "/jobs");
+    let body = html! {
+        div.title { h1 { "Jobs" } p.muted { "The last run of each job" } }
+        section { (runs(shown, &machines)) (pages) }
+    };
+    Ok(Page::new(Section::Jobs, "Jobs", body))
+}
+
+/// Shows what `fleetctl runs` prints.
+pub(crate) fn runs(runs: &[UnitRun], machines: &MachineIndex) -> Markup {
+    let rows = runs.iter().map(
+        |UnitRun {
+             unit,
+             machine_id,
+             run,
+         }| {
+            let health = match run.result {
+                RunResult::Failed | RunResult::Lost => Health::Bad,
+                RunResult::Running => Health::Busy,
+                RunResult::Succeeded => Health::Good,
+                RunResult::Skipped => Health::Idle,
+            };
+            let duration = run.duration().map(duration).unwrap_or_default();
+            [
+                unit_link(unit),
+                health.badge(run.result.as_str()),
+                time(run.started),
+                machines.link(machine_id),
+                duration.render(),
+                excerpt(&run.message()),
+            ]
+        },
+    );
+    let empty = "No runs. They are recorded for services with Type=oneshot or a timer.";
+    table(
+        [
+            "Unit", "Result", "Started", "Machine", "Duration", "Message",
+        ],
+        rows,
+        empty,
+    )
+}

@@ -1,5 +1,6 @@
-# Every machine that starts with this file joins the cluster. "fleetctl cluster token" on a member prints
-# the address and the token. For Ignition: butane --strict butane.yaml > config.ign
+# All machines that start with this file form a cluster, in any order. The one with the address 10.0.0.1
+# creates it. Replace TOKEN with the output of "openssl rand -hex 32".
+# For Ignition: butane --strict butane.yaml > config.ign
 variant: flatcar
 version: 1.0.0
 passwd:
@@ -10,7 +11,15 @@ storage:
   files:
     - path: /etc/extensions/flotilla.raw
       contents:
-        source: http://10.0.0.1/flotilla-1.1.0-x86_64.raw
+        source: https://files.example.com/flotilla-1.1.0-x86_64.raw
+    - path: /etc/fleet/join.sh
+      mode: 0600
+      contents:
+        inline: |
+          if ip -o address show to 10.0.0.1 | grep -q .
+          then fleetctl cluster init --token TOKEN
+          else fleetctl cluster join --wait 1h 10.0.0.1 TOKEN
+          fi
 systemd:
   units:
     - name: fleet-join.service
@@ -22,6 +31,6 @@ systemd:
         After=network-online.target systemd-sysext.service
         [Service]
         Type=oneshot
-        ExecStart=/usr/bin/fleetctl cluster join --wait 1h 10.0.0.1 TOKEN
+        ExecStart=/bin/sh /etc/fleet/join.sh
         [Install]
         WantedBy=multi-user.target

@@ -1,7 +1,11 @@
 #cloud-config
-# Every machine that starts with this file joins the cluster. "fleetctl cluster token" on a member prints
-# the address and the token. The first machine may be switched on later than the others.
+# All machines that start with this file form a cluster, in any order. The one with the address 10.0.0.1
+# creates it. Replace TOKEN with the output of "openssl rand -hex 32".
 runcmd:
-  - curl --fail --output /run/flotilla.deb http://10.0.0.1/flotilla_1.1.0_amd64.deb
+  - curl --fail --output /run/flotilla.deb https://files.example.com/flotilla_1.1.0_amd64.deb
   - apt-get install --yes /run/flotilla.deb
-  - fleetctl cluster join --wait 1h 10.0.0.1 TOKEN
+  - |
+    if ip -o address show to 10.0.0.1 | grep -q .
+    then fleetctl cluster init --token TOKEN
+    else fleetctl cluster join --wait 1h 10.0.0.1 TOKEN
+    fi

@@ -2,13 +2,13 @@
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    DnType, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::{Error, Fingerprint, Subject};
+use crate::{Error, Fingerprint, JoinToken, Subject};
 
 /// The common name of every CA.
 const CA_NAME: &str = "fleet cluster CA";
@@ -27,8 +27,17 @@ impl Authority {
     /// # Errors
     /// If the operating system returns no random bytes.
     pub fn create() -> Result<Self, Error> {
+        Authority::create_for(None)
+    }
+
+    /// Creates a CA that machines with a chosen token recognize.
+    pub(crate) fn create_for(token: Option<&JoinToken>) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
+        if let Some(token) = token {
+            let seal = token.seal(&key.subject_public_key_info());
+            params.key_identifier_method = KeyIdMethod::PreSpecified(seal);
+        }
         never_expire(&mut params);
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, CA_NAME);

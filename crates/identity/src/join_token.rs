@@ -4,21 +4,30 @@ use std::fmt;
 use std::str::FromStr;
 
 use ring::digest::{SHA256, digest};
+use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use crate::{Error, Fingerprint, hex};
 
 /// Length of the secret in bytes.
 const SECRET_LENGTH: usize = 16;
+/// Length of a chosen token in bytes.
+const CHOSEN_LENGTH: usize = 32;
 
 /// A join token, printed as `SECRET.FINGERPRINT`. The secret authenticates the machine to the
 /// cluster, the fingerprint of the CA authenticates the cluster to the machine.
+///
+/// A token that is chosen before the cluster exists is only a secret. The CA's certificate then
+/// has a seal that takes the place of the fingerprint.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// 128 random bits as 32 hexadecimal digits.
+    /// Random bits as hexadecimal digits.
     pub secret: String,
-    /// The fingerprint of the cluster's CA.
-    pub ca: Fingerprint,
+    /// The fingerprint of the cluster's CA; `None` in a chosen token.
+    pub ca: Option<Fingerprint>,
 }
 
 impl JoinToken {
@@ -33,8 +42,42 @@ impl JoinToken {
             .map_err(|_| Error::Random)?;
         Ok(JoinToken {
             secret: hex::encode(&secret),
-            ca,
+            ca: Some(ca),
         })
+    }
+
+    /// Whether this is a token for the cluster with the CA `certificate` (PEM).
+    pub fn is_for(&self, certificate: &str) -> bool {
+        CertificateDer::from_pem_slice(certificate.as_bytes())
+            .is_ok_and(|der| self.is_for_der(&der))
+    }
+
+    pub(crate) fn is_for_der(&self, certificate: &[u8]) -> bool {
+        if let Some(ca) = self.ca {
+            return ca == Fingerprint::of_der(certificate);
+        }
+        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
+            return false;
+        };
+        parsed
+            .extensions()
+            .iter()
+            .any(|extension| match extension.parsed_extension() {
+                ParsedExtension::SubjectKeyIdentifier(seal) => {
+                    hmac::verify(&self.key(), parsed.public_key().raw, seal.0).is_ok()
+                }
+                _ => false,
+            })
+    }
+
+    /// Proves that the creator of a CA knew the secret: an HMAC of the CA's public key, which its
+    /// certificate has as the key identifier. It is useless with any other key.
+    pub(crate) fn seal(&self, public_key_info: &[u8]) -> Vec<u8> {
+        hmac::sign(&self.key(), public_key_info).as_ref().to_vec()
+    }
+
+    fn key(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, self.secret.as_bytes())
     }
 
     /// The digest of the secret, which the cluster stores instead of the secret.
@@ -50,7 +93,8 @@ pub fn secret_hash(secret: &str) -> String {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.secret, self.ca)
+        f.write_str(&self.secret)?;
+        self.ca.map_or(Ok(()), |ca| write!(f, ".{ca}"))
     }
 }
 
@@ -67,11 +111,17 @@ impl FromStr for JoinToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
+        if hex::decode::<CHOSEN_LENGTH>(text).is_some() {
+            return Ok(JoinToken {
+                secret: text.to_owned(),
+                ca: None,
+            });
+        }
         let (secret, ca) = text.split_once('.').ok_or(Error::JoinToken)?;
         hex::decode::<SECRET_LENGTH>(secret).ok_or(Error::JoinToken)?;
         Ok(JoinToken {
             secret: secret.to_owned(),
-            ca: ca.parse().map_err(|_| Error::JoinToken)?,
+            ca: Some(ca.parse().map_err(|_| Error::JoinToken)?),
         })
     }
 }
@@ -79,8 +129,10 @@ impl FromStr for JoinToken {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyIdMethod, KeyPair, PublicKeyData};
+
     use super::{JoinToken, secret_hash};
-    use crate::Fingerprint;
+    use crate::{Authority, Fingerprint};
 
     #[test]
     fn a_token_is_read_as_it_was_printed() {
@@ -90,6 +142,29 @@ mod tests {
         assert_eq!(text.parse::<JoinToken>().unwrap(), token);
         assert_eq!(token.secret_hash(), secret_hash(&token.secret));
         assert!(!format!("{token:?}").contains(&token.secret));
+    }
+
+    #[test]
+    fn a_chosen_token_is_only_for_the_key_that_it_has_sealed() {
+        let [token, other] = ["a", "b"].map(|digit| digit.repeat(64).parse::<JoinToken>().unwrap());
+        let ca = Authority::create_for(Some(&token)).unwrap();
+        assert!(token.is_for(ca.certificate()) && !other.is_for(ca.certificate()));
+        assert!(!token.is_for(Authority::create().unwrap().certificate()));
+
+        let key = KeyPair::from_pem(ca.key()).unwrap();
+        let mut copy = CertificateParams::default();
+        copy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        copy.key_identifier_method =
+            KeyIdMethod::PreSpecified(token.seal(&key.subject_public_key_info()));
+        assert!(token.is_for(&copy.self_signed(&key).unwrap().pem()));
+        assert!(
+            !token.is_for(
+                &copy
+                    .self_signed(&KeyPair::generate().unwrap())
+                    .unwrap()
+                    .pem()
+            )
+        );
     }
 
     #[test]

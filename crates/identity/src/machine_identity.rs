@@ -11,7 +11,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::{Authority, CertificateOwner, Error, KeyPair, Subject, tls};
+use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, Subject, tls};
 
 /// The certificate of the cluster's CA.
 const CA_FILE: &str = "ca.pem";
@@ -84,12 +84,13 @@ impl MachineIdentity {
         }))
     }
 
-    /// Creates the identity of the first member of a new cluster, with a new CA.
+    /// Creates the identity of the first member of a new cluster, with a new CA. Machines that
+    /// have the chosen `token` recognize the CA.
     ///
     /// # Errors
     /// If the operating system returns no random bytes.
-    pub fn of_first_member(machine: &MachineId) -> Result<Self, Error> {
-        let authority = Authority::create()?;
+    pub fn of_first_member(machine: &MachineId, token: Option<&JoinToken>) -> Result<Self, Error> {
+        let authority = Authority::create_for(token)?;
         let key_pair = KeyPair::generate()?;
         let subject = Subject::Machine(machine.clone());
         Ok(MachineIdentity {

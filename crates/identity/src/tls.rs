@@ -13,7 +13,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::{Error, Fingerprint, MachineIdentity};
+use crate::{Error, JoinToken, MachineIdentity};
 
 /// The configuration of a member's port. Clients may connect without a certificate; one that they
 /// send must be signed by the cluster's CA.
@@ -64,17 +64,17 @@ pub fn client_config(
     Ok(config)
 }
 
-/// The configuration of a machine that joins: it knows only the fingerprint of the cluster's CA,
-/// from its join token. The server name is [`MEMBER_NAME`](crate::MEMBER_NAME).
+/// The configuration of a machine that joins: it recognizes the cluster's CA only by
+/// its join token. The server name is [`MEMBER_NAME`](crate::MEMBER_NAME).
 ///
 /// A server of another cluster fails the handshake with [`CertificateError::UnknownIssuer`].
 ///
 /// # Errors
 /// If rustls does not support the protocol versions.
-pub fn join_config(ca: Fingerprint) -> Result<ClientConfig, Error> {
+pub fn join_config(token: &JoinToken) -> Result<ClientConfig, Error> {
     let provider = provider();
     let verifier = KnownAuthority {
-        ca,
+        token: token.clone(),
         provider: Arc::clone(&provider),
     };
     Ok(ClientConfig::builder_with_provider(provider)
@@ -108,11 +108,11 @@ fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
     Ok(PrivateKeyDer::from_pem_slice(pem.as_bytes())?)
 }
 
-/// Accepts servers whose certificate is signed by the CA with a known fingerprint. The server sends
+/// Accepts servers whose certificate is signed by the CA of a join token. The server sends
 /// the CA's certificate.
 #[derive(Debug)]
 struct KnownAuthority {
-    ca: Fingerprint,
+    token: JoinToken,
     provider: Arc<CryptoProvider>,
 }
 
@@ -127,7 +127,7 @@ impl ServerCertVerifier for KnownAuthority {
     ) -> Result<ServerCertVerified, rustls::Error> {
         let ca = intermediates
             .iter()
-            .find(|certificate| Fingerprint::of_der(certificate) == self.ca)
+            .find(|certificate| self.token.is_for_der(certificate))
             .ok_or(CertificateError::UnknownIssuer)?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone().into_owned())?;

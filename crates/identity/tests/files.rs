@@ -73,7 +73,7 @@ fn certificates_are_restored_and_a_lost_key_is_named() {
     let state = tempfile::tempdir().unwrap();
     let directory = state.path().join("identity");
     let machine = fleet::MachineId::parse("0123456789abcdef").unwrap();
-    let identity = MachineIdentity::of_first_member(&machine).unwrap();
+    let identity = MachineIdentity::of_first_member(&machine, None).unwrap();
     for file in ["ca.pem", "machine.pem", "members"] {
         identity.save(&directory).unwrap();
         fs::remove_file(directory.join(file)).unwrap();

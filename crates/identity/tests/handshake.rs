@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use fleet::MachineId;
 use identity::{
-    Authority, CertificateOwner, Fingerprint, KeyPair, MEMBER_NAME, MachineIdentity, Subject,
-    machine_name, tls,
+    Authority, CertificateOwner, Fingerprint, JoinToken, KeyPair, MEMBER_NAME, MachineIdentity,
+    Subject, machine_name, tls,
 };
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::time_provider::TimeProvider;
@@ -130,13 +130,13 @@ fn the_time_does_not_matter() {
 #[test]
 fn a_join_token_authenticates_the_cluster() {
     let ca = Authority::create().unwrap();
-    let client = tls::join_config(ca.fingerprint()).unwrap();
+    let client = tls::join_config(&JoinToken::new(ca.fingerprint()).unwrap()).unwrap();
     assert_eq!(
         handshake(client, MEMBER_NAME, server(&ca, FIRST)).unwrap(),
         None
     );
     let other = Authority::create().unwrap();
-    let client = tls::join_config(other.fingerprint()).unwrap();
+    let client = tls::join_config(&JoinToken::new(other.fingerprint()).unwrap()).unwrap();
     let result = handshake(client, MEMBER_NAME, server(&ca, FIRST));
     assert_eq!(certificate_error(result), CertificateError::UnknownIssuer);
 }
@@ -151,7 +151,7 @@ fn knowing_the_ca_certificate_is_not_enough_to_pass_for_the_cluster() {
         ..identity(&other, FIRST)
     };
     let server = tls::server_config(&impostor, &[]).unwrap();
-    let client = tls::join_config(ca.fingerprint()).unwrap();
+    let client = tls::join_config(&JoinToken::new(ca.fingerprint()).unwrap()).unwrap();
     assert!(handshake(client, MEMBER_NAME, server).is_err());
 }
 

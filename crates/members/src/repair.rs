@@ -53,7 +53,7 @@ impl KnownIdentity {
             // no other machine has to accept a new key, and fleetd gets its certificate from the CA in
             // the records
             Err(_) if self.is_only_member => {
-                MachineIdentity::of_first_member(machine)?.save(directory)
+                MachineIdentity::of_first_member(machine, None)?.save(directory)
             }
             restored => restored,
         }

@@ -34,6 +34,7 @@ mod monitoring;
 mod new_addresses;
 mod packages;
 mod placement;
+mod provisioning;
 mod readiness;
 mod recovery;
 mod refusals;

@@ -59,11 +59,14 @@ pub struct JoinResponse {
 }
 
 /// Asks for a join token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TokenRequest {
     /// How long the token is valid, in seconds.
     pub valid_seconds: u64,
+    /// The token that was chosen for `fleetctl cluster init`, instead of a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
 }
 
 /// A join token.

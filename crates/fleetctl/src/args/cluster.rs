@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use fleet::v2::Role;
+use identity::JoinToken;
 
 use super::{OutputFormat, help, values};
 
@@ -51,9 +52,20 @@ pub(crate) enum ClusterCommand {
 /// Options of `cluster init`.
 #[derive(Debug, Args)]
 pub(crate) struct Init {
+    /// Join token that the other machines have already, from `openssl rand -hex 32`
+    #[arg(long, value_parser = chosen_token)]
+    pub(crate) token: Option<JoinToken>,
     /// Where fleetd keeps its files.
     #[command(flatten)]
     pub(crate) paths: LocalPaths,
+}
+
+fn chosen_token(text: &str) -> Result<JoinToken, &'static str> {
+    let token = text
+        .parse()
+        .ok()
+        .filter(|token: &JoinToken| token.ca.is_none());
+    token.ok_or("expected 64 random hexadecimal digits, as \"openssl rand -hex 32\" prints them")
 }
 
 /// Options of `cluster join`.

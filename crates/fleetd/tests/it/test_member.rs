@@ -101,7 +101,10 @@ impl TestMember {
 
     /// Makes a join token.
     pub(crate) async fn token(&self) -> JoinToken {
-        let request = TokenRequest { valid_seconds: 60 };
+        let request = TokenRequest {
+            valid_seconds: 60,
+            token: None,
+        };
         let response = self.local("POST /fleet/v2/cluster/tokens", &request).await;
         decode::<Token>(&response).token.parse().unwrap()
     }
@@ -204,7 +207,7 @@ impl TestMember {
 
     /// Sends a request to join.
     pub(crate) async fn join(&self, token: &JoinToken, request: &JoinRequest) -> Response {
-        let config = tls::join_config(token.ca).unwrap();
+        let config = tls::join_config(token).unwrap();
         let stream = self.connect(config).await.unwrap();
         let body = serde_json::to_vec(request).unwrap();
         http::send_on(stream, "POST /fleet/v2/cluster/join", &[], &body).await

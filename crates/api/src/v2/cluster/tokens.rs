@@ -38,11 +38,7 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         .map_err(|error| failed(&error))?;
     // after `fleetctl cluster init` the record is written as soon as the store answers
     let member = member.ok_or_else(ApiError::not_connected)?;
-    let token = Fingerprint::of_pem(&cluster.identity.ca).and_then(JoinToken::new);
-    let token = token.map_err(|error| {
-        tracing::error!(%error, "API: making a join token failed");
-        ApiError::internal()
-    })?;
+    let token = token(&request, &cluster.identity.ca)?;
     let (hash, now) = (token.secret_hash(), clock::unix_time());
     let expires = now + Duration::from_secs(request.valid_seconds);
     let added = cluster.records.add_token(&hash, now, expires);
@@ -51,6 +47,24 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         token: token.to_string(),
         address: short_address(&member),
     }))
+}
+
+/// The token that the request names, or else a new one.
+fn token(request: &TokenRequest, ca: &str) -> Result<JoinToken, ApiError> {
+    if let Some(text) = &request.token {
+        let token = text
+            .parse()
+            .ok()
+            .filter(|token: &JoinToken| token.is_for(ca));
+        return token
+            .ok_or_else(|| ApiError::bad_request("token: the cluster was not created with it"));
+    }
+    Fingerprint::of_pem(ca)
+        .and_then(JoinToken::new)
+        .map_err(|error| {
+            tracing::error!(%error, "API: making a join token failed");
+            ApiError::internal()
+        })
 }
 
 /// `DELETE /fleet/v2/cluster/tokens` withdraws all tokens.

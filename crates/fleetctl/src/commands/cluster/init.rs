@@ -13,16 +13,19 @@ use crate::{format, output};
 pub(super) async fn run(client: &Client, options: &Init) -> anyhow::Result<()> {
     let machine = ThisMachine::new(&options.paths)?;
     let conf = FleetConf::load(&options.paths.config)?;
+    let chosen = options.token.as_ref();
     let directory = machine.identity_directory();
     match machine.identity()? {
         None => {
-            let identity = MachineIdentity::of_first_member(&machine.id)
+            let identity = MachineIdentity::of_first_member(&machine.id, chosen)
                 .context("cannot create certificates")?;
             identity.save(&directory)?;
             output::eprint(&format!("Certificates created in {}", directory.display()));
         }
         // fleetd has not started since an interrupted `init`
         Some(identity) if identity.new_authority_key.is_some() => {}
+        // an interrupted `init` may not have activated the token
+        Some(identity) if chosen.is_some_and(|token| token.is_for(&identity.ca)) => {}
         Some(_) => bail!(
             "this machine is a member of a cluster already: \"fleetctl cluster token\" prints the command \
              with which other machines join"
@@ -41,5 +44,5 @@ pub(super) async fn run(client: &Client, options: &Init) -> anyhow::Result<()> {
         "Cluster created with machine {}",
         format::machine_id(machine.id.as_str(), false)
     ));
-    token::print_join_command(client, token::DEFAULT_VALIDITY).await
+    token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{anyhow, bail, ensure};
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HttpError};
 use fleet::v2::{JoinRequest, JoinResponse};
-use identity::{Fingerprint, JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
+use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
@@ -86,9 +86,8 @@ async fn reconnect(
     token: Option<&JoinToken>,
     machine: &ThisMachine,
 ) -> anyhow::Result<Option<MachineIdentity>> {
-    let ca = Fingerprint::of_pem(&identity.ca)?;
     ensure!(
-        token.is_none_or(|token| token.ca == ca),
+        token.is_none_or(|token| token.is_for(&identity.ca)),
         "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
          /var/lib/fleet/identity && systemctl restart fleet\" here"
     );
@@ -151,15 +150,15 @@ async fn request_identity(
         port,
         probe: text.clone(),
     };
-    let client = client(global, members, tls::join_config(token.ca)?)?;
+    let client = client(global, members, tls::join_config(token)?)?;
     let probe = Probe::open(port, text).await?;
     output::set_status_line(&format!("Requesting a certificate from {}", names(members)));
-    let response = send(&client, &request, members, wait).await;
+    let response = send(&client, &request, token, members, wait).await;
     output::set_status_line("");
     probe.close().await;
     let response = response.map_err(|error| explain(error, members))?;
     ensure!(
-        Fingerprint::of_pem(&response.ca)? == token.ca,
+        token.is_for(&response.ca),
         "{} returned the certificate of another CA",
         names(members)
     );
@@ -178,6 +177,7 @@ async fn request_identity(
 async fn send(
     client: &Client,
     request: &JoinRequest,
+    token: &JoinToken,
     members: &[Endpoint],
     wait: Duration,
 ) -> Result<JoinResponse, ClientError> {
@@ -185,7 +185,7 @@ async fn send(
     let mut is_announced = false;
     loop {
         let error = match client.join(request).await {
-            Err(error) if is_temporary(&error) && Instant::now() < deadline => error,
+            Err(error) if is_temporary(&error, token) && Instant::now() < deadline => error,
             response => return response,
         };
         if !is_announced {
@@ -198,10 +198,12 @@ async fn send(
 }
 
 /// Whether a member that starts may cause the error.
-fn is_temporary(error: &ClientError) -> bool {
+fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
     match error {
         ClientError::Http(HttpError::Unreachable { source, .. }) => tls_error(source).is_none(),
         ClientError::Http(_) => true,
+        // `cluster init` activates a chosen token after fleetd has started
+        ClientError::Api { code: 403, .. } => token.ca.is_none(),
         ClientError::Api { code, .. } => *code >= 500,
         _ => false,
     }

@@ -4,6 +4,7 @@ use anyhow::Context;
 use client::Client;
 use fleet::format_time_span;
 use fleet::v2::TokenRequest;
+use identity::JoinToken;
 
 use crate::args::Token;
 use crate::output;
@@ -18,23 +19,36 @@ pub(super) async fn run(client: &Client, options: &Token) -> anyhow::Result<()> 
         output::print("All join tokens revoked");
         return Ok(());
     }
-    print_join_command(client, options.valid).await
+    print_join_command(client, options.valid, None).await
 }
 
-/// Creates a join token, and prints the command that uses it as the only line on stdout.
+/// Creates a join token or activates the chosen one, and prints the command that uses it as the only
+/// line on stdout.
 ///
 /// # Errors
 /// If the request fails.
-pub(super) async fn print_join_command(client: &Client, valid_seconds: u64) -> anyhow::Result<()> {
-    let response = client.new_token(&TokenRequest { valid_seconds }).await;
+pub(super) async fn print_join_command(
+    client: &Client,
+    valid_seconds: u64,
+    chosen: Option<&JoinToken>,
+) -> anyhow::Result<()> {
+    let token = chosen.map(JoinToken::to_string);
+    let response = client
+        .new_token(&TokenRequest {
+            valid_seconds,
+            token,
+        })
+        .await;
     let created = response.context("Unable to create a join token")?;
     output::eprint(&format!(
         "Run this command on each machine that is to join, within {}:",
         format_time_span(valid_seconds)
     ));
+    // the output of a provisioning tool goes to logs and consoles
+    let token = chosen.map_or(created.token.as_str(), |_| "TOKEN");
     output::print(&format!(
-        "fleetctl cluster join {} {}",
-        created.address, created.token
+        "fleetctl cluster join {} {token}",
+        created.address
     ));
     Ok(())
 }

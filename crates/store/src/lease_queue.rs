@@ -71,7 +71,7 @@ impl LeaseQueue {
     pub(crate) fn take_expired(&mut self, now: Instant) -> Vec<i64> {
         let mut due = Vec::new();
         if let Some(at) = self.next().filter(|at| now > *at + SUSPENDED) {
-            self.postpone(now - at + MIN_LEFT);
+            self.postpone(now - at + MIN_LEFT, now);
         }
         while let Some((_, id)) = self.queue.first().copied().filter(|(at, _)| *at <= now) {
             self.remove(id);
@@ -80,19 +80,28 @@ impl LeaseQueue {
         due
     }
 
+    /// Extends all leases if the leader was suspended, as a timer shows that was `due` long ago.
+    pub(crate) fn note_wake_up(&mut self, due: Instant, now: Instant) {
+        if now > due + SUSPENDED {
+            self.postpone(now - due, now);
+        }
+    }
+
     /// Starts anew with these leases and their TTLs in seconds, all of them renewed.
     pub(crate) fn reset(&mut self, leases: impl Iterator<Item = (i64, i64)>, now: Instant) {
         *self = Self::default();
         leases.for_each(|(id, ttl)| self.grant(id, ttl, now));
     }
 
-    fn postpone(&mut self, by: Duration) {
+    /// Extends all leases, at most as a renewal does.
+    fn postpone(&mut self, by: Duration, now: Instant) {
         tracing::warn!(?by, "the store was suspended: all leases last longer");
-        for lease in self.leases.values_mut() {
-            lease.deadline += by;
+        self.queue.clear();
+        for (id, lease) in &mut self.leases {
+            let renewed = now + Duration::from_secs(lease.ttl.unsigned_abs());
+            lease.deadline = renewed.min(lease.deadline + by).max(lease.deadline);
+            self.queue.insert((lease.deadline, *id));
         }
-        let queue = std::mem::take(&mut self.queue);
-        self.queue = queue.into_iter().map(|(at, id)| (at + by, id)).collect();
     }
 }
 
@@ -127,6 +136,16 @@ mod tests {
         assert_eq!(lease_queue.left(1, after(start, 20)), Some(2));
         assert_eq!(lease_queue.left(2, after(start, 20)), Some(27));
         assert_eq!(lease_queue.take_expired(after(start, 22)), [1]);
+    }
+
+    #[test]
+    fn a_suspension_that_ends_at_a_deadline_does_not_count_either() {
+        let start = Instant::now();
+        let mut lease_queue = LeaseQueue::default();
+        lease_queue.grant(1, 5, start);
+        lease_queue.note_wake_up(after(start, 1), after(start, 1));
+        lease_queue.note_wake_up(after(start, 2), after(start, 5));
+        assert_eq!(lease_queue.next(), Some(after(start, 8)));
     }
 
     #[test]

@@ -117,8 +117,7 @@ impl Default for Retention {
 /// Work for the raft loop.
 pub(crate) enum Request {
     Propose(QueuedProposal),
-    /// Confirm that the state has everything that was committed before.
-    Linearize(oneshot::Sender<()>),
+    Read(Read),
     /// A message of another member.
     Receive {
         from: u64,
@@ -133,6 +132,22 @@ pub(crate) enum Request {
         to: u64,
         has_arrived: bool,
     },
+}
+
+/// A read that waits until most voters have confirmed the leader.
+pub(crate) struct Read {
+    pub(crate) kind: ReadKind,
+    pub(crate) done: oneshot::Sender<()>,
+}
+
+/// What a read depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadKind {
+    /// The state, with everything that was committed before. Entries are applied only when they are
+    /// on this member's disk.
+    State,
+    /// Only the leadership, which needs no disk.
+    Leadership,
 }
 
 /// A snapshot of another member.
@@ -249,11 +264,15 @@ impl Node {
 
     /// Waits until the state has everything that was committed before this call.
     pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
+        self.confirm(ReadKind::State).await
+    }
+
+    async fn confirm(&self, kind: ReadKind) -> Result<(), ProposeError> {
         if self.leadership.borrow().decides_alone {
             return Ok(());
         }
-        let (confirmed, confirmation) = oneshot::channel();
-        self.request(Request::Linearize(confirmed))?;
+        let (done, confirmation) = oneshot::channel();
+        self.request(Request::Read(Read { kind, done }))?;
         self.agreed(confirmation).await
     }
 

@@ -1,27 +1,35 @@
 //! Renews leases. Only the leader knows when they expire, so that other members ask it.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::{Node, ProposeError, REQUEST_TIMEOUT};
+use super::{Node, ProposeError, REQUEST_TIMEOUT, ReadKind, random_id};
 use crate::proto::peerpb::{LeaseRequest, LeaseResponse, peer_message};
 
-/// Maximum time for the leader to answer. Then the question is repeated, perhaps to another leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this time without an answer, a question to the leader is repeated. A late answer still
+/// counts: the holder measures its lease from before the first question.
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// The questions to the leader that have no answer yet.
 #[derive(Debug, Default)]
 pub(super) struct LeaseCalls {
-    last_id: AtomicU64,
     waiting: Mutex<HashMap<u64, oneshot::Sender<Vec<i64>>>>,
 }
 
 impl LeaseCalls {
+    /// Adds a question. Returns its ID, which no earlier process has used, and its answer.
+    fn add(&self) -> (u64, oneshot::Receiver<Vec<i64>>) {
+        let (id, (sender, answer)) = (random_id().unsigned_abs(), oneshot::channel());
+        let mut waiting = self.waiting();
+        waiting.retain(|_, sender| !sender.is_closed());
+        waiting.insert(id, sender);
+        (id, answer)
+    }
+
     fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Vec<i64>>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -37,21 +45,27 @@ impl Node {
     ) -> Result<Vec<i64>, ProposeError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let mut leadership = self.leadership.subscribe();
+        let mut call = None;
         loop {
             let current = *leadership.borrow_and_update();
-            let answer = match current.leader {
-                _ if current.leads => self.own_lease_seconds(&leases, renew).await?,
-                Some(leader) if leader != self.member.identity.member_id => {
-                    self.ask_leader(leader, &leases, renew).await
+            if current.leads {
+                if let Some(seconds) = self.own_lease_seconds(&leases, renew).await? {
+                    return Ok(seconds);
                 }
-                _ => {
-                    // fails only when the store stops
-                    _ = timeout(ANSWER_TIMEOUT, leadership.changed()).await;
-                    None
+            } else {
+                let (id, answer) = call.get_or_insert_with(|| self.lease_calls.add());
+                let own_id = self.member.identity.member_id;
+                if let Some(leader) = current.leader.filter(|leader| *leader != own_id) {
+                    let (id, leases) = (*id, leases.clone());
+                    let request = LeaseRequest { id, renew, leases };
+                    self.peers.send(leader, vec![peer_message::Kind::LeaseRequest(request)]);
                 }
-            };
-            if let Some(seconds) = answer {
-                return Ok(seconds);
+                tokio::select! {
+                    biased;
+                    seconds = answer => return seconds.map_err(|_| ProposeError::Stopped),
+                    _ = leadership.changed() => {}
+                    () = sleep(REPEAT_AFTER) => {}
+                }
             }
             if self.closing.is_cancelled() {
                 return Err(ProposeError::Stopped);
@@ -91,12 +105,26 @@ impl Node {
         leases: &[i64],
         renew: bool,
     ) -> Result<Option<Vec<i64>>, ProposeError> {
-        self.linearize().await?;
-        if !self.leadership.borrow().leads {
-            return Ok(None);
+        if renew {
+            // the holder is alive: its lease must not expire during the confirmation
+            self.unconfirmed_lease_seconds(leases, renew);
+            self.confirm(ReadKind::Leadership).await?;
+            let seconds = self.unconfirmed_lease_seconds(leases, renew);
+            // an unknown lease may be granted by an entry that is not applied yet
+            if seconds.as_ref().is_none_or(|it| !it.contains(&0)) {
+                return Ok(seconds);
+            }
         }
-        let now = Instant::now();
+        self.linearize().await?;
+        Ok(self.unconfirmed_lease_seconds(leases, renew))
+    }
+
+    fn unconfirmed_lease_seconds(&self, leases: &[i64], renew: bool) -> Option<Vec<i64>> {
+        if !self.leadership.borrow().leads {
+            return None;
+        }
         let mut queue = self.lease_queue();
+        let now = Instant::now();
         let seconds = leases.iter().map(|lease| {
             if renew {
                 queue.renew(*lease, now).unwrap_or(0)
@@ -104,22 +132,6 @@ impl Node {
                 queue.left(*lease, now).unwrap_or(0)
             }
         });
-        Ok(Some(seconds.collect()))
-    }
-
-    async fn ask_leader(&self, leader: u64, leases: &[i64], renew: bool) -> Option<Vec<i64>> {
-        let id = self.lease_calls.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let (sender, answer) = oneshot::channel();
-        self.lease_calls.waiting().insert(id, sender);
-        let request = LeaseRequest {
-            id,
-            renew,
-            leases: leases.to_vec(),
-        };
-        self.peers
-            .send(leader, vec![peer_message::Kind::LeaseRequest(request)]);
-        let answered = timeout(ANSWER_TIMEOUT, answer).await;
-        self.lease_calls.waiting().remove(&id);
-        answered.ok()?.ok()
+        Some(seconds.collect())
     }
 }

@@ -220,7 +220,7 @@ impl RaftLoop {
                     request_id: self.responses.add(queued.response_sender, term),
                     command: queued.command,
                 }),
-                Request::Linearize(confirmed) => self.reads.add(confirmed),
+                Request::Read(read) => self.reads.add(read),
                 Request::Receive { from, message } => self.receive(from, message)?,
                 Request::ReceiveSnapshot(snapshot) => {
                     let ReceivedSnapshot { message, state } = *snapshot;

@@ -1,10 +1,12 @@
 //! Linearizable reads: a read waits until the leader has confirmed, with most voters, which entries
 //! were committed when it arrived, and until this member has applied them.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use tokio::time::Instant;
+
+use crate::node::{Read, ReadKind, random_id};
 
 /// raft drops a request if there is no leader. After this time, it is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(300);
@@ -14,51 +16,53 @@ pub(super) struct ReadIndex {
     member: u64,
     last_round: u64,
     /// Reads for the next round.
-    waiting: Vec<oneshot::Sender<()>>,
-    round: Option<Round>,
+    waiting: Vec<Read>,
+    /// The rounds without an answer, oldest first. A repeated round stays: in a slow network, every
+    /// answer arrives after the repetition.
+    rounds: VecDeque<Round>,
     /// Confirmed reads with the index that must be applied first.
-    confirmed: Vec<(u64, Vec<oneshot::Sender<()>>)>,
+    confirmed: Vec<(u64, Read)>,
 }
 
 struct Round {
     context: Vec<u8>,
     started: Instant,
-    reads: Vec<oneshot::Sender<()>>,
+    reads: Vec<Read>,
 }
 
 impl ReadIndex {
     pub(super) fn new(member: u64) -> Self {
         Self {
             member,
-            last_round: 0,
+            // an answer to an earlier process must not confirm a round of this one
+            last_round: random_id().unsigned_abs(),
             waiting: Vec::new(),
-            round: None,
+            rounds: VecDeque::new(),
             confirmed: Vec::new(),
         }
     }
 
-    pub(super) fn add(&mut self, read: oneshot::Sender<()>) {
+    pub(super) fn add(&mut self, read: Read) {
         self.waiting.push(read);
     }
 
     /// Starts the next round if there is none in progress, and repeats one without an answer.
     /// Returns the context for raft.
     pub(super) fn next_round(&mut self, now: Instant) -> Option<Vec<u8>> {
-        if let Some(round) = &self.round {
-            if now < round.started + REPEAT_AFTER {
-                return None;
-            }
-            let unanswered = self.round.take();
-            self.waiting
-                .extend(unanswered.into_iter().flat_map(|round| round.reads));
+        let is_abandoned = |round: &Round| round.reads.iter().all(|read| read.done.is_closed());
+        while self.rounds.front().is_some_and(is_abandoned) {
+            self.rounds.pop_front();
         }
-        self.waiting.retain(|read| !read.is_closed());
-        if self.waiting.is_empty() {
+        let is_due = match self.rounds.back() {
+            Some(latest) => now >= latest.started + REPEAT_AFTER,
+            None => !self.waiting.is_empty(),
+        };
+        if !is_due {
             return None;
         }
         self.last_round += 1;
         let context = [self.member.to_le_bytes(), self.last_round.to_le_bytes()].concat();
-        self.round = Some(Round {
+        self.rounds.push_back(Round {
             context: context.clone(),
             started: now,
             reads: std::mem::take(&mut self.waiting),
@@ -66,21 +70,70 @@ impl ReadIndex {
         Some(context)
     }
 
-    /// The leader has confirmed a round: everything up to `index` was committed before.
+    /// The leader has confirmed a round, and with it the earlier ones: everything up to `index` was
+    /// committed before.
     pub(super) fn confirm(&mut self, context: &[u8], index: u64) {
-        if let Some(round) = self.round.take_if(|round| round.context == context) {
-            self.confirmed.push((index, round.reads));
+        if let Some(last) = self.rounds.iter().position(|it| it.context == context) {
+            let reads = self.rounds.drain(..=last).flat_map(|round| round.reads);
+            self.confirmed.extend(reads.map(|read| (index, read)));
         }
     }
 
-    /// Ends the reads whose entries are applied.
+    /// Ends the confirmed reads that need no entry after `applied`.
     pub(super) fn applied(&mut self, applied: u64) {
-        let ready = self
-            .confirmed
-            .extract_if(.., |(index, _)| *index <= applied);
-        for read in ready.flat_map(|(_, reads)| reads) {
+        let ready = self.confirmed.extract_if(.., |(index, read)| {
+            *index <= applied || read.kind == ReadKind::Leadership
+        });
+        for (_, read) in ready {
             // the caller may have gone
-            _ = read.send(());
+            _ = read.done.send(());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    fn add(reads: &mut ReadIndex, kind: ReadKind) -> oneshot::Receiver<()> {
+        let (done, receiver) = oneshot::channel();
+        reads.add(Read { kind, done });
+        receiver
+    }
+
+    #[test]
+    fn a_late_answer_confirms_only_the_reads_before_its_round() {
+        let (mut reads, start) = (ReadIndex::new(1), Instant::now());
+        let mut early = add(&mut reads, ReadKind::State);
+        let first = reads.next_round(start).unwrap();
+        let mut late = add(&mut reads, ReadKind::State);
+        assert_eq!(reads.next_round(start), None);
+        reads.next_round(start + REPEAT_AFTER).unwrap();
+        reads.confirm(&first, 7);
+        reads.applied(7);
+        assert!(early.try_recv().is_ok() && late.try_recv().is_err());
+
+        // the answer to the second round is lost
+        let third = reads.next_round(start + REPEAT_AFTER * 2).unwrap();
+        reads.confirm(&third, 7);
+        reads.applied(7);
+        assert!(late.try_recv().is_ok());
+        assert_eq!(reads.next_round(start + REPEAT_AFTER * 3), None);
+    }
+
+    #[test]
+    fn the_leadership_is_confirmed_while_entries_wait_for_the_disk() {
+        let mut reads = ReadIndex::new(1);
+        let mut state = add(&mut reads, ReadKind::State);
+        let mut leadership = add(&mut reads, ReadKind::Leadership);
+        let round = reads.next_round(Instant::now()).unwrap();
+        reads.applied(6);
+        assert!(leadership.try_recv().is_err());
+        reads.confirm(&round, 7);
+        reads.applied(6);
+        assert!(leadership.try_recv().is_ok() && state.try_recv().is_err());
     }
 }

@@ -94,6 +94,9 @@ impl Upkeep {
 
 impl RaftLoop {
     pub(super) fn tick(&mut self) -> Result<(), Error> {
+        if let Some(due) = self.upkeep.next_tick.filter(|_| self.raft_node.leads()) {
+            self.node.lease_queue().note_wake_up(due, Instant::now());
+        }
         let has_others = self.node.members.borrow().len() > 1 || !self.raft_node.is_sole_voter();
         self.upkeep.next_tick = has_others.then(|| Instant::now() + TICK);
         self.upkeep.ticks += 1;

@@ -109,6 +109,10 @@ impl Fence {
         self.lock().files_loaded = false;
     }
 
+    pub(crate) fn set_membership(&self, membership: Membership) {
+        self.lock().membership = Some(membership);
+    }
+
     pub(crate) fn membership(&self) -> Result<Membership, Failure> {
         let membership = self.lock().membership.clone();
         membership.ok_or_else(|| Failure::transient("this machine is not a member of the cluster"))

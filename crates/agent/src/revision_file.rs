@@ -7,8 +7,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-use registry::Registry;
+use registry::{Membership, Registry};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
 
+use crate::failure::with_causes;
 use crate::unit_files::{Directories, FileError};
 
 /// The file with the highest revision of etcd and the epoch that this machine knows.
@@ -42,6 +45,21 @@ impl RevisionFile {
         registry.observe_revision(revision.unwrap_or(0), epoch.unwrap_or(0));
     }
 
+    /// Saves what the registry knows at each renewal of the lease. Never returns.
+    pub(crate) async fn keep_saved(&self, registry: &Registry, mut memberships: watch::Receiver<Membership>) {
+        loop {
+            let mut renewals = memberships.borrow_and_update().renewals();
+            if let Err(error) = self.save(registry) {
+                tracing::debug!(error = %with_causes(&error), "cannot save the revision of etcd");
+            }
+            tokio::select! {
+                Ok(()) = renewals.changed() => {}
+                Ok(()) = memberships.changed() => {}
+                else => std::future::pending().await,
+            }
+        }
+    }
+
     /// Saves what the registry knows, if that has changed.
     pub(crate) fn save(&self, registry: &Registry) -> Result<(), FileError> {
         let progress = Progress {
@@ -54,8 +72,11 @@ impl RevisionFile {
         }
         let temporary = self.path.with_extension("new");
         let Progress { revision, epoch } = progress;
-        fs::write(&temporary, format!("{revision} {epoch}\n"))
-            .and_then(|()| fs::rename(&temporary, &self.path))
+        let replace = || {
+            fs::write(&temporary, format!("{revision} {epoch}\n"))?;
+            fs::rename(&temporary, &self.path)
+        };
+        wait_for_disk(replace)
             .map_err(|source| FileError::Io {
                 operation: "write",
                 path: self.path.clone(),
@@ -63,5 +84,14 @@ impl RevisionFile {
             })?;
         *saved = Some(progress);
         Ok(())
+    }
+}
+
+/// Runs I/O that takes seconds on a busy disk. Another thread takes over the runtime's timers and
+/// sockets meanwhile, on which the machine's lease depends.
+fn wait_for_disk<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::CurrentThread => work(),
+        _ => tokio::task::block_in_place(work),
     }
 }

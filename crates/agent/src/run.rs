@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use registry::Membership;
 use systemd::Systemd;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
 use crate::agent::{Agent, AgentError};
 use crate::reconciler::Reconciler;
+use crate::task_result::TaskResult;
 
 impl<S: Systemd> Agent<S> {
     /// Runs the units of this machine until the future is dropped, which stops no unit.
@@ -21,23 +23,37 @@ impl<S: Systemd> Agent<S> {
         self: &Arc<Self>,
         memberships: watch::Receiver<Membership>,
     ) -> Result<(), AgentError> {
+        self.fence.set_membership(memberships.borrow().clone());
         let mut reconciler = Reconciler::adopt(self, memberships.clone()).await?;
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
         let machine = memberships.borrow().machine.id.clone();
         let last_schedule = self.keep_last_schedule(machine.clone(), reconciler.assigned_units());
         let publisher = self.publisher.run(memberships.clone(), read_files);
-        let addresses = self.keep_addresses(memberships.clone(), reconciler.result_sender());
-        let lease_timer = self.keep_lease_timer_armed(memberships, reconciler.result_sender());
+        let mut fences = JoinSet::new();
+        fences.spawn(Arc::clone(self).keep_fences(memberships.clone(), reconciler.result_sender()));
         tokio::join!(
             Box::pin(reconciler.run()),
             Box::pin(publisher),
-            Box::pin(lease_timer),
-            Box::pin(addresses),
+            fences.join_all(),
             Box::pin(last_schedule),
             Box::pin(self.run_writer.run(&machine, &self.systemd)),
+            self.revision_file.keep_saved(&self.registry, memberships),
             self.release_names()
         );
         Ok(())
+    }
+
+    /// Extends the time of fenced units and addresses with the lease. It needs a task of its own,
+    /// because the reconciler's task waits for the disk.
+    async fn keep_fences(
+        self: Arc<Self>,
+        memberships: watch::Receiver<Membership>,
+        results: mpsc::UnboundedSender<TaskResult>,
+    ) {
+        tokio::join!(
+            Box::pin(self.keep_lease_timer_armed(memberships.clone(), results.clone())),
+            Box::pin(self.keep_addresses(memberships, results)),
+        );
     }
 }

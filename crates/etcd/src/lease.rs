@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcd_client::{Error as EtcdError, LeaseKeepAliveStream, LeaseKeeper, LeaseTimeToLiveOptions};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{Backoff, Error, Etcd, EtcdCause};
 
@@ -186,7 +186,9 @@ impl Etcd {
     ) -> Error {
         loop {
             self.record_contact();
-            sleep(interval).await;
+            // a slow answer does not delay the next renewal
+            let previous = *renewed.borrow();
+            sleep_until(previous + interval).await;
             let requested = Instant::now();
             let renewal = renew_once(&mut keeper, &mut responses);
             match self.renewal(interval, renewal).await {
@@ -199,12 +201,18 @@ impl Etcd {
 
     /// Limits a renewal to the timeout of one attempt, and to the time between two renewals: another
     /// server must have its turn before the lease expires.
+    /// The embedded store is the only server, and repeats a renewal by itself.
     async fn renewal<T>(
         &self,
         interval: Duration,
         request: impl Future<Output = Result<T, EtcdError>>,
     ) -> Result<T, Error> {
-        match timeout(self.attempt_timeout().min(interval), request).await {
+        let limit = if self.is_external() {
+            self.attempt_timeout().min(interval)
+        } else {
+            interval * 2
+        };
+        match timeout(limit, request).await {
             Ok(response) => response.map_err(|source| Error::Etcd {
                 operation: RENEWING,
                 source: EtcdCause(source),

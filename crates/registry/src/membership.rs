@@ -87,7 +87,8 @@ impl Membership {
     /// receivers stay valid. Does nothing if the lease is another one.
     pub fn adopt_renewals(&mut self, earlier: &Membership) {
         if earlier.lease == self.lease {
-            earlier.renewed.send_replace(*self.renewed.borrow());
+            let renewed = *self.renewed.borrow();
+            earlier.renewed.send_modify(|it| *it = renewed.max(*it));
             self.renewed = Arc::clone(&earlier.renewed);
         }
     }

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::agent::Agent;
-use crate::failure::{Failure, with_causes};
+use crate::failure::Failure;
 use crate::task_result::TaskResult;
 use crate::unit_files::FileError;
 
@@ -26,7 +26,7 @@ impl<S: Systemd> Agent<S> {
         loop {
             let membership = memberships.borrow_and_update().clone();
             let mut renewals = membership.renewals();
-            self.fence.lock().membership = Some(membership);
+            self.fence.set_membership(membership);
             tokio::select! {
                 () = self.follow_renewals(&mut renewals, &results) => {}
                 changed = memberships.changed() => if changed.is_err() {
@@ -43,9 +43,6 @@ impl<S: Systemd> Agent<S> {
     ) {
         loop {
             renewals.borrow_and_update();
-            if let Err(error) = self.revision_file.save(&self.registry) {
-                tracing::debug!(error = %with_causes(&error), "cannot save the revision of etcd");
-            }
             let mut logged_problem = String::new();
             while let Err(failure) = self.rearm_lease_timer(results).await {
                 let problem = failure.problem;

@@ -53,8 +53,13 @@ pub(crate) struct MembershipKeeper {
 
 impl MembershipKeeper {
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
+        let registry = self.registry.clone();
+        let mut still_valid = None;
         loop {
-            let mut membership = self.join().await;
+            let mut membership = tokio::select! {
+                membership = self.join() => membership,
+                never = renew_while_valid(&registry, still_valid.take()) => match never {},
+            };
             if let Some(previous) = &*self.membership.borrow() {
                 membership.adopt_renewals(previous);
             }
@@ -75,8 +80,8 @@ impl MembershipKeeper {
                          units keep running"
                     );
                 }
-                Ok(()) = self.registration.changed() => {}
-                Ok(()) = self.own_units.changed() => {}
+                Ok(()) = self.registration.changed() => still_valid = Some(membership.clone()),
+                Ok(()) = self.own_units.changed() => still_valid = Some(membership.clone()),
             }
         }
     }
@@ -143,6 +148,18 @@ impl MembershipKeeper {
         notify::status(&format!("Member of the cluster as {}", machine.id));
         notify::ready();
     }
+}
+
+/// Renews the lease while the registration is updated, which waits for the disks of the store.
+async fn renew_while_valid(registry: &Registry, membership: Option<Membership>) -> Infallible {
+    if let Some(membership) = membership {
+        tokio::select! {
+            LeaseExpired = membership.keep_alive() => {}
+            () = membership.registration_overwritten() => {}
+            () = registry.required_epoch_after(membership.machine.min_epoch) => {}
+        }
+    }
+    std::future::pending().await
 }
 
 fn report_refusal(machine: &Machine, error: &JoinError) {

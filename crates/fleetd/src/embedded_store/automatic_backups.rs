@@ -113,8 +113,8 @@ async fn back_up(
         _ = fs::remove_file(&incomplete);
         return Err(error.into());
     }
-    fs::rename(&incomplete, &path)?;
-    fs::File::open(directory)?.sync_all()?;
+    tokio::fs::rename(&incomplete, &path).await?;
+    tokio::fs::File::open(directory).await?.sync_all().await?;
     for old in surplus(&list(directory, now)) {
         if let Err(error) = fs::remove_file(&old.path) {
             tracing::warn!(path = %old.path.display(), %error, "cannot remove an old backup");

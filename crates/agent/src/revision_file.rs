@@ -46,7 +46,11 @@ impl RevisionFile {
     }
 
     /// Saves what the registry knows at each renewal of the lease. Never returns.
-    pub(crate) async fn keep_saved(&self, registry: &Registry, mut memberships: watch::Receiver<Membership>) {
+    pub(crate) async fn keep_saved(
+        &self,
+        registry: &Registry,
+        mut memberships: watch::Receiver<Membership>,
+    ) {
         loop {
             let mut renewals = memberships.borrow_and_update().renewals();
             if let Err(error) = self.save(registry) {
@@ -76,12 +80,11 @@ impl RevisionFile {
             fs::write(&temporary, format!("{revision} {epoch}\n"))?;
             fs::rename(&temporary, &self.path)
         };
-        wait_for_disk(replace)
-            .map_err(|source| FileError::Io {
-                operation: "write",
-                path: self.path.clone(),
-                source,
-            })?;
+        wait_for_disk(replace).map_err(|source| FileError::Io {
+            operation: "write",
+            path: self.path.clone(),
+            source,
+        })?;
         *saved = Some(progress);
         Ok(())
     }

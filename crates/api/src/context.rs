@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::UnitHistory;
+use fencing::FenceAgent;
 use fleet::{MachineId, v1};
 use members::ClusterHandle;
 use registry::{MemberRecord, RecordKind, Registry, UnitSnapshot};
@@ -51,6 +52,8 @@ pub struct Api {
     pub(super) closing: CancellationToken,
     /// `None` if this machine has no identity.
     pub(super) cluster: Option<ClusterHandle>,
+    /// `None` without `fence_command`.
+    pub(super) fence_agent: Option<Arc<FenceAgent>>,
     /// This machine's ID and systemd's programs. `None` if the API only serves the records.
     this_machine: Option<(MachineId, Tools)>,
     /// Which units of the cluster this machine has and had.
@@ -86,6 +89,7 @@ impl Api {
             is_connected: Arc::new(is_connected),
             closing,
             cluster: None,
+            fence_agent: None,
             this_machine: None,
             unit_history: UnitHistory::default(),
             etcd_problems: watch::Sender::default().subscribe(),
@@ -109,6 +113,12 @@ impl Api {
     /// Sets the cluster that `/fleet/v2/cluster` manages.
     pub fn with_cluster(mut self, cluster: Option<ClusterHandle>) -> Self {
         self.cluster = cluster;
+        self
+    }
+
+    /// Sets the program that `fleetctl fence test` runs.
+    pub fn with_fence_agent(mut self, agent: Option<Arc<FenceAgent>>) -> Self {
+        self.fence_agent = agent;
         self
     }
 

@@ -133,6 +133,10 @@ fn v2() -> Vec<Route> {
         GET "/lost-machines" Viewer => lost_machines::list;
         /// forgets a lost machine
         DELETE "/lost-machines/{id}" Operator => lost_machines::delete;
+        /// forgets a lost machine that is off, and releases its fenced units
+        POST "/machines/{id}/powered-off" Operator => v2::fencing::powered_off;
+        /// the state of the machine's power, as the fence agent of each other machine reports it
+        POST "/machines/{id}/fence-test" Operator => v2::fencing::test;
         /// machines that are kept out because another has the same machine ID
         GET "/duplicates" Viewer => duplicates::list;
 

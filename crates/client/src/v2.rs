@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use fleet::v1::Machine;
 use fleet::v2::{
-    CheckRequest, CheckResult, Cordon, Explanation, LostMachine, MachineStatus, MachineSummary,
-    MoveRequest, Orphan, Rebalance, Simulation, SimulationRequest, UnitStatus, UnitSummary,
+    CheckRequest, CheckResult, Cordon, Explanation, FenceTest, LostMachine, MachineStatus,
+    MachineSummary, MoveRequest, Orphan, PoweredOff, Rebalance, Simulation, SimulationRequest,
+    UnitStatus, UnitSummary,
 };
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
@@ -156,6 +157,24 @@ impl Client {
     pub async fn forget_machine(&self, id: &str) -> Result<(), ClientError> {
         let path = format!("/fleet/v2/lost-machines/{}", percent_encode(id));
         self.send(Method::DELETE, &path, None).await.map(drop)
+    }
+
+    /// Forgets a lost machine that is off: its fenced units start elsewhere at once.
+    ///
+    /// # Errors
+    /// If the request fails, or the machine is alive.
+    pub async fn forget_powered_off(&self, id: &str) -> Result<PoweredOff, ClientError> {
+        let path = format!("/fleet/v2/machines/{}/powered-off", percent_encode(id));
+        self.exchange(Method::POST, &path, &()).await
+    }
+
+    /// Tests whether the other machines could switch a machine off.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn test_fence(&self, id: &str) -> Result<Vec<FenceTest>, ClientError> {
+        let path = format!("/fleet/v2/machines/{}/fence-test", percent_encode(id));
+        self.exchange(Method::POST, &path, &()).await
     }
 
     /// Returns all cordons by machine ID.

@@ -27,7 +27,9 @@ pub use endpoint::Endpoint;
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
-pub use machine::{Cordon, LostMachine, MachineStatus, MachineSummary};
+pub use machine::{
+    Cordon, FenceOutcome, FenceTest, LostMachine, MachineStatus, MachineSummary, PoweredOff,
+};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};

@@ -33,7 +33,9 @@ pub(crate) use cluster::{
 pub(crate) use credential::{Credential, CredentialCommand, CredentialList, CredentialSet};
 use environment::with_environment;
 pub(crate) use events::Events;
-pub(crate) use machines::{Cordon, Drain, Forget, Move, Rebalance, Uncordon, WhatIf};
+pub(crate) use machines::{
+    Cordon, Drain, Fence, FenceTest, Forget, Move, Rebalance, Uncordon, WhatIf,
+};
 pub(crate) use point_in_time::PointInTime;
 pub(crate) use query::{
     ListEndpoints, ListMachines, ListUnitFiles, ListUnits, OutputFormat, Runs, TableOptions, Why,
@@ -212,6 +214,9 @@ pub(crate) enum Command {
     /// Give up lost machines and reschedule their units
     #[command(after_help = help::FORGET_HELP)]
     Forget(Forget),
+    /// Check how lost machines are switched off
+    #[command(subcommand)]
+    Fence(Fence),
     /// Import the units of another cluster or of an export
     #[command(after_help = help::IMPORT_HELP)]
     Import(Import),

@@ -12,6 +12,7 @@ mod drain;
 mod events;
 mod export;
 mod fd_forward;
+mod fence;
 mod forget;
 mod handover;
 mod history;
@@ -119,6 +120,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Move(options) => move_unit::run(&cluster().await?.client, options).await,
         Command::Rebalance(options) => rebalance::run(&cluster().await?.client, options).await,
         Command::Forget(options) => forget::run(&cluster().await?.client, options).await,
+        Command::Fence(command) => fence::run(&cluster().await?.client, command).await,
         Command::Export(options) => export::run(&cluster().await?.client, options).await,
         Command::Import(options) => import::run(&cli.global, options).await,
         Command::Cluster(options) => cluster::run(&cli.global, options).await,

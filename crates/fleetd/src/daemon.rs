@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
 use api::{Api, Credentials, EtcdProblems, Listener};
+use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
 use fleet::event::{Event, EventKind};
 use members::{ClusterHandle, ClusterPort, OwnAddress, follow_identity_records};
@@ -158,8 +159,10 @@ impl<S: Systemd> Daemon<S> {
             liveness: Arc::new(liveness),
         };
         let etcd_problems = daemon.start_etcd_monitor(&config, &registry);
+        let fence_agent = daemon.start_fencer(&config, &registry, cluster.as_ref());
         let api = daemon
             .api(&config, &registry, tools, cluster.as_ref())
+            .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
         if let Some(cluster) = cluster {
@@ -411,6 +414,29 @@ impl<S: Systemd> Daemon<S> {
         self.components.agent.spawn_supervised("agent", move || {
             run_agent(agent.clone(), machine.clone(), memberships.clone())
         });
+    }
+
+    /// Switches lost machines off if `fence_command` is set. Returns the fence agent.
+    fn start_fencer(
+        &self,
+        config: &Config,
+        registry: &Registry,
+        cluster: Option<&ClusterParts>,
+    ) -> Option<Arc<FenceAgent>> {
+        let (program, directory) = (
+            config.fence_command.clone()?,
+            config.fence_directory.clone(),
+        );
+        let cluster = cluster.map(|parts| parts.cluster.clone());
+        let agent = Arc::new(FenceAgent::new(program, directory, cluster));
+        let fencer = Fencer {
+            registry: registry.clone(),
+            memberships: self.memberships.clone(),
+            agent: agent.clone(),
+        };
+        let run = move || fencer.clone().run();
+        self.components.agent.spawn_supervised("fencer", run);
+        Some(agent)
     }
 
     fn start_engine(&self, config: &Config, registry: &Registry) {

@@ -68,6 +68,7 @@ pub use store_control::{StoreControl, StoreMember, StoreStatus};
 pub use this_member::{OpenError, ThisMember};
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fleet::MachineId;
 use identity::MachineIdentity;
@@ -90,4 +91,14 @@ pub struct ClusterHandle {
     pub store: Option<Arc<dyn StoreControl>>,
     /// The servers of the external etcd; empty without one.
     pub etcd_servers: Vec<String>,
+}
+
+impl ClusterHandle {
+    /// Whether the fleetd of another member accepts a connection within `limit`, at its published
+    /// address or where it was found.
+    pub async fn responds(&self, id: &MachineId, limit: Duration) -> bool {
+        let address = self.access_list.address(id).unwrap_or_default();
+        let connect = self.connector.connect(Some(id), &address);
+        matches!(tokio::time::timeout(limit, connect).await, Ok(Ok(_)))
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use etcd::{Error, Range, RangeUpdate, RangeWatch, txn_records};
+use etcd::{Error, txn_records};
 use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, Txn};
 use fleet::{Assignment, MachineId};
 use unitfile::UnitName;
@@ -148,19 +148,8 @@ impl Membership {
 
     /// Waits until a unit or an address is not claimed by any machine.
     pub async fn wait_until_unclaimed(&self, claimed: &UnitName) {
-        let range = Range::key(self.registry.keyspace.key::<Claim>(claimed));
-        let mut watch = RangeWatch::small(self.registry.etcd.clone(), range);
-        loop {
-            let is_unclaimed = match watch.next().await {
-                RangeUpdate::Snapshot { records, .. } => records.is_empty(),
-                RangeUpdate::Changes { changes, .. } => {
-                    changes.last().is_some_and(|change| change.deleted)
-                }
-            };
-            if is_unclaimed {
-                return;
-            }
-        }
+        let key = self.registry.keyspace.key::<Claim>(claimed);
+        self.registry.wait_until_absent(key).await;
     }
 
     /// Returns the units that this boot has claimed, with their fencing tokens.

@@ -129,16 +129,21 @@ impl Registry {
         }))
     }
 
-    /// Creates the registration. Returns `None` if another process was faster.
+    /// Creates the registration. Returns `None` if another process was faster, or after another
+    /// machine has tried to switch this one off.
     async fn register(
         &self,
         machine: &Machine,
         ttl_seconds: i64,
     ) -> Result<Option<Membership>, Error> {
-        let key = self.machine_key(&machine.id);
-        let is_absent = Compare::create_revision(key, CompareOp::Equal, 0);
-        self.write_on_new_lease(machine, ttl_seconds, is_absent)
-            .await
+        let is_absent = self.is_unregistered(&machine.id);
+        let membership = self
+            .write_on_new_lease(machine, ttl_seconds, is_absent)
+            .await?;
+        if membership.is_none() {
+            self.wait_until_unlocked(&machine.id).await;
+        }
+        Ok(membership)
     }
 
     /// Continues with the lease of an earlier process of the same boot.
@@ -256,7 +261,7 @@ impl Registry {
         let put = self.keyspace.put_on_lease(&machine.id, machine, lease);
         let read = self.keyspace.get::<Machine>(&machine.id);
         let txn = Txn::new()
-            .when([guard])
+            .when([guard, self.is_unlocked(&machine.id)])
             .and_then([put, read.clone()])
             .or_else([read]);
         self.etcd.txn(JOINING, txn).await
@@ -296,6 +301,10 @@ impl Registry {
     fn is_unchanged(&self, owner: &Owner) -> Compare {
         let key = self.machine_key(&owner.machine.id);
         Compare::mod_revision(key, CompareOp::Equal, owner.revision)
+    }
+
+    pub(crate) fn is_unregistered(&self, id: &MachineId) -> Compare {
+        Compare::create_revision(self.machine_key(id), CompareOp::Equal, 0)
     }
 
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {

@@ -29,6 +29,7 @@ mod duplicates;
 mod epoch;
 mod error;
 mod events;
+mod fencing;
 mod identity;
 mod join;
 mod leadership;
@@ -57,6 +58,7 @@ pub use etcd::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,
 };
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
+pub use fencing::{FenceLock, LossWatch};
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CredentialRecord, CredentialWrite,
     IdentityRecords, JoinCheck, JoinPermit, MemberRecord, UserRecord,
@@ -72,7 +74,7 @@ pub use snapshot::{RecordKind, UnitSnapshot};
 pub use units::{Precondition, UnitWrite, WriteOutcome};
 
 use epoch::RequiredEpoch;
-use etcd::Etcd;
+use etcd::{Etcd, Range, RangeUpdate, RangeWatch};
 use records::Keyspace;
 use tokio::time::Instant;
 
@@ -202,6 +204,22 @@ impl Registry {
     /// included.
     pub fn operations(&self) -> BTreeMap<&'static str, OperationStats> {
         self.etcd.operations()
+    }
+
+    /// Waits until a record does not exist.
+    async fn wait_until_absent(&self, key: String) {
+        let mut watch = RangeWatch::small(self.etcd.clone(), Range::key(key));
+        loop {
+            let is_absent = match watch.next().await {
+                RangeUpdate::Snapshot { records, .. } => records.is_empty(),
+                RangeUpdate::Changes { changes, .. } => {
+                    changes.last().is_some_and(|change| change.deleted)
+                }
+            };
+            if is_absent {
+                return;
+            }
+        }
     }
 }
 

@@ -17,6 +17,8 @@ use crate::{MAX_TXN_OPS, Registry};
 pub enum RecordKind {
     /// Machines whose lease has expired.
     LostMachines,
+    /// Claims on fenced units and addresses.
+    Claims,
     /// Machines that get no new units.
     Cordons,
     /// Units that were destroyed and whose removal has not been ordered yet.
@@ -172,6 +174,7 @@ impl Registry {
         let keyspace = &self.keyspace;
         match kind {
             RecordKind::LostMachines => keyspace.range::<records::Lost>(),
+            RecordKind::Claims => keyspace.range::<records::Claim>(),
             RecordKind::Cordons => keyspace.range::<records::Cordon>(),
             RecordKind::Destroyed => keyspace.range::<records::Destroyed>(),
             RecordKind::Files => keyspace.range::<records::File>(),

@@ -23,7 +23,8 @@ const PACKAGES: [&str; 13] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 6] = [
+const APPLICATIONS: [&str; 7] = [
+    "fence-agents",
     "prometheus",
     "jq",
     "nginx-light",

@@ -34,6 +34,7 @@ mod monitoring;
 mod new_addresses;
 mod packages;
 mod placement;
+mod power_fencing;
 mod provisioning;
 mod readiness;
 mod recovery;

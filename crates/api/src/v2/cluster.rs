@@ -12,7 +12,6 @@ use std::time::Duration;
 use ::members::ClusterHandle;
 use fleet::MachineId;
 use identity::{Authority, Subject};
-use tokio::time::timeout;
 
 use crate::Api;
 use crate::error::ApiError;
@@ -33,11 +32,9 @@ impl Api {
     }
 }
 
-/// Whether another member accepts connections, at its published address or where it was found.
-async fn responds(cluster: &ClusterHandle, id: &MachineId) -> bool {
-    let address = cluster.access_list.address(id).unwrap_or_default();
-    let connect = cluster.connector.connect(Some(id), &address);
-    matches!(timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)))
+/// Whether another member accepts connections.
+pub(super) async fn responds(cluster: &ClusterHandle, id: &MachineId) -> bool {
+    cluster.responds(id, CONNECT_TIMEOUT).await
 }
 
 /// Reads the cluster's CA.

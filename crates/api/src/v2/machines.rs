@@ -15,9 +15,10 @@ use crate::error::ApiError;
 use crate::json;
 use crate::snapshot::Snapshot;
 
-/// Lists the registered and the cordoned machines, and the members that are off.
+/// Lists the registered and the cordoned machines, those with claims, and the members that are off.
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
     let kinds = [
+        RecordKind::Claims,
         RecordKind::Cordons,
         RecordKind::Machines,
         RecordKind::Metadata,
@@ -43,6 +44,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
         .machines
         .keys()
         .chain(cluster.cordons.keys())
+        .chain(cluster.claims.values().map(|claim| &claim.machine))
         .collect();
     let summary = |id: &MachineId| {
         let machine = cluster.machines.get(id);

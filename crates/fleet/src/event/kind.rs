@@ -60,6 +60,10 @@ pub enum EventKind {
     AddressAdded,
     /// fleetd started on a machine whose units were already running.
     Adopted,
+    /// A lost machine is off: `fence_command` has succeeded, or an operator has said so.
+    MachineFenced,
+    /// `fence_command` has failed.
+    FenceFailed,
     // Recorded when an operator asks for it.
     /// A machine was cordoned.
     Cordoned,
@@ -76,7 +80,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 29] = [
+    pub const ALL: [EventKind; 31] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -103,6 +107,8 @@ impl EventKind {
         EventKind::Pending,
         EventKind::AddressAdded,
         EventKind::Adopted,
+        EventKind::MachineFenced,
+        EventKind::FenceFailed,
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
@@ -137,6 +143,8 @@ impl EventKind {
             EventKind::Pending => "pending",
             EventKind::AddressAdded => "address-added",
             EventKind::Adopted => "adopted",
+            EventKind::MachineFenced => "machine-fenced",
+            EventKind::FenceFailed => "fence-failed",
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",

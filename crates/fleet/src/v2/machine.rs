@@ -118,3 +118,35 @@ pub struct MachineStatus {
     #[serde(skip_serializing_if = "Resources::is_zero")]
     pub reserved: Resources,
 }
+
+/// What a machine has given up because it is off.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PoweredOff {
+    /// The units with `Fence=yes` that may start elsewhere now.
+    pub released_units: Vec<String>,
+}
+
+/// Whether one machine could switch another one off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FenceTest {
+    /// The ID of the machine that has run its `fence_command`.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// The result.
+    pub outcome: FenceOutcome,
+    /// The state of the power, or what is wrong.
+    pub message: String,
+}
+
+/// The result of a test of `fence_command`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FenceOutcome {
+    /// The fence agent has reported a plausible state of the power.
+    Passed,
+    /// The machine could not switch the other one off.
+    Failed,
+    /// The machine has no `fence_command`.
+    Skipped,
+}

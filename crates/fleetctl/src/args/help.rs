@@ -234,8 +234,19 @@ The units of a lost machine are rescheduled automatically, except in these cases
   - many machines were lost at once, which looks like a network failure
 \"fleetctl forget\" reschedules them immediately.
 
+A unit with Fence=yes still waits until the machine must have stopped it. --powered-off ends that
+wait. Check first that the machine is off: otherwise the unit runs twice.
+
+Examples:
+  fleetctl forget 113f16a7
+  fleetctl forget web-3 --powered-off";
+
+pub(super) const FENCE_TEST_HELP: &str = "\
+Each other machine asks its fence agent (fence_command in fleet.conf) for the state of the machine's
+power. Nothing is switched off. The exit code is 1 if an agent fails, or no machine has one.
+
 Example:
-  fleetctl forget 113f16a7";
+  fleetctl fence test web-3";
 
 pub(super) const WHAT_IF_HELP: &str = "\
 Simulates the changes with the scheduler; the cluster does not change. The output shows which units
@@ -261,7 +272,8 @@ Fields: time, kind, unit, machine, reason
 Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, machine-leaving,
 machine-returned, machine-forgotten, mass-failure, mass-failure-over, drained, leader-elected,
 rollout-started, rollout-finished, rollout-failed, rollout-restored, started, exited, stopped,
-restarted, skipped, failed, pending, address-added, adopted, cordoned, draining, uncordoned
+restarted, skipped, failed, pending, address-added, adopted, machine-fenced, fence-failed,
+cordoned, draining, uncordoned
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -92,12 +92,33 @@ pub(crate) struct Rebalance {
     pub(crate) output: OutputFormat,
 }
 
+/// The commands below `fence`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Fence {
+    /// Check that the other machines could switch a machine off
+    #[command(after_help = super::help::FENCE_TEST_HELP)]
+    Test(FenceTest),
+}
+
+/// Options of `fence test`.
+#[derive(Debug, Args)]
+pub(crate) struct FenceTest {
+    /// Name, address or ID prefix of the machine
+    pub(crate) machine: String,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    pub(crate) full: bool,
+}
+
 /// Options of `forget`.
 #[derive(Debug, Args)]
 pub(crate) struct Forget {
     /// Lost machines: name or ID prefix
     #[arg(required = true, value_name = "MACHINE")]
     pub(crate) machines: Vec<String>,
+    /// Confirm that the machines are off: start their fenced units elsewhere at once
+    #[arg(long)]
+    pub(crate) powered_off: bool,
     /// Do not shorten machine IDs
     #[arg(short = 'l', long)]
     pub(crate) full: bool,

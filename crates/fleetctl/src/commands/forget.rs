@@ -13,26 +13,42 @@ use crate::{format, output};
 pub(crate) async fn run(client: &Client, options: &Forget) -> anyhow::Result<ExitCode> {
     let failed = "Unable to forget";
     let lost = client.lost_machines().await.context(failed)?;
-    let candidates = machines::describe_lost(client, &lost)
-        .await
-        .context(failed)?;
+    let candidates = if options.powered_off {
+        // a claim may outlast the record of the loss; the server refuses live machines
+        let mut known = client.machine_summaries().await.context(failed)?;
+        machines::add_lost(&mut known, &lost);
+        known
+    } else {
+        machines::describe_lost(client, &lost)
+            .await
+            .context(failed)?
+    };
     // find all machines before forgetting the first one
-    let mut selected = Vec::with_capacity(options.machines.len());
-    for text in &options.machines {
-        let id = find(&candidates, text)?;
-        selected.extend(lost.iter().find(|machine| machine.machine_id == id));
-    }
-    for machine in selected {
-        let response = client.forget_machine(&machine.machine_id).await;
-        response.context("Unable to forget")?;
-        let id = format::machine_id(&machine.machine_id, options.full);
-        output::print(&match machine.retained_units {
-            0 => format!("Machine {id} forgotten"),
-            count => format!(
-                "Machine {id} forgotten; rescheduling {}",
-                format::unit_count(count)
-            ),
-        });
+    let selected = options.machines.iter().map(|text| find(&candidates, text));
+    for id in selected.collect::<anyhow::Result<Vec<_>>>()? {
+        let mut results = vec![format!(
+            "Machine {} forgotten",
+            format::machine_id(id, options.full)
+        )];
+        if let Some(machine) = lost
+            .iter()
+            .find(|it| it.machine_id == id && it.retained_units > 0)
+        {
+            results.push(format!(
+                "rescheduling {}",
+                format::unit_count(machine.retained_units)
+            ));
+        }
+        if options.powered_off {
+            let off = client.forget_powered_off(id).await.context(failed)?;
+            let units: Vec<&str> = off.released_units.iter().map(String::as_str).collect();
+            if !units.is_empty() {
+                results.push(format!("{} may start elsewhere", format::names(&units)));
+            }
+        } else {
+            client.forget_machine(id).await.context(failed)?;
+        }
+        output::print(&results.join("; "));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -176,7 +176,8 @@ fn format_claim(unit: &str, claim: &FenceClaim, full: bool) -> String {
         )
     } else {
         format!(
-            "{machine} is lost and may still be running the unit, for at most {time} (Fence=). The wait ends earlier if the machine reboots, or returns and reports the unit as stopped.\n"
+            "{machine} is lost and may still be running the unit, for at most {time} (Fence=). The wait ends earlier if the machine reboots, or returns and reports the unit as stopped. If you have checked that it is off, run \"fleetctl forget --powered-off {}\".\n",
+            format::short_id(&claim.machine_id)
         )
     }
 }

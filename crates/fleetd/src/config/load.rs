@@ -213,10 +213,15 @@ impl Loader {
     }
 
     fn refuse(&mut self, origin: Origin, option: &str, value: &str, problem: String) {
+        let value = match value.split_once(char::is_whitespace) {
+            // the arguments may contain a password
+            Some((program, _)) if option == "fence_command" => format!("{program} ..."),
+            _ => value.to_owned(),
+        };
         self.invalid_values.push(InvalidValue {
             origin,
             option: option.into(),
-            value: value.into(),
+            value,
             problem,
         });
     }

@@ -125,6 +125,14 @@ options! {
     /// Time after which an unreachable machine is lost and its units move to other machines.
     agent_ttl: Duration = ttl("9s"), RELOAD;
 
+    /// Fence agent that switches a lost machine off when a unit with Fence=yes waits for it, for
+    /// example /usr/sbin/fence_ipmilan. Empty to wait until the machine must have stopped the unit.
+    fence_command: Option<PathBuf> = program(""), RESTART;
+
+    /// Directory with the parameters of the fence agent for each machine, in HOSTNAME.conf or
+    /// MACHINE-ID.conf.
+    fence_directory: PathBuf = directory("/etc/fleet/fence"), RESTART;
+
     /// Never make this machine the leader.
     disable_engine: bool = boolean("false"), RESTART;
 

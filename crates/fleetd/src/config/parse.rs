@@ -203,6 +203,14 @@ pub(super) fn directory(text: &str) -> Result<PathBuf, String> {
     }
 }
 
+/// The absolute path of a fence agent, or nothing. Every user could read its arguments.
+pub(super) fn program(text: &str) -> Result<Option<PathBuf>, String> {
+    if text.contains(char::is_whitespace) {
+        return Err("expected a program without arguments; put its parameters into a file in fence_directory".into());
+    }
+    (!text.is_empty()).then(|| directory(text)).transpose()
+}
+
 /// A key prefix. Adds missing slashes at both ends.
 pub(super) fn key_prefix(text: &str) -> Result<String, String> {
     Ok(match text.trim_matches('/') {

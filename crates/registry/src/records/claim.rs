@@ -7,7 +7,7 @@ use unitfile::UnitName;
 use super::{DecodeError, Record, Stored};
 
 /// Written by the machine before it starts the unit, and deleted by it once the unit is down. The
-/// leader deletes claims that have expired.
+/// leader deletes claims that have expired, any machine those of one that it knows to be off.
 impl Record for Claim {
     const PREFIX: &'static str = "claim/";
     type Id = UnitName;

@@ -15,6 +15,7 @@
 //! | `cordon/<machine>` | how an operator keeps new units away | API |
 //! | `lost/<machine>` | when the lease ended; whether units are retained | leader; that machine |
 //! | `forgotten/<machine>` | none: an operator gave the lost machine up | API |
+//! | `fencing/<machine>` | machine that is switching the lost one off | the one in the value |
 //! | `duplicate/<machine>` | registration that was refused: its id is taken | that machine |
 //! | `leader` | machine that leads | candidates |
 //! | `commit` | identifies the leader's last transaction | leader |
@@ -41,6 +42,7 @@ mod destroyed;
 mod duplicate;
 mod epoch;
 mod event;
+mod fencing;
 mod file;
 mod forgotten;
 mod keyspace;
@@ -71,6 +73,7 @@ pub(crate) use destroyed::Destroyed;
 pub(crate) use duplicate::Duplicate;
 pub(crate) use epoch::Epoch;
 pub(crate) use event::{EventId, Events};
+pub(crate) use fencing::Fencing;
 pub(crate) use file::File;
 pub(crate) use fleet::fence::Claim;
 pub(crate) use fleet::{
@@ -96,6 +99,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Duplicate>(),
     Kind::of::<Epoch>(),
     Kind::of::<Events>(),
+    Kind::of::<Fencing>(),
     Kind::of::<File>(),
     Kind::of::<Forgotten>(),
     Kind::of::<Leader>(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fleet::Change;
 use fleet::ClaimExpiry;
 use fleet::EvictionReason;
-use registry::{ClaimOutcome, Leadership, MemberError, Membership, Precondition};
+use registry::{ClaimOutcome, Leadership, MemberError, Membership, Precondition, RecordKind};
 use unitfile::{Hash, UnitName};
 
 use crate::fixtures::{TTL, assign, file, id, join, launched, lead, machine, unit, write};
@@ -24,6 +24,7 @@ on_both!(
     claim_without_a_stop_timeout_never_expires,
     machine_that_returns_keeps_its_claim,
     malformed_claim_excludes_other_machines,
+    only_a_lost_machine_is_fenced_and_cannot_join_meanwhile,
 );
 
 async fn one_machine_holds_a_claim(server: Server) {
@@ -48,6 +49,36 @@ async fn one_machine_holds_a_claim(server: Server) {
         panic!("no machine holds the claim");
     };
     assert!(second > first);
+}
+
+async fn only_a_lost_machine_is_fenced_and_cannot_join_meanwhile(server: Server) {
+    let registry = server.registry().await;
+    let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
+    let (mut leader, db, hash) = assigned_to("m1", &two).await;
+    claim_db(&one, hash, false).await;
+    let (m1, claims) = (
+        id("m1"),
+        registry.snapshot(&[RecordKind::Claims]).await.unwrap(),
+    );
+    assert!(two.lock_for_fencing(&m1).await.unwrap().is_none());
+    assert!(!registry.release_claims_of(&m1, &claims, "").await.unwrap());
+
+    one.leave().await.unwrap();
+    assert!(one.lock_for_fencing(&id("m3")).await.unwrap().is_none());
+    let lock = two.lock_for_fencing(&m1).await.unwrap().unwrap();
+    assert!(two.lock_for_fencing(&m1).await.unwrap().is_none());
+    let joining = Box::pin(join(&registry, "m1"));
+    let joined = tokio::time::timeout(Duration::from_millis(200), joining);
+    assert!(joined.await.is_err());
+
+    leader.commit(&[move_unit(hash)]).await.unwrap();
+    assert!(registry.release_claims_of(&m1, &claims, "").await.unwrap());
+    claim_db(&two, hash, false).await;
+    // a repeated request leaves the claim of the next machine alone
+    assert!(registry.release_claims_of(&m1, &claims, "").await.unwrap());
+    assert!(two.claims().await.unwrap().contains_key(&db));
+    lock.release().await.unwrap();
+    join(&registry, "m1").await;
 }
 
 /// The unit is down whenever a machine claims it for a start.

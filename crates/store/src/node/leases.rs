@@ -58,7 +58,8 @@ impl Node {
                 if let Some(leader) = current.leader.filter(|leader| *leader != own_id) {
                     let (id, leases) = (*id, leases.clone());
                     let request = LeaseRequest { id, renew, leases };
-                    self.peers.send(leader, vec![peer_message::Kind::LeaseRequest(request)]);
+                    self.peers
+                        .send(leader, vec![peer_message::Kind::LeaseRequest(request)]);
                 }
                 tokio::select! {
                     biased;

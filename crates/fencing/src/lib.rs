@@ -1,0 +1,17 @@
+//! Switches lost machines off (`fence_command=`), so that units with `Fence=yes` need not wait until
+//! those machines must have stopped them.
+//!
+//! | file | content |
+//! |---|---|
+//! | `candidates` | which machines are to be switched off |
+//! | `fencer` | the loop on each machine that has a fence agent |
+//! | `agent` | runs the fence agent |
+//! | `parameters` | the file that tells the agent how to reach a machine's power switch |
+
+mod agent;
+mod candidates;
+mod fencer;
+mod parameters;
+
+pub use agent::{FenceAgent, FenceError, Power};
+pub use fencer::Fencer;

@@ -1,0 +1,42 @@
+//! `fleetctl fence test MACHINE`: checks that the other machines could switch a machine off.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use client::Client;
+use fleet::v2::FenceOutcome;
+
+use crate::args::{Fence, FenceTest};
+use crate::{format, machines, output, table};
+
+pub(crate) async fn run(client: &Client, command: &Fence) -> anyhow::Result<ExitCode> {
+    let Fence::Test(FenceTest { machine, full }) = command;
+    let failed = || format!("Unable to test the fencing of {machine}");
+    let known = client.machine_summaries().await.with_context(failed)?;
+    let id = &machines::select(&known, machine)
+        .with_context(failed)?
+        .machine_id;
+    let tests = client.test_fence(id).await.with_context(failed)?;
+    let name = format::machine_id(id, *full);
+    ensure!(
+        !tests.is_empty(),
+        "Machine {name} does not switch itself off; run the test on another machine"
+    );
+    let mut rows = vec![["FROM", "RESULT", "DETAILS"].map(str::to_owned).to_vec()];
+    for test in &tests {
+        let result = match test.outcome {
+            FenceOutcome::Passed => "passed",
+            FenceOutcome::Failed => "failed",
+            FenceOutcome::Skipped => continue,
+        };
+        let from = format::machine_id(&test.machine_id, *full);
+        rows.push(vec![from, result.to_owned(), test.message.clone()]);
+    }
+    ensure!(
+        rows.len() > 1,
+        "No machine can switch {name} off; set fence_command in fleet.conf of the others, and restart fleet.service there"
+    );
+    output::write_stdout(&table::render(&rows));
+    let has_failed = tests.iter().any(|it| it.outcome == FenceOutcome::Failed);
+    Ok(ExitCode::from(u8::from(has_failed)))
+}

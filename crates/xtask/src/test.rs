@@ -179,7 +179,8 @@ fn run_stories(all: bool) -> Result<()> {
         previous_release::build()?;
         ""
     } else {
-        "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster::"
+        "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster:: \
+         --skip failover_examples::"
     };
     // with more, leases of machines expire by mistake
     let threads = waiting_threads(2);

@@ -9,19 +9,9 @@ use integration::{Backing, Cluster, wait_for};
 
 use self::clients::{WebClients, page_of};
 use crate::support::{
-    copy_unit_files, ensure_failed_with, ensure_undisturbed, run_story, running_units, stderr_of,
-    wait_until_moved,
+    copy_unit_files, edit, ensure_failed_with, ensure_undisturbed, run_story, running_units,
+    stderr_of, wait_until_moved,
 };
-
-/// Replaces a text in a file below the directory in which `fleetctl` runs.
-fn edit(cluster: &Cluster, name: &str, old: &str, new: &str) -> Result<()> {
-    let file = cluster
-        .fleetctl_machine()?
-        .read_file(format!("/root/units/{name}"))?;
-    let text = String::from_utf8(file)?;
-    ensure!(text.contains(old), "{name} has no {old:?}:\n{text}");
-    cluster.write_unit(name, &text.replace(old, new))
-}
 
 #[test]
 fn nginx_serves_every_request_during_a_bad_and_a_good_release() -> Result<()> {
@@ -121,6 +111,7 @@ fn postgres_fails_over_with_its_data_on_shared_storage() -> Result<()> {
         // the cluster waits for this time before it starts the unit elsewhere
         let unit = "examples/postgres/db.service";
         edit(cluster, unit, "TimeoutStopSec=10", "TimeoutStopSec=2")?;
+        edit(cluster, unit, "10.0.0.51/24", "10.99.200.51/16")?;
         let missing = cluster.try_fleetctl("apply examples/postgres")?;
         let stderr = stderr_of(&missing);
         ensure!(

@@ -15,6 +15,7 @@ mod duplicate_machine_id;
 mod examples;
 mod external_etcd;
 mod failing_units;
+mod failover_examples;
 mod fencing;
 mod handover;
 mod isolated_machines;

@@ -92,6 +92,16 @@ pub(crate) fn copy_unit_files(cluster: &Cluster, directory: &str) -> Result<()> 
     Ok(())
 }
 
+/// Replaces a text in a file below the directory in which `fleetctl` runs.
+pub(crate) fn edit(cluster: &Cluster, name: &str, old: &str, new: &str) -> Result<()> {
+    let file = cluster
+        .fleetctl_machine()?
+        .read_file(format!("/root/units/{name}"))?;
+    let text = String::from_utf8(file)?;
+    ensure!(text.contains(old), "{name} has no {old:?}:\n{text}");
+    cluster.write_unit(name, &text.replace(old, new))
+}
+
 fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = directory.read_dir();
     let mut files = Vec::new();

@@ -45,6 +45,15 @@ const PACKAGING: [&str; 4] = ["binutils", "python3-venv", "rpm", "squashfs-tools
 /// What makes machines with the systemd of other Debian releases.
 const RELEASES: [&str; 2] = ["debootstrap", "patchelf"];
 
+/// What `cargo xtask bench address` compares Flotilla with.
+const PEERS: [&str; 5] = [
+    "keepalived",
+    "corosync",
+    "pacemaker",
+    "pacemaker-cli-utils",
+    "resource-agents",
+];
+
 /// Installs missing packages of the build and the lab.
 ///
 /// # Errors
@@ -91,6 +100,14 @@ pub(crate) fn ensure_packaging() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_releases() -> Result<()> {
     ensure_installed(&RELEASES)
+}
+
+/// Installs missing packages of keepalived and Pacemaker.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_peers() -> Result<()> {
+    ensure_installed(&PEERS)
 }
 
 fn ensure_installed(packages: &[&str]) -> Result<()> {

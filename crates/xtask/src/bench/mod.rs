@@ -1,14 +1,18 @@
 //! `cargo xtask bench`: measures performance, each figure next to a reference from the same run.
 
+mod address;
 mod apply;
 mod cpu;
+mod detect;
 mod idle;
 mod journal;
 mod phases;
 mod plan;
 mod scale;
+mod script;
 mod start;
 mod store;
+mod witness;
 
 use std::time::Duration;
 
@@ -19,14 +23,20 @@ use integration::{Backing, Cluster, Fleet, Lab};
 use crate::build::{Profile, build_fleet};
 use crate::deps;
 
+/// The time limit for a cluster to recover from a fault.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+
 /// Options of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
     #[command(subcommand)]
     benchmark: Benchmark,
-    /// Use a real etcd instead of the embedded store (start, apply, idle and journal)
+    /// Use a real etcd instead of the embedded store (benchmarks on real machines)
     #[arg(long, global = true)]
     etcd: bool,
+    /// Add a line to fleet.conf of the machines, such as agent_ttl=4s
+    #[arg(long, global = true, value_name = "LINE")]
+    conf: Vec<String>,
 }
 
 #[derive(Subcommand)]
@@ -45,6 +55,10 @@ enum Benchmark {
     Journal(journal::Options),
     /// Throughput, latency and failover of three replicated stores, compared with three etcds
     Store,
+    /// Time until the units of a dead machine run elsewhere, and machines lost by mistake under stress
+    Detect(detect::Options),
+    /// Time without an answer at an address, and double owners, beside keepalived and Pacemaker
+    Address(address::Options),
 }
 
 /// Builds and runs a benchmark.
@@ -56,20 +70,31 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Plan(plan_options) => plan::run(plan_options),
         Benchmark::Scale(scale_options) => scale::run(scale_options),
         Benchmark::Store => store::run(),
-        Benchmark::Start(start_options) => start::run(&boot_cluster(options.etcd)?, start_options),
-        Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options.etcd)?, apply_options),
-        Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options.etcd)?, idle_options),
+        Benchmark::Detect(detect_options) => detect::run(&boot_cluster(options)?, detect_options),
+        Benchmark::Address(address_options) => {
+            // the machines copy the users of these packages when they are created
+            deps::ensure_peers()?;
+            address::run(&boot_cluster(options)?, address_options)
+        }
+        Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
+        Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
+        Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
         Benchmark::Journal(journal_options) => {
-            journal::run(&boot_cluster(options.etcd)?, journal_options)
+            journal::run(&boot_cluster(options)?, journal_options)
         }
     }
 }
 
-/// Boots three machines with a release build of fleet and its default configuration.
-fn boot_cluster(etcd: bool) -> Result<Cluster> {
+/// Boots three machines with a release build of fleet. With `$FLOTILLA_PROFILE`, they get the programs
+/// that are already built in that profile.
+fn boot_cluster(options: &Options) -> Result<Cluster> {
     deps::ensure()?;
-    let fleet = Fleet::from_folder(build_fleet(Profile::Release)?)?;
-    let backing = if etcd {
+    let fleet = match std::env::var_os("FLOTILLA_PROFILE") {
+        Some(_) => Fleet::built()?,
+        None => Fleet::from_folder(build_fleet(Profile::Release)?)?,
+    };
+    let fleet = options.conf.iter().fold(fleet, Fleet::conf);
+    let backing = if options.etcd {
         Backing::Etcd
     } else {
         Backing::EmbeddedStore
@@ -82,6 +107,18 @@ fn boot_cluster(etcd: bool) -> Result<Cluster> {
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
     times.get(times.len() / 2).copied().unwrap_or_default()
+}
+
+/// The median and the longest time in seconds, as `0.21 / 0.35`.
+fn median_and_worst(times: &[Duration]) -> String {
+    match times.iter().max() {
+        Some(worst) => format!(
+            "{:.2} / {:.2}",
+            median(times.to_vec()).as_secs_f64(),
+            worst.as_secs_f64()
+        ),
+        None => "-".to_owned(),
+    }
 }
 
 fn ratio(measured: Duration, reference: Duration) -> f64 {

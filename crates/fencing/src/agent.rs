@@ -71,6 +71,9 @@ pub enum FenceError {
     /// The agent was killed, because this machine may lose its right to run it.
     #[error("the fence agent was stopped: the cluster's store does not answer")]
     LockLost,
+    /// The agent was killed, because the lost machine is back.
+    #[error("the fence agent was stopped: the machine responds again")]
+    Alive,
 }
 
 impl FenceAgent {

@@ -122,6 +122,7 @@ impl Fencer {
             biased;
             () = lock.hold() => Err(FenceError::LockLost),
             result = self.agent.power_off(machine) => result,
+            () = async { while !self.may_be_alive(machine).await {} } => Err(FenceError::Alive),
         };
         let this_machine = membership.machine.id.short();
         match result {

@@ -215,7 +215,7 @@ pub(crate) enum Command {
     #[command(after_help = help::FORGET_HELP)]
     Forget(Forget),
     /// Check how lost machines are switched off
-    #[command(subcommand)]
+    #[command(subcommand, arg_required_else_help = false)]
     Fence(Fence),
     /// Import the units of another cluster or of an export
     #[command(after_help = help::IMPORT_HELP)]

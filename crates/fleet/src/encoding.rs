@@ -11,11 +11,11 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::address::IpNetwork;
-use crate::rollout::{CopyState, RolloutPhase};
+use crate::rollout::{RolloutPhase, TargetState};
 use crate::{DesiredState, Ending, EventKind, MachineId};
 
 unitfile::serde_as_text!(
-    CopyState,
+    TargetState,
     DesiredState,
     EventKind,
     IpNetwork,

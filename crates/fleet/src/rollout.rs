@@ -27,8 +27,8 @@ pub const MAX_SETTLE_TIME: Duration = Duration::from_secs(600);
 /// The default of `UpdateSettleSec=`.
 pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of copies in a rollout, which is one record of limited size.
-pub const MAX_COPIES: usize = crate::limits::ROLLOUT.max;
+/// The maximum number of targets in a rollout, which is one record of limited size.
+pub const MAX_TARGETS: usize = crate::limits::ROLLOUT.max;
 
 /// The record `rollout/<service>`: the latest update of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,9 +41,9 @@ pub struct Rollout {
     pub author: Arc<str>,
     /// When it was requested, in seconds since the Unix epoch.
     pub time: u64,
-    /// `UpdateParallelism=`: how many copies may be down at a time because of the rollout.
+    /// `UpdateParallelism=`: how many targets may be down at a time because of the rollout.
     pub parallelism: u32,
-    /// `UpdateSettleSec=`: how long a copy must run without a crash until the next one follows.
+    /// `UpdateSettleSec=`: how long a target must run without a crash until the next one follows.
     #[serde(with = "seconds")]
     pub settle_time: Duration,
     /// How far the rollout is.
@@ -52,8 +52,8 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "is_default")]
     pub failure: Option<RolloutFailure>,
     /// What is updated.
-    #[serde(with = "list")]
-    pub copies: BTreeMap<CopyId, CopyUpdate>,
+    #[serde(rename = "copies", with = "list")]
+    pub targets: BTreeMap<TargetId, TargetUpdate>,
     /// The revision of the record's last write. A write that is based on an earlier one fails.
     #[serde(skip)]
     pub revision: i64,
@@ -67,17 +67,17 @@ pub struct Rollout {
 pub enum RolloutPhase {
     /// The leader has not begun.
     Requested,
-    /// The copies get the new version.
+    /// The targets get the new version.
     Running,
-    /// A copy has failed: all of them get the previous version back.
+    /// A target has failed: all of them get the previous version back.
     Restoring,
-    /// All copies have the new version.
+    /// All targets have the new version.
     Succeeded,
-    /// All copies have the previous version again.
+    /// All targets have the previous version again.
     Failed,
 }
 
-/// The first copy that failed with the new version.
+/// The first target that failed with the new version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutFailure {
     /// The unit.
@@ -91,33 +91,33 @@ pub struct RolloutFailure {
 
 /// What is updated as a whole: a unit, or a global unit on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CopyId {
+pub struct TargetId {
     /// The unit.
     pub unit: UnitName,
     /// The machine of a global unit. Any other unit may move during the rollout.
     pub machine: Option<MachineId>,
 }
 
-/// The update of one copy.
+/// The update of one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CopyUpdate {
+pub struct TargetUpdate {
     /// The last version that was rolled out completely.
     pub from: Hash,
     /// The new version.
     pub to: Hash,
-    /// The version that the copy is to run now. It is neither `from` nor `to` if this rollout has
+    /// The version that the target is to run now. It is neither `from` nor `to` if this rollout has
     /// replaced an unfinished one.
     pub current: Hash,
     /// How far the update is.
-    pub state: CopyState,
+    pub state: TargetState,
     /// What a later release has added to the record.
     pub unknown_fields: UnknownFields,
 }
 
-/// How far the update of one copy is.
+/// How far the update of one target is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CopyState {
-    /// The copy has not had its turn.
+pub enum TargetState {
+    /// The target has not had its turn.
     Waiting,
     /// It got the new version and is not healthy yet.
     Updating,
@@ -145,55 +145,59 @@ impl Rollout {
     }
 
     /// The unfinished updates of a unit: one for each machine if it is global.
-    pub fn copies_of<'a>(
+    pub fn targets_of<'a>(
         &'a self,
         unit: &'a UnitName,
-    ) -> impl Iterator<Item = (&'a CopyId, &'a CopyUpdate)> {
-        let first = CopyId {
+    ) -> impl Iterator<Item = (&'a TargetId, &'a TargetUpdate)> {
+        let first = TargetId {
             unit: unit.clone(),
             machine: None,
         };
-        let copies = self.copies.range(first..);
-        copies
+        let targets = self.targets.range(first..);
+        targets
             .take_while(move |(id, _)| self.is_active() && id.unit == *unit)
-            .filter(|(_, copy)| copy.state != CopyState::Skipped)
+            .filter(|(_, target)| target.state != TargetState::Skipped)
     }
 
     /// The version that a unit has when the rollout has ended; none if the rollout does not change
     /// the unit.
     pub fn next_version(&self, unit: &UnitName) -> Option<Hash> {
-        let (_, copy) = self.copies_of(unit).next()?;
+        let (_, target) = self.targets_of(unit).next()?;
         Some(match self.phase {
-            RolloutPhase::Restoring => copy.from,
-            _ => copy.to,
+            RolloutPhase::Restoring => target.from,
+            _ => target.to,
         })
     }
 
     /// The unit files that the rollout may still need.
     pub fn unit_files(&self) -> impl Iterator<Item = Hash> + '_ {
-        let copies = self.copies.values().filter(|_| self.is_active());
-        copies.flat_map(|copy| [copy.from, copy.to, copy.current])
+        let targets = self.targets.values().filter(|_| self.is_active());
+        targets.flat_map(|target| [target.from, target.to, target.current])
     }
 
     /// The global units that the rollout changes.
     pub fn global_units(&self) -> impl Iterator<Item = &UnitName> {
-        let copies = self.copies.keys().filter(|id| id.machine.is_some());
-        copies.map(|id| &id.unit)
+        let targets = self.targets.keys().filter(|id| id.machine.is_some());
+        targets.map(|id| &id.unit)
     }
 
     /// Continues an unfinished rollout of the same service, which this one replaces.
     ///
-    /// A copy that fails returns to the last version that was rolled out completely. Copies that
+    /// A target that fails returns to the last version that was rolled out completely. Targets that
     /// this rollout does not name are still updated as before.
     pub fn continue_from(&mut self, previous: &Rollout) {
         if !previous.is_active() {
             return;
         }
         let is_withdrawn = previous.phase == RolloutPhase::Restoring;
-        let is_part = |copy: &CopyUpdate| copy.state != CopyState::Skipped;
-        for (id, earlier) in previous.copies.iter().filter(|(_, copy)| is_part(copy)) {
-            let to = match self.copies.get(id) {
-                Some(copy) => copy.to,
+        let is_part = |target: &TargetUpdate| target.state != TargetState::Skipped;
+        for (id, earlier) in previous
+            .targets
+            .iter()
+            .filter(|(_, target)| is_part(target))
+        {
+            let to = match self.targets.get(id) {
+                Some(target) => target.to,
                 // a withdrawn version must not return
                 None if is_withdrawn => earlier.from,
                 None => earlier.to,
@@ -201,26 +205,26 @@ impl Rollout {
             let state = if to == earlier.to && !is_withdrawn {
                 earlier.state
             } else {
-                CopyState::Waiting
+                TargetState::Waiting
             };
-            let continued = CopyUpdate {
+            let continued = TargetUpdate {
                 to,
                 state,
                 ..earlier.clone()
             };
-            self.copies.insert(id.clone(), continued);
+            self.targets.insert(id.clone(), continued);
         }
     }
 }
 
-impl CopyUpdate {
-    /// The update of a copy that runs the version `from`.
+impl TargetUpdate {
+    /// The update of a target that runs the version `from`.
     pub fn new(from: Hash, to: Hash) -> Self {
-        CopyUpdate {
+        TargetUpdate {
             from,
             to,
             current: from,
-            state: CopyState::Waiting,
+            state: TargetState::Waiting,
             unknown_fields: UnknownFields::default(),
         }
     }
@@ -269,7 +273,7 @@ names! { RolloutPhase:
     Failed "failed",
 }
 
-names! { CopyState:
+names! { TargetState:
     Waiting "waiting",
     Updating "updating",
     Pending "pending",

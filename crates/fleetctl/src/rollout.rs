@@ -258,24 +258,24 @@ fn is_pending(rollout: &Rollout, name: &str) -> bool {
 
 /// How far the update of a unit is, on each machine if it is global.
 fn states<'a>(rollout: &'a Rollout, name: &'a str) -> impl Iterator<Item = &'a str> + Clone {
-    let copies = rollout.units.iter().filter(move |unit| unit.name == name);
-    copies.map(|copy| copy.state.as_str())
+    let targets = rollout.units.iter().filter(move |unit| unit.name == name);
+    targets.map(|target| target.state.as_str())
 }
 
 /// The message of `start` for a unit that runs, as in fleet 1.0.
 fn launched(rollout: &Rollout, name: &str, addresses: &MachineAddresses) -> String {
-    let copies: Vec<&RolloutUnit> = rollout
+    let targets: Vec<&RolloutUnit> = rollout
         .units
         .iter()
         .filter(|unit| unit.name == name && unit.state == "updated")
         .collect();
-    match copies.as_slice() {
-        [copy] if !copy.machine_id.is_empty() => {
-            let machine = addresses.machine(&copy.machine_id, false);
+    match targets.as_slice() {
+        [target] if !target.machine_id.is_empty() => {
+            let machine = addresses.machine(&target.machine_id, false);
             format!("Unit {name} launched on {machine}")
         }
         [_] => format!("Unit {name} launched"),
-        copies => format!("Unit {name} launched on {} machines", copies.len()),
+        targets => format!("Unit {name} launched on {} machines", targets.len()),
     }
 }
 

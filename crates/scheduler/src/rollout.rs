@@ -6,22 +6,22 @@
 //!
 //! ```text
 //! Requested ─► Running ──────────────────────────► Succeeded
-//!                 │ a copy fails
+//!                 │ a target fails
 //!                 └──────► Restoring ────────────► Failed
 //!
-//! a copy:  Waiting ─► Updating ─► Updated ─► Restoring ─► Restored
+//! a target:  Waiting ─► Updating ─► Updated ─► Restoring ─► Restored
 //!             └───► Pending ──────┘
 //! ```
 //!
-//! A copy is a unit, or a global unit on one machine. A template is a copy that never runs, so that it
-//! has the same version as its instances in the end. At most `UpdateParallelism=` copies are
+//! A target is a unit, or a global unit on one machine. A template is a target that never runs, so that it
+//! has the same version as its instances in the end. At most `UpdateParallelism=` targets are
 //! `Updating` or `Restoring` at a time.
 //!
 //! Services whose units depend on each other, or share a machine because of `MachineOf=`, are released
 //! together if they are updated at the same time: their rollouts succeed together, and when one fails,
 //! the others return to their previous versions as well.
 //!
-//! A lost machine does not fail a rollout and does not keep it open: a copy that no machine can run
+//! A lost machine does not fail a rollout and does not keep it open: a target that no machine can run
 //! now gets the new version and is `Pending`. If a machine can run it before the rollout ends, it
 //! must become healthy like the others.
 
@@ -33,7 +33,7 @@ mod update;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fleet::rollout::{CopyId, CopyState, RolloutStep};
+use fleet::rollout::{RolloutStep, TargetId, TargetState};
 use fleet::{Cluster, Rollout};
 use unitfile::UnitName;
 
@@ -123,25 +123,25 @@ impl RolloutPlanner {
     }
 }
 
-fn is_in_progress(cluster: &Cluster, id: &CopyId) -> bool {
+fn is_in_progress(cluster: &Cluster, id: &TargetId) -> bool {
     let rollout = cluster.rollouts.get(&Rollout::service(&id.unit));
-    let copy = rollout
+    let target = rollout
         .filter(|rollout| rollout.is_active())
-        .and_then(|rollout| rollout.copies.get(id));
-    copy.is_some_and(|copy| is_observed(copy.state) || copy.state == CopyState::Updated)
+        .and_then(|rollout| rollout.targets.get(id));
+    target.is_some_and(|target| is_observed(target.state) || target.state == TargetState::Updated)
 }
 
-/// Whether a copy in this state is to become healthy.
-fn is_observed(state: CopyState) -> bool {
+/// Whether a target in this state is to become healthy.
+fn is_observed(state: TargetState) -> bool {
     matches!(
         state,
-        CopyState::Updating | CopyState::Pending | CopyState::Restoring
+        TargetState::Updating | TargetState::Pending | TargetState::Restoring
     )
 }
 
 /// Deletes a finished rollout when none of its units exists any more.
 fn delete_unused(cluster: &Cluster, service: &UnitName, rollout: &Rollout) -> Option<RolloutStep> {
-    let mut units = rollout.copies.keys().map(|id| &id.unit);
+    let mut units = rollout.targets.keys().map(|id| &id.unit);
     let is_unused = !units.any(|unit| cluster.units.contains_key(unit));
     is_unused.then(|| RolloutStep::deletion(service, rollout.revision))
 }

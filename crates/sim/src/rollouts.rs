@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fleet::rollout::{CopyId, CopyState, CopyUpdate, RolloutPhase};
+use fleet::rollout::{RolloutPhase, TargetId, TargetState, TargetUpdate};
 use fleet::{Cluster, DesiredState, Rollout, UnitRecord};
 use registry::{Error, Precondition, Registry, UnitWrite};
 use testkit::Rng;
@@ -85,12 +85,12 @@ async fn request(
     }
     let file = unit_file(version);
     let hash = file.hash();
-    let copy = |unit: &fleet::Unit| {
-        let id = CopyId {
+    let target = |unit: &fleet::Unit| {
+        let id = TargetId {
             unit: unit.name.clone(),
             machine: None,
         };
-        (id, CopyUpdate::new(unit.hash, hash))
+        (id, TargetUpdate::new(unit.hash, hash))
     };
     let previous = rollouts.get(&service).cloned().unwrap_or_default();
     let mut rollout = Rollout {
@@ -101,7 +101,7 @@ async fn request(
         settle_time: Duration::from_secs(3),
         phase: RolloutPhase::Requested,
         failure: None,
-        copies: snapshot.cluster.units.values().map(copy).collect(),
+        targets: snapshot.cluster.units.values().map(target).collect(),
         revision: 0,
         unknown_fields: fleet::UnknownFields::default(),
     };
@@ -131,10 +131,10 @@ pub(crate) fn find_difference(cluster: &Cluster) -> Option<String> {
 /// Finds a rollout that changes more units at a time than it may.
 pub(crate) fn find_excess(cluster: &Cluster) -> Option<String> {
     let rollout = cluster.rollouts.get(SERVICE)?;
-    let in_progress = [CopyState::Updating, CopyState::Restoring];
-    let copies = rollout.copies.values();
-    let count = copies
-        .filter(|copy| in_progress.contains(&copy.state))
+    let in_progress = [TargetState::Updating, TargetState::Restoring];
+    let targets = rollout.targets.values();
+    let count = targets
+        .filter(|target| in_progress.contains(&target.state))
         .count();
     let is_excess = u64::try_from(count).unwrap_or(u64::MAX) > u64::from(rollout.parallelism);
     is_excess.then(|| format!("too many units are updated at a time: {rollout:?}"))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::requirements::{UpdatePolicy, ties};
-use fleet::rollout::{CopyId, CopyUpdate, MAX_COPIES, RolloutPhase};
+use fleet::rollout::{MAX_TARGETS, RolloutPhase, TargetId, TargetUpdate};
 use fleet::{DesiredState, Requirements, Rollout, Unit, UnknownFields};
 use registry::{StoredRollout, UnitSnapshot};
 use unitfile::{Hash, UnitFile, UnitName};
@@ -57,7 +57,7 @@ impl<'a> RolloutRequest<'a> {
                 settle_time: Duration::ZERO,
                 phase: RolloutPhase::Requested,
                 failure: None,
-                copies: BTreeMap::new(),
+                targets: BTreeMap::new(),
                 revision: 0,
                 unknown_fields: UnknownFields::default(),
             },
@@ -71,9 +71,9 @@ impl<'a> RolloutRequest<'a> {
         if let Some(previous) = previous {
             request.rollout.continue_from(previous);
         }
-        if request.rollout.copies.len() > MAX_COPIES {
+        if request.rollout.targets.len() > MAX_TARGETS {
             return Err(RequestError::too_large(format!(
-                "a rollout can have at most {MAX_COPIES} units and machines"
+                "a rollout can have at most {MAX_TARGETS} units and machines"
             )));
         }
         Ok(request)
@@ -114,17 +114,17 @@ impl<'a> RolloutRequest<'a> {
             self.rollout.parallelism = self.rollout.parallelism.min(policy.parallelism);
             self.rollout.settle_time = self.rollout.settle_time.max(settle_time);
         }
-        let mut copies = copies(snapshot, unit, previous);
-        if copies.is_empty() {
+        let mut targets = targets(snapshot, unit, previous);
+        if targets.is_empty() {
             // it is down and not global, or a template
-            copies.insert(CopyId {
+            targets.insert(TargetId {
                 unit: name.clone(),
                 machine: None,
             });
         }
-        for id in copies {
-            let update = CopyUpdate::new(unit.hash, version);
-            self.rollout.copies.insert(id, update);
+        for id in targets {
+            let update = TargetUpdate::new(unit.hash, version);
+            self.rollout.targets.insert(id, update);
         }
         self.added.push(change.index);
     }
@@ -192,11 +192,11 @@ fn is_update(
             UnitChange::PutFile(_, file, _) => {
                 let requirements = Requirements::from_unit_file(&unit.name, file);
                 requirements.global == is_global(unit)
-                    && !copies(snapshot, unit, rollout).is_empty()
+                    && !targets(snapshot, unit, rollout).is_empty()
             }
             // an unfinished rollout would replace the file that the client wants to keep
             UnitChange::SetState(..) => {
-                request.has_file() && !unfinished_copies(unit, rollout).is_empty()
+                request.has_file() && !unfinished_targets(unit, rollout).is_empty()
             }
         }
 }
@@ -242,25 +242,25 @@ fn with_tied_services<'a>(
     }
 }
 
-/// The copies of a unit that run or are being updated. The leader adds further machines of a global
+/// The targets of a unit that run or are being updated. The leader adds further machines of a global
 /// unit.
-fn copies(snapshot: &UnitSnapshot, unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<CopyId> {
+fn targets(snapshot: &UnitSnapshot, unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<TargetId> {
     let states = snapshot.cluster.unit_states.get(&unit.name);
     let running = states.into_iter().flatten();
     let running = running.filter(|(_, state)| state.occupies_machine());
-    let mut copies = unfinished_copies(unit, rollout);
-    copies.extend(running.map(|(machine, _)| CopyId {
+    let mut targets = unfinished_targets(unit, rollout);
+    targets.extend(running.map(|(machine, _)| TargetId {
         unit: unit.name.clone(),
         machine: is_global(unit).then(|| machine.clone()),
     }));
-    copies
+    targets
 }
 
-fn unfinished_copies(unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<CopyId> {
-    let copies = rollout
+fn unfinished_targets(unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<TargetId> {
+    let targets = rollout
         .into_iter()
-        .flat_map(|rollout| rollout.copies_of(&unit.name));
-    copies.map(|(id, _)| id.clone()).collect()
+        .flat_map(|rollout| rollout.targets_of(&unit.name));
+    targets.map(|(id, _)| id.clone()).collect()
 }
 
 fn is_global(unit: &Unit) -> bool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use fleet::rollout::{CopyState, CopyUpdate, RolloutPhase};
+use fleet::rollout::{RolloutPhase, TargetState, TargetUpdate};
 use fleet::v2::{self, Explanation, FenceClaim, MachineFit};
 use fleet::{Cluster, MachineId, Refusal, Rollout, requirements};
 use unitfile::UnitName;
@@ -67,20 +67,20 @@ fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
     let service = Rollout::service(name);
     let rollout = cluster.rollouts.get(&service)?;
     let next = rollout.next_version(name)?.short();
-    let (_, copy) = rollout.copies_of(name).next()?;
-    let updated = |copy: &&CopyUpdate| copy.state == CopyState::Updated;
+    let (_, target) = rollout.targets_of(name).next()?;
+    let updated = |target: &&TargetUpdate| target.state == TargetState::Updated;
     let (updated, total) = (
-        rollout.copies.values().filter(updated).count(),
-        rollout.copies.len(),
+        rollout.targets.values().filter(updated).count(),
+        rollout.targets.len(),
     );
-    Some(match (rollout.phase, copy.state) {
+    Some(match (rollout.phase, target.state) {
         (RolloutPhase::Restoring, _) => {
             format!("{service} returns to its previous version, for this unit {next}")
         }
-        (_, CopyState::Waiting) => format!(
+        (_, TargetState::Waiting) => format!(
             "Version {next} waits for its turn in the rollout of {service}: {updated} of {total} updated"
         ),
-        (_, CopyState::Updating) => format!(
+        (_, TargetState::Updating) => format!(
             "Version {next} is being checked in the rollout of {service}: {updated} of {total} updated"
         ),
         _ => return None,

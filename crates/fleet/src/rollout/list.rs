@@ -1,14 +1,14 @@
-//! The stored form of a rollout's copies: a list, because the keys of JSON are strings.
+//! The stored form of a rollout's targets: a list, because the keys of JSON are strings.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use unitfile::{Hash, UnitName};
 
-use super::{CopyId, CopyState, CopyUpdate};
+use super::{TargetId, TargetState, TargetUpdate};
 use crate::{MachineId, UnknownFields};
 
-type Copies = BTreeMap<CopyId, CopyUpdate>;
+type Targets = BTreeMap<TargetId, TargetUpdate>;
 
 #[derive(Serialize, Deserialize)]
 struct Entry {
@@ -20,13 +20,13 @@ struct Entry {
     /// Omitted while it is `from`.
     #[serde(skip_serializing_if = "Option::is_none")]
     current: Option<Hash>,
-    state: CopyState,
+    state: TargetState,
     #[serde(flatten)]
     unknown_fields: UnknownFields,
 }
 
-pub(super) fn serialize<S: Serializer>(copies: &Copies, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(copies.iter().map(|(id, update)| Entry {
+pub(super) fn serialize<S: Serializer>(targets: &Targets, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(targets.iter().map(|(id, update)| Entry {
         unit: id.unit.clone(),
         machine: id.machine.clone(),
         from: update.from,
@@ -37,17 +37,17 @@ pub(super) fn serialize<S: Serializer>(copies: &Copies, to: S) -> Result<S::Ok, 
     }))
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Copies, D::Error> {
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Targets, D::Error> {
     let split = |entry: Entry| {
         let Entry { unit, machine, .. } = entry;
-        let update = CopyUpdate {
+        let update = TargetUpdate {
             from: entry.from,
             to: entry.to,
             current: entry.current.unwrap_or(entry.from),
             state: entry.state,
             unknown_fields: entry.unknown_fields,
         };
-        (CopyId { unit, machine }, update)
+        (TargetId { unit, machine }, update)
     };
     Ok(Vec::deserialize(from)?.into_iter().map(split).collect())
 }

@@ -84,15 +84,15 @@ impl Rollout {
         rollout: &'a crate::Rollout,
         machine_of: impl Fn(&str) -> Option<&'a crate::MachineId>,
     ) -> Self {
-        let copies = rollout.copies.iter();
-        let units = copies.map(|(id, copy)| {
+        let targets = rollout.targets.iter();
+        let units = targets.map(|(id, target)| {
             let machine = id.machine.as_ref().or_else(|| machine_of(id.unit.as_str()));
             RolloutUnit {
                 name: id.unit.to_string(),
                 machine_id: machine.map(ToString::to_string).unwrap_or_default(),
-                state: copy.state.to_string(),
-                from: copy.from.to_string(),
-                to: copy.to.to_string(),
+                state: target.state.to_string(),
+                from: target.from.to_string(),
+                to: target.to.to_string(),
             }
         });
         Rollout {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fleet::rollout::{CopyState, RolloutPhase};
+use fleet::rollout::{RolloutPhase, TargetState};
 use fleet::v2::{PutResults, PutUnits, Rollout, UnitVersion};
 use fleet::{Cluster, v1};
 use fleetd::daemon::Shutdown;
@@ -138,10 +138,18 @@ async fn failing_version_reaches_one_unit_only() {
     let failure = rollout.failure.as_ref().unwrap();
     assert_eq!(failure.unit.as_str(), UNITS[0]);
     assert!(!failure.reason.is_empty());
-    let states: Vec<CopyState> = rollout.copies.values().map(|copy| copy.state).collect();
+    let states: Vec<TargetState> = rollout
+        .targets
+        .values()
+        .map(|target| target.state)
+        .collect();
     assert_eq!(
         states,
-        [CopyState::Restored, CopyState::Waiting, CopyState::Waiting]
+        [
+            TargetState::Restored,
+            TargetState::Waiting,
+            TargetState::Waiting
+        ]
     );
     assert_eq!(cluster.records().units, before);
     cluster.wait_until("all units run", all_run).await;
@@ -254,6 +262,6 @@ async fn pending_unit_gets_the_version_of_the_others() {
             .await;
         assert_eq!(versions(cluster.records()), 1, "{command}");
     }
-    let copies = cluster.records().rollouts[SERVICE].copies.values();
-    assert!(copies.last().unwrap().state == CopyState::Pending);
+    let targets = cluster.records().rollouts[SERVICE].targets.values();
+    assert!(targets.last().unwrap().state == TargetState::Pending);
 }

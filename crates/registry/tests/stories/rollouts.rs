@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fleet::UnknownFields;
 use fleet::rollout::{
-    CopyId, CopyState, CopyUpdate, RolloutFailure, RolloutPhase, RolloutStep, VersionChange,
+    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate, VersionChange,
 };
 use fleet::{Rollout, Version};
 use registry::{Precondition, RecordKind, Registry};
@@ -26,7 +26,7 @@ const SERVICE: &str = "web@.service";
 const UNIT: &str = "web@1.service";
 
 fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
-    let copy = CopyId {
+    let target = TargetId {
         unit: unit(UNIT),
         machine: None,
     };
@@ -38,7 +38,7 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         settle_time: Duration::from_secs(10),
         phase: RolloutPhase::Requested,
         failure: None,
-        copies: BTreeMap::from([(copy, CopyUpdate::new(from, to))]),
+        targets: BTreeMap::from([(target, TargetUpdate::new(from, to))]),
         revision: 0,
         unknown_fields: UnknownFields::default(),
     }
@@ -62,7 +62,7 @@ async fn stored(registry: &Registry) -> registry::StoredRollout {
 async fn rollout_is_written_with_its_files(server: Server) {
     let registry = server.registry().await;
     let (old, new) = (file("old"), file("new"));
-    let global = CopyId {
+    let global = TargetId {
         unit: unit(UNIT),
         machine: Some(id("m1")),
     };
@@ -73,12 +73,12 @@ async fn rollout_is_written_with_its_files(server: Server) {
         machine: Some(id("m1")),
         reason: "crashed".to_owned(),
     });
-    let update = CopyUpdate {
+    let update = TargetUpdate {
         current: new.hash(),
-        state: CopyState::Updating,
-        ..CopyUpdate::new(old.hash(), new.hash())
+        state: TargetState::Updating,
+        ..TargetUpdate::new(old.hash(), new.hash())
     };
-    expected.copies.insert(global, update);
+    expected.targets.insert(global, update);
     assert!(put(&registry, 0, &expected, &new).await);
 
     expected.revision = stored(&registry).await.revision;

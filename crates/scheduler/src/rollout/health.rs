@@ -1,9 +1,9 @@
-//! Judges whether a copy is healthy with the version that it got.
+//! Judges whether a target is healthy with the version that it got.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fleet::rollout::{CopyId, CopyUpdate, MAX_SETTLE_TIME, RolloutFailure};
+use fleet::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId, TargetUpdate};
 use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, UnitState};
 use unitfile::Hash;
 
@@ -11,29 +11,29 @@ use unitfile::Hash;
 /// operation that failed.
 const FAILURE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a copy may be on no machine, or on a lost one, until the others stop waiting for it.
+/// How long a target may be on no machine, or on a lost one, until the others stop waiting for it.
 const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The result of a version on one copy.
+/// The result of a version on one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Health {
     /// It is not known yet.
     Unsettled,
     Healthy,
     Failed(RolloutFailure),
-    /// For a while, the copy has been unable to run for a reason that is not its version.
+    /// For a while, the target has been unable to run for a reason that is not its version.
     Absent,
 }
 
-/// Remembers how long each copy has been in its present condition.
+/// Remembers how long each target has been in its present condition.
 ///
 /// A new leader starts counting again.
 #[derive(Debug, Default)]
 pub(super) struct HealthMonitor {
-    observations: BTreeMap<CopyId, Observation>,
-    /// What was known about each updated copy when it was healthy.
-    updated: BTreeMap<CopyId, UpdatedCopy>,
-    /// The earliest time at which a copy changes its health although no record changes.
+    observations: BTreeMap<TargetId, Observation>,
+    /// What was known about each updated target when it was healthy.
+    updated: BTreeMap<TargetId, UpdatedCopy>,
+    /// The earliest time at which a target changes its health although no record changes.
     pub(super) check_at: Option<Duration>,
 }
 
@@ -51,10 +51,10 @@ struct UpdatedCopy {
     crash: String,
 }
 
-/// What the records say about a copy.
+/// What the records say about a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Condition {
-    /// The copy is not to run, or has finished successfully.
+    /// The target is not to run, or has finished successfully.
     Done,
     /// The machine has not carried out the assignment yet, or the unit is starting.
     InProgress,
@@ -62,28 +62,28 @@ enum Condition {
     /// The machine reports a failure that may be temporary or not yet explained.
     Failing(MachineId, String),
     Failed(MachineId, String),
-    /// The copy has no machine or a lost one, or was stopped together with a unit that stays down.
+    /// The target has no machine or a lost one, or was stopped together with a unit that stays down.
     Absent(Option<MachineId>),
 }
 
 impl HealthMonitor {
-    /// Forgets all copies but those that an unfinished rollout changes.
-    pub(super) fn retain(&mut self, is_needed: impl Fn(&CopyId) -> bool) {
-        self.observations.retain(|copy, _| is_needed(copy));
-        self.updated.retain(|copy, _| is_needed(copy));
+    /// Forgets all targets but those that an unfinished rollout changes.
+    pub(super) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
+        self.observations.retain(|target, _| is_needed(target));
+        self.updated.retain(|target, _| is_needed(target));
         self.check_at = None;
     }
 
-    /// Judges a copy that got the version `copy.current`.
+    /// Judges a target that got the version `target.current`.
     pub(super) fn judge(
         &mut self,
         cluster: &Cluster,
-        id: &CopyId,
-        copy: &CopyUpdate,
+        id: &TargetId,
+        target: &TargetUpdate,
         settle_time: Duration,
         now: Duration,
     ) -> Health {
-        let condition = Condition::of(cluster, id, copy);
+        let condition = Condition::of(cluster, id, target);
         let limit = match condition {
             Condition::Done | Condition::Failed(..) => Duration::ZERO,
             Condition::InProgress => Duration::MAX,
@@ -91,7 +91,7 @@ impl HealthMonitor {
             Condition::Failing(..) => FAILURE_LIMIT,
             Condition::Absent(_) => ABSENCE_LIMIT,
         };
-        let since = self.since(id, copy.current, &condition, now);
+        let since = self.since(id, target.current, &condition, now);
         let Some(ends_at) = since.checked_add(limit) else {
             return Health::Unsettled;
         };
@@ -102,13 +102,13 @@ impl HealthMonitor {
         condition.into_health(id)
     }
 
-    /// Returns the crash of a copy that was healthy with its new version at first. A crash much later
+    /// Returns the crash of a target that was healthy with its new version at first. A crash much later
     /// says little about the version.
     pub(super) fn later_crash(
         &mut self,
         cluster: &Cluster,
-        id: &CopyId,
-        copy: &CopyUpdate,
+        id: &TargetId,
+        target: &TargetUpdate,
         now: Duration,
     ) -> Option<RolloutFailure> {
         let machine = machine_of(cluster, id)?;
@@ -121,7 +121,7 @@ impl HealthMonitor {
         let is_new = (state.restarts, &state.crash) != (known.restarts, &known.crash);
         let is_early = now < known.since.saturating_add(MAX_SETTLE_TIME);
         let is_crash = is_new && is_early && !state.crash.is_empty();
-        let is_of_update = copy.from != copy.to && state.hash == copy.to;
+        let is_of_update = target.from != target.to && state.hash == target.to;
         (is_crash && is_of_update).then(|| RolloutFailure {
             unit: id.unit.clone(),
             machine: Some(machine.clone()),
@@ -129,10 +129,10 @@ impl HealthMonitor {
         })
     }
 
-    /// Returns since when the copy has been in this condition.
+    /// Returns since when the target has been in this condition.
     fn since(
         &mut self,
-        id: &CopyId,
+        id: &TargetId,
         version: Hash,
         condition: &Condition,
         now: Duration,
@@ -154,7 +154,7 @@ impl HealthMonitor {
 }
 
 impl Condition {
-    fn of(cluster: &Cluster, id: &CopyId, copy: &CopyUpdate) -> Condition {
+    fn of(cluster: &Cluster, id: &TargetId, target: &TargetUpdate) -> Condition {
         if !is_launched(cluster, id) {
             return Condition::Done;
         }
@@ -166,19 +166,19 @@ impl Condition {
         }
         let states = cluster.unit_states.get(&id.unit);
         match states.and_then(|states| states.get(machine)) {
-            Some(state) => Condition::on_machine(cluster, id, machine, state, copy),
+            Some(state) => Condition::on_machine(cluster, id, machine, state, target),
             None => Condition::InProgress,
         }
     }
 
     fn on_machine(
         cluster: &Cluster,
-        id: &CopyId,
+        id: &TargetId,
         machine: &MachineId,
         state: &UnitState,
-        copy: &CopyUpdate,
+        target: &TargetUpdate,
     ) -> Condition {
-        let version = copy.current;
+        let version = target.current;
         let failed = |reason: String| Condition::Failed(machine.clone(), reason);
         let failing = |reason: &str| Condition::Failing(machine.clone(), reason.to_owned());
         if state.rejected_hash == Some(version) && !state.starting {
@@ -204,7 +204,7 @@ impl Condition {
             }
             Activity::Finished => Condition::Done,
             Activity::Skipped
-                if id.machine.is_some() || !is_new_condition(cluster, state, copy) =>
+                if id.machine.is_some() || !is_new_condition(cluster, state, target) =>
             {
                 Condition::Done
             }
@@ -225,8 +225,8 @@ impl Condition {
         }
     }
 
-    /// The health of a copy that has been in this condition for long enough.
-    fn into_health(self, id: &CopyId) -> Health {
+    /// The health of a target that has been in this condition for long enough.
+    fn into_health(self, id: &TargetId) -> Health {
         let (machine, reason) = match self {
             Condition::InProgress => return Health::Unsettled,
             Condition::Done | Condition::Up(_) => return Health::Healthy,
@@ -243,32 +243,32 @@ impl Condition {
     }
 }
 
-/// Whether no machine runs a copy, nor is to run it.
-pub(super) fn is_pending(cluster: &Cluster, id: &CopyId) -> bool {
+/// Whether no machine runs a target, nor is to run it.
+pub(super) fn is_pending(cluster: &Cluster, id: &TargetId) -> bool {
     machine_of(cluster, id).is_none()
 }
 
-/// Whether a copy has a machine that can run it now.
-pub(super) fn has_machine(cluster: &Cluster, id: &CopyId) -> bool {
+/// Whether a target has a machine that can run it now.
+pub(super) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
     let machine = machine_of(cluster, id);
     machine.is_some_and(|id| cluster.machines.contains_key(id))
 }
 
-/// Whether systemd reports a copy as running.
-pub(super) fn is_up(cluster: &Cluster, id: &CopyId) -> bool {
+/// Whether systemd reports a target as running.
+pub(super) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
     let states = cluster.unit_states.get(&id.unit);
     let state = machine_of(cluster, id).and_then(|machine| states?.get(machine));
     state.is_some_and(UnitState::occupies_machine)
 }
 
-/// Whether a copy is to run.
-pub(super) fn is_launched(cluster: &Cluster, id: &CopyId) -> bool {
+/// Whether a target is to run.
+pub(super) fn is_launched(cluster: &Cluster, id: &TargetId) -> bool {
     let unit = cluster.units.get(&id.unit);
     unit.is_some_and(|unit| unit.desired == DesiredState::Launched)
 }
 
-/// The machine to which a copy is assigned. It may be lost.
-pub(super) fn machine_of<'a>(cluster: &'a Cluster, id: &'a CopyId) -> Option<&'a MachineId> {
+/// The machine to which a target is assigned. It may be lost.
+pub(super) fn machine_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a MachineId> {
     let Some(machine) = &id.machine else {
         return cluster.targets.get(&id.unit);
     };
@@ -286,7 +286,7 @@ fn may_end(cluster: &Cluster, version: Hash) -> bool {
 
 /// Whether a unit that was skipped would have been started with its previous version, which has other
 /// conditions of this kind.
-fn is_new_condition(cluster: &Cluster, state: &UnitState, copy: &CopyUpdate) -> bool {
+fn is_new_condition(cluster: &Cluster, state: &UnitState, target: &TargetUpdate) -> bool {
     let condition = state.unmet_condition().unwrap_or_default();
     let (option, _) = condition.split_once('=').unwrap_or((condition, ""));
     let section = match option {
@@ -297,7 +297,7 @@ fn is_new_condition(cluster: &Cluster, state: &UnitState, copy: &CopyUpdate) -> 
         let record = cluster.files.get(&version)?;
         Some(record.file.values(section, option).collect::<Vec<_>>())
     };
-    conditions(copy.from) != conditions(copy.current)
+    conditions(target.from) != conditions(target.current)
 }
 
 /// Whether the unit with which another one was stopped is up or about to be. Its machine then starts

@@ -1,6 +1,6 @@
 //! Tells a version that fits no machine from a lack of machines.
 
-use fleet::rollout::{CopyId, RolloutFailure};
+use fleet::rollout::{RolloutFailure, TargetId};
 use fleet::{Cluster, DesiredState, pending_reason};
 use unitfile::{Hash, UnitFile};
 
@@ -12,7 +12,7 @@ use crate::{Explainer, Hypothesis, PlanContext, simulate};
 pub(super) fn placement_failure(
     cluster: &Cluster,
     context: &PlanContext,
-    id: &CopyId,
+    id: &TargetId,
     previous: Hash,
 ) -> Option<RolloutFailure> {
     if id.machine.is_some() || !is_pending(cluster, id) {

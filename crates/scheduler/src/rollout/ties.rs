@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::requirements::{Peer, ties};
-use fleet::rollout::CopyId;
+use fleet::rollout::TargetId;
 use fleet::{Cluster, MachineId, Rollout, glob};
 use unitfile::UnitName;
 
-/// What copies of tied services have in common, so that they are changed at the same time: `web@2` and
+/// What targets of tied services have in common, so that they are changed at the same time: `web@2` and
 /// `web-log@2`, or two global units on the same machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Slot {
@@ -16,7 +16,7 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    pub(super) fn of(id: &CopyId) -> Slot {
+    pub(super) fn of(id: &TargetId) -> Slot {
         Slot {
             instance: id.unit.instance().map(str::to_owned),
             machine: id.machine.clone(),
@@ -97,8 +97,8 @@ impl<'a> Namer<'a, '_> {
     /// The services that the units of a rollout name, in their previous or new files.
     fn named_by(&mut self, rollout: &Rollout) -> BTreeSet<&'a UnitName> {
         let mut services = BTreeSet::new();
-        for (id, copy) in &rollout.copies {
-            for version in BTreeSet::from([copy.from, copy.to]) {
+        for (id, target) in &rollout.targets {
+            for version in BTreeSet::from([target.from, target.to]) {
                 let Some(record) = self.cluster.files.get(&version) else {
                     continue;
                 };
@@ -120,7 +120,7 @@ impl<'a> Namer<'a, '_> {
             return services.clone();
         }
         let matches = |rollout: &Rollout| {
-            let mut units = rollout.copies.keys().map(|id| id.unit.as_str());
+            let mut units = rollout.targets.keys().map(|id| id.unit.as_str());
             units.any(|unit| glob::matches(&tie.name, unit))
         };
         let found = self.active.iter().filter(|(_, rollout)| matches(rollout));

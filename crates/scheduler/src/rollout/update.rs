@@ -1,11 +1,11 @@
-//! The update of one service: which copies get another version in the next step.
+//! The update of one service: which targets get another version in the next step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet::event::{Event, EventKind};
 use fleet::rollout::{
-    CopyId, CopyState, CopyUpdate, RolloutFailure, RolloutPhase, RolloutStep, VersionChange,
+    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate, VersionChange,
 };
 use fleet::{Cluster, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
@@ -28,8 +28,8 @@ pub(super) struct Update<'a> {
     service: &'a UnitName,
     previous: &'a Rollout,
     rollout: Rollout,
-    /// Pending copies for which the end of the rollout does not wait any longer.
-    long_pending: BTreeSet<CopyId>,
+    /// Pending targets for which the end of the rollout does not wait any longer.
+    long_pending: BTreeSet<TargetId>,
     versions: BTreeMap<UnitName, VersionChange>,
     events: Vec<Event>,
 }
@@ -53,22 +53,22 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Finds out what has changed since the previous step. A copy that has failed ends the update.
+    /// Finds out what has changed since the previous step. A target that has failed ends the update.
     pub(super) fn observe(&mut self, monitor: &mut HealthMonitor) {
         self.skip_changed_units();
         self.follow_machines();
-        self.judge_copies(monitor);
+        self.judge_targets(monitor);
     }
 
-    /// Changes the next copies. `slots` are those that are being changed in tied services as well.
+    /// Changes the next targets. `slots` are those that are being changed in tied services as well.
     pub(super) fn advance(&mut self, slots: &mut BTreeSet<Slot>) {
         match self.rollout.phase {
             RolloutPhase::Requested | RolloutPhase::Running => {
                 self.begin();
-                self.update_next_copies(slots);
-                self.update_lost_copies();
+                self.update_next_targets(slots);
+                self.update_lost_targets();
             }
-            RolloutPhase::Restoring => self.restore_next_copies(),
+            RolloutPhase::Restoring => self.restore_next_targets(),
             RolloutPhase::Succeeded | RolloutPhase::Failed => {}
         }
     }
@@ -109,12 +109,12 @@ impl<'a> Update<'a> {
         self.rollout.phase == RolloutPhase::Requested
     }
 
-    /// The copies that are being changed.
+    /// The targets that are being changed.
     pub(super) fn slots_in_progress(&self) -> impl Iterator<Item = Slot> + '_ {
-        let in_progress = [CopyState::Updating, CopyState::Restoring];
-        let copies = self.rollout.copies.iter();
-        copies
-            .filter(move |(_, copy)| in_progress.contains(&copy.state))
+        let in_progress = [TargetState::Updating, TargetState::Restoring];
+        let targets = self.rollout.targets.iter();
+        targets
+            .filter(move |(_, target)| in_progress.contains(&target.state))
             .map(|(id, _)| Slot::of(id))
     }
 
@@ -131,84 +131,84 @@ impl<'a> Update<'a> {
 
     /// Leaves units alone that another client has replaced or destroyed.
     fn skip_changed_units(&mut self) {
-        for (id, copy) in &mut self.rollout.copies {
+        for (id, target) in &mut self.rollout.targets {
             // the record of a global unit changes when all machines have the new version
             let expected = match id.machine {
-                Some(_) => copy.from,
-                None => copy.current,
+                Some(_) => target.from,
+                None => target.current,
             };
             let unit = self.cluster.units.get(&id.unit);
             if unit.is_none_or(|unit| unit.hash != expected) {
-                copy.state = CopyState::Skipped;
+                target.state = TargetState::Skipped;
             }
         }
     }
 
     /// Adds the machines that global units have come to, and removes those that they have left.
     fn follow_machines(&mut self) {
-        let copies = self.rollout.copies.iter();
-        let versions: BTreeMap<UnitName, (Hash, Hash)> = copies
-            .filter(|(id, copy)| id.machine.is_some() && copy.state != CopyState::Skipped)
-            .map(|(id, copy)| (id.unit.clone(), (copy.from, copy.to)))
+        let targets = self.rollout.targets.iter();
+        let versions: BTreeMap<UnitName, (Hash, Hash)> = targets
+            .filter(|(id, target)| id.machine.is_some() && target.state != TargetState::Skipped)
+            .map(|(id, target)| (id.unit.clone(), (target.from, target.to)))
             .collect();
         for (unit, (from, to)) in versions {
             let schedule = self.cluster.schedule.iter();
             let assigned = schedule.filter(|(_, units)| units.contains_key(&unit));
-            let assigned: BTreeSet<CopyId> = assigned
-                .map(|(machine, _)| CopyId {
+            let assigned: BTreeSet<TargetId> = assigned
+                .map(|(machine, _)| TargetId {
                     unit: unit.clone(),
                     machine: Some(machine.clone()),
                 })
                 .collect();
             if assigned.is_empty() {
-                // the copies remain, and are pending: the record of the unit is still to be written
+                // the targets remain, and are pending: the record of the unit is still to be written
                 continue;
             }
-            let copies = &mut self.rollout.copies;
-            copies.retain(|id, _| id.unit != unit || assigned.contains(id));
+            let targets = &mut self.rollout.targets;
+            targets.retain(|id, _| id.unit != unit || assigned.contains(id));
             if self.rollout.phase != RolloutPhase::Restoring {
                 for id in assigned {
-                    copies.entry(id).or_insert(CopyUpdate::new(from, to));
+                    targets.entry(id).or_insert(TargetUpdate::new(from, to));
                 }
             }
         }
     }
 
-    /// Finds out which copies are healthy. The first one that has failed ends the update.
-    fn judge_copies(&mut self, monitor: &mut HealthMonitor) {
+    /// Finds out which targets are healthy. The first one that has failed ends the update.
+    fn judge_targets(&mut self, monitor: &mut HealthMonitor) {
         let mut failure = self.missing_file();
         let (cluster, context) = (self.cluster, self.context);
         let settle_time = self.rollout.settle_time;
-        for (id, copy) in &mut self.rollout.copies {
-            if !is_observed(copy.state) {
+        for (id, target) in &mut self.rollout.targets {
+            if !is_observed(target.state) {
                 continue;
             }
-            let health = monitor.judge(cluster, id, copy, settle_time, context.now);
-            copy.state = match (copy.state, health) {
+            let health = monitor.judge(cluster, id, target, settle_time, context.now);
+            target.state = match (target.state, health) {
                 (_, Health::Unsettled) => continue,
-                // the others get the previous version back even if this copy fails with it, too
-                (CopyState::Restoring, _) => CopyState::Restored,
-                (_, Health::Healthy) => CopyState::Updated,
+                // the others get the previous version back even if this target fails with it, too
+                (TargetState::Restoring, _) => TargetState::Restored,
+                (_, Health::Healthy) => TargetState::Updated,
                 (_, Health::Failed(reason)) => {
                     failure.get_or_insert(reason);
                     continue;
                 }
-                (CopyState::Pending, Health::Absent) => {
+                (TargetState::Pending, Health::Absent) => {
                     self.long_pending.insert(id.clone());
                     continue;
                 }
-                (_, Health::Absent) => match placement_failure(cluster, context, id, copy.from) {
+                (_, Health::Absent) => match placement_failure(cluster, context, id, target.from) {
                     Some(reason) => {
                         failure.get_or_insert(reason);
                         continue;
                     }
-                    None => CopyState::Pending,
+                    None => TargetState::Pending,
                 },
             };
         }
-        let copies = self.rollout.copies.iter();
-        for (id, copy) in copies.filter(|(_, copy)| copy.state == CopyState::Updated) {
-            let crash = monitor.later_crash(cluster, id, copy, context.now);
+        let targets = self.rollout.targets.iter();
+        for (id, target) in targets.filter(|(_, target)| target.state == TargetState::Updated) {
+            let crash = monitor.later_crash(cluster, id, target, context.now);
             failure = failure.or(crash);
         }
         if let Some(failure) = failure
@@ -218,11 +218,11 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Returns a copy that cannot be updated because the records have lost its new unit file.
+    /// Returns a target that cannot be updated because the records have lost its new unit file.
     fn missing_file(&self) -> Option<RolloutFailure> {
-        let mut copies = self.rollout.copies.iter();
-        let (id, _) = copies.find(|(_, copy)| {
-            copy.state == CopyState::Waiting && !self.cluster.files.contains_key(&copy.to)
+        let mut targets = self.rollout.targets.iter();
+        let (id, _) = targets.find(|(_, target)| {
+            target.state == TargetState::Waiting && !self.cluster.files.contains_key(&target.to)
         })?;
         Some(RolloutFailure {
             unit: id.unit.clone(),
@@ -255,57 +255,57 @@ impl<'a> Update<'a> {
         self.rollout.phase = RolloutPhase::Restoring;
     }
 
-    /// Gives the new version to as many copies as may be updated at a time.
-    fn update_next_copies(&mut self, slots: &mut BTreeSet<Slot>) {
-        let mut waiting = self.copies_in(CopyState::Waiting);
+    /// Gives the new version to as many targets as may be updated at a time.
+    fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>) {
+        let mut waiting = self.targets_in(TargetState::Waiting);
         // first those that lose nothing: they are down, or have a version that was replaced
         waiting.sort_by_cached_key(|id| {
-            let copy = &self.rollout.copies[id];
-            let loses = is_up(self.cluster, id) && copy.current == copy.from;
+            let target = &self.rollout.targets[id];
+            let loses = is_up(self.cluster, id) && target.current == target.from;
             (loses, !slots.contains(&Slot::of(id)))
         });
-        let mut updating = self.copies_in(CopyState::Updating).len();
+        let mut updating = self.targets_in(TargetState::Updating).len();
         for id in waiting {
-            let copy = self.rollout.copies[&id].clone();
-            if copy.from == copy.to && copy.current == copy.to {
-                self.set_state(&id, CopyState::Updated);
+            let target = self.rollout.targets[&id].clone();
+            if target.from == target.to && target.current == target.to {
+                self.set_state(&id, TargetState::Updated);
             } else if !is_launched(self.cluster, &id) {
-                self.set_version(&id, copy.to, CopyState::Updated);
+                self.set_version(&id, target.to, TargetState::Updated);
             } else if is_pending(self.cluster, &id) {
-                self.set_version(&id, copy.to, CopyState::Pending);
+                self.set_version(&id, target.to, TargetState::Pending);
             } else if has_machine(self.cluster, &id)
                 && updating < self.max_updates()
                 && (slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates())
             {
                 updating += 1;
                 slots.insert(Slot::of(&id));
-                self.set_version(&id, copy.to, CopyState::Updating);
+                self.set_version(&id, target.to, TargetState::Updating);
             }
         }
     }
 
-    /// Gives the new version to copies that stay on lost machines, when all others have it. They
+    /// Gives the new version to targets that stay on lost machines, when all others have it. They
     /// start with it when their machines return.
     ///
     /// After a mass failure they keep their version: they are probably running, and would all
     /// restart at the same time when the network is back.
-    fn update_lost_copies(&mut self) {
-        let is_last = |(id, copy): (&CopyId, &CopyUpdate)| match copy.state {
-            CopyState::Waiting => !has_machine(self.cluster, id),
-            state => state != CopyState::Updating,
+    fn update_lost_targets(&mut self) {
+        let is_last = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
+            TargetState::Waiting => !has_machine(self.cluster, id),
+            state => state != TargetState::Updating,
         };
-        if !self.rollout.copies.iter().all(is_last) {
+        if !self.rollout.targets.iter().all(is_last) {
             return;
         }
-        for id in self.copies_in(CopyState::Waiting) {
+        for id in self.targets_in(TargetState::Waiting) {
             if self.is_lost_alone(&id) {
-                self.set_version(&id, self.rollout.copies[&id].to, CopyState::Pending);
+                self.set_version(&id, self.rollout.targets[&id].to, TargetState::Pending);
             }
         }
     }
 
-    /// Whether a copy stays on a lost machine, and not because of a mass failure.
-    fn is_lost_alone(&self, id: &CopyId) -> bool {
+    /// Whether a target stays on a lost machine, and not because of a mass failure.
+    fn is_lost_alone(&self, id: &TargetId) -> bool {
         let Some(machine) = machine_of(self.cluster, id) else {
             return false;
         };
@@ -315,41 +315,41 @@ impl<'a> Update<'a> {
         is_recorded && !matches!(retention, Some(Retention::MassFailure(_)))
     }
 
-    /// Gives the previous version back. Copies that got the new one last come first: they may be
+    /// Gives the previous version back. Targets that got the new one last come first: they may be
     /// down.
-    fn restore_next_copies(&mut self) {
-        let mut restoring = self.copies_in(CopyState::Restoring).len();
+    fn restore_next_targets(&mut self) {
+        let mut restoring = self.targets_in(TargetState::Restoring).len();
         let order = [
-            CopyState::Updating,
-            CopyState::Pending,
-            CopyState::Waiting,
-            CopyState::Updated,
+            TargetState::Updating,
+            TargetState::Pending,
+            TargetState::Waiting,
+            TargetState::Updated,
         ];
         for state in order {
-            for id in self.copies_in(state) {
-                let copy = &self.rollout.copies[&id];
-                let (from, is_restored) = (copy.from, copy.current == copy.from);
+            for id in self.targets_in(state) {
+                let target = &self.rollout.targets[&id];
+                let (from, is_restored) = (target.from, target.current == target.from);
                 if is_restored {
-                    if state != CopyState::Waiting {
-                        self.set_state(&id, CopyState::Restored);
+                    if state != TargetState::Waiting {
+                        self.set_state(&id, TargetState::Restored);
                     }
                 } else if !is_launched(self.cluster, &id) || !has_machine(self.cluster, &id) {
-                    self.set_version(&id, from, CopyState::Restored);
-                } else if state == CopyState::Updating || restoring < self.max_updates() {
+                    self.set_version(&id, from, TargetState::Restored);
+                } else if state == TargetState::Updating || restoring < self.max_updates() {
                     restoring += 1;
-                    self.set_version(&id, from, CopyState::Restoring);
+                    self.set_version(&id, from, TargetState::Restoring);
                 }
             }
         }
     }
 
-    /// Whether all copies have the new version, apart from those that cannot run now.
+    /// Whether all targets have the new version, apart from those that cannot run now.
     pub(super) fn is_updated(&self) -> bool {
-        let is_done = |(id, copy): (&CopyId, &CopyUpdate)| match copy.state {
-            CopyState::Pending => self.long_pending.contains(id),
-            state => matches!(state, CopyState::Updated | CopyState::Skipped),
+        let is_done = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
+            TargetState::Pending => self.long_pending.contains(id),
+            state => matches!(state, TargetState::Updated | TargetState::Skipped),
         };
-        self.rollout.copies.iter().all(is_done)
+        self.rollout.targets.iter().all(is_done)
     }
 
     fn succeed(&mut self) {
@@ -357,8 +357,8 @@ impl<'a> Update<'a> {
             return;
         }
         self.rollout.phase = RolloutPhase::Succeeded;
-        let updated = self.count_units(CopyState::Updated);
-        let pending = match self.count_units(CopyState::Pending) {
+        let updated = self.count_units(TargetState::Updated);
+        let pending = match self.count_units(TargetState::Pending) {
             0 => String::new(),
             pending => format!(", {pending} pending"),
         };
@@ -371,18 +371,18 @@ impl<'a> Update<'a> {
     /// Writes the new version to the records of global units, whose machines all have it. Returns
     /// whether none remains for the next step.
     fn record_global_versions(&mut self) -> bool {
-        let copies = self.rollout.copies.iter();
-        let unrecorded: BTreeSet<(UnitName, Hash, Hash)> = copies
-            .filter(|(id, copy)| id.machine.is_some() && copy.state != CopyState::Skipped)
-            .filter(|(_, copy)| copy.from != copy.to)
-            .map(|(id, copy)| (id.unit.clone(), copy.from, copy.to))
+        let targets = self.rollout.targets.iter();
+        let unrecorded: BTreeSet<(UnitName, Hash, Hash)> = targets
+            .filter(|(id, target)| id.machine.is_some() && target.state != TargetState::Skipped)
+            .filter(|(_, target)| target.from != target.to)
+            .map(|(id, target)| (id.unit.clone(), target.from, target.to))
             .collect();
         let is_last_step = unrecorded.len() <= MAX_CHANGES;
         for (unit, from, to) in unrecorded.into_iter().take(MAX_CHANGES) {
             if !is_last_step {
-                let copies = self.rollout.copies.iter_mut();
-                for (_, copy) in copies.filter(|(id, _)| id.unit == unit) {
-                    copy.from = to;
+                let targets = self.rollout.targets.iter_mut();
+                for (_, target) in targets.filter(|(id, _)| id.unit == unit) {
+                    target.from = to;
                 }
             }
             let to = self.new_version(to);
@@ -393,13 +393,13 @@ impl<'a> Update<'a> {
     }
 
     fn finish_if_restored(&mut self) {
-        let is_done = |copy: &CopyUpdate| {
-            copy.state == CopyState::Skipped
-                || (copy.current == copy.from && copy.state != CopyState::Restoring)
+        let is_done = |target: &TargetUpdate| {
+            target.state == TargetState::Skipped
+                || (target.current == target.from && target.state != TargetState::Restoring)
         };
-        if self.rollout.copies.values().all(is_done) {
+        if self.rollout.targets.values().all(is_done) {
             self.rollout.phase = RolloutPhase::Failed;
-            let restored = self.count_units(CopyState::Restored);
+            let restored = self.count_units(TargetState::Restored);
             self.report(EventKind::RolloutRestored, format!("{restored} restored"));
         }
     }
@@ -409,47 +409,47 @@ impl<'a> Update<'a> {
         self.events.push(event.with_reason(reason));
     }
 
-    fn copies_in(&self, state: CopyState) -> Vec<CopyId> {
-        let copies = self.rollout.copies.iter();
-        copies
-            .filter(|(_, copy)| copy.state == state)
+    fn targets_in(&self, state: TargetState) -> Vec<TargetId> {
+        let targets = self.rollout.targets.iter();
+        targets
+            .filter(|(_, target)| target.state == state)
             .map(|(id, _)| id.clone())
             .collect()
     }
 
-    /// The number of copies in this state without templates.
-    fn count_units(&self, state: CopyState) -> usize {
-        let copies = self.copies_in(state).into_iter();
-        copies.filter(|id| !id.unit.is_template()).count()
+    /// The number of targets in this state without templates.
+    fn count_units(&self, state: TargetState) -> usize {
+        let targets = self.targets_in(state).into_iter();
+        targets.filter(|id| !id.unit.is_template()).count()
     }
 
     fn max_updates(&self) -> usize {
         usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX)
     }
 
-    fn set_state(&mut self, id: &CopyId, state: CopyState) {
-        if let Some(copy) = self.rollout.copies.get_mut(id) {
-            copy.state = state;
+    fn set_state(&mut self, id: &TargetId, state: TargetState) {
+        if let Some(target) = self.rollout.targets.get_mut(id) {
+            target.state = state;
         }
     }
 
-    /// Gives a copy another version, unless the step is full.
-    fn set_version(&mut self, id: &CopyId, version: Hash, state: CopyState) {
+    /// Gives a target another version, unless the step is full.
+    fn set_version(&mut self, id: &TargetId, version: Hash, state: TargetState) {
         let new_version = self.new_version(version);
-        let Some(copy) = self.rollout.copies.get_mut(id) else {
+        let Some(target) = self.rollout.targets.get_mut(id) else {
             return;
         };
-        let from = std::mem::replace(&mut copy.current, version);
+        let from = std::mem::replace(&mut target.current, version);
         if id.machine.is_some() || from == version {
-            copy.state = state;
+            target.state = state;
             return;
         }
         if self.versions.len() >= MAX_CHANGES {
-            copy.current = from;
+            target.current = from;
             return;
         }
-        copy.state = state;
-        let change = if version == copy.from {
+        target.state = state;
+        let change = if version == target.from {
             VersionChange::Restore { from, to: version }
         } else {
             VersionChange::Replace {

@@ -133,8 +133,8 @@ impl Snapshot {
         let rollout = cluster.rollouts.get(&Rollout::service(name));
         let versions: BTreeMap<MachineId, Hash> = rollout
             .into_iter()
-            .flat_map(|rollout| rollout.copies_of(name))
-            .filter_map(|(id, copy)| Some((id.machine.clone()?, copy.current)))
+            .flat_map(|rollout| rollout.targets_of(name))
+            .filter_map(|(id, target)| Some((id.machine.clone()?, target.current)))
             .collect();
         if versions.is_empty() {
             self.rollout_versions.remove(&key)

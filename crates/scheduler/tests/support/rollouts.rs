@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::rollout::{CopyId, CopyState, CopyUpdate, RolloutPhase, RolloutStep};
+use fleet::rollout::{RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate};
 use fleet::{
     Assignment, DesiredState, Ending, FileRecord, MachineId, RecordChange, Rollout, UnitRecord,
 };
@@ -92,7 +92,7 @@ impl TestRollouts {
             settle_time: Duration::from_secs(10),
             phase: RolloutPhase::Requested,
             failure: None,
-            copies: BTreeMap::new(),
+            targets: BTreeMap::new(),
             revision: 0,
             unknown_fields: fleet::UnknownFields::default(),
         };
@@ -106,11 +106,13 @@ impl TestRollouts {
                 vec![None]
             };
             for machine in machines {
-                let id = CopyId {
+                let id = TargetId {
                     unit: unit.name.clone(),
                     machine,
                 };
-                rollout.copies.insert(id, CopyUpdate::new(unit.hash, hash));
+                rollout
+                    .targets
+                    .insert(id, TargetUpdate::new(unit.hash, hash));
             }
         }
         let service = unit(service);
@@ -173,20 +175,23 @@ impl TestRollouts {
         output
     }
 
-    /// One line for each copy that changes, and one for each event.
+    /// One line for each target that changes, and one for each event.
     fn print(&self, step: &RolloutStep) -> String {
         let now = self.now().as_secs();
         let Some(rollout) = &step.rollout else {
             return format!("{now:>3}s {} deleted\n", step.service);
         };
-        let previous = &self.cluster.cluster.rollouts[&step.service].copies;
-        let copies = rollout.copies.iter();
-        let changed = copies.filter(|(id, copy)| previous.get(id) != Some(copy));
-        let lines = changed.map(|(id, copy)| {
+        let previous = &self.cluster.cluster.rollouts[&step.service].targets;
+        let targets = rollout.targets.iter();
+        let changed = targets.filter(|(id, target)| previous.get(id) != Some(target));
+        let lines = changed.map(|(id, target)| {
             let machine = id.machine.iter().map(|machine| format!(" on {machine}"));
             let name = format!("{}{}", id.unit, machine.collect::<String>());
-            let version = self.version(copy.current);
-            format!("{now:>3}s {name:<20} {:<9} version {version}\n", copy.state)
+            let version = self.version(target.current);
+            format!(
+                "{now:>3}s {name:<20} {:<9} version {version}\n",
+                target.state
+            )
         });
         let events = step.events.iter().map(|event| {
             let unit = event.unit.as_ref().unwrap();
@@ -278,12 +283,12 @@ impl TestRollouts {
     }
 }
 
-/// At most `UpdateParallelism=` copies may be changed at the same time.
+/// At most `UpdateParallelism=` targets may be changed at the same time.
 fn assert_parallelism(rollout: &Rollout) {
-    let in_progress = [CopyState::Updating, CopyState::Restoring];
-    let copies = rollout.copies.values();
-    let count = copies
-        .filter(|copy| in_progress.contains(&copy.state))
+    let in_progress = [TargetState::Updating, TargetState::Restoring];
+    let targets = rollout.targets.values();
+    let count = targets
+        .filter(|target| in_progress.contains(&target.state))
         .count();
     assert!(count <= rollout.parallelism as usize, "{rollout:?}");
 }

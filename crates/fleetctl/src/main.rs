@@ -18,7 +18,6 @@ mod orphans;
 mod output;
 mod remote;
 mod resolve;
-mod rollout;
 mod server_selection;
 mod similar_units;
 mod ssh;

@@ -5,6 +5,7 @@
 //! | `goal` | what a command wants a unit to become |
 //! | `phase` | how far a unit is, judged from one status |
 //! | `tracked_unit` | one unit from the request to the outcome |
+//! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
 //! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
@@ -14,13 +15,15 @@ mod failure;
 mod goal;
 mod phase;
 mod progress;
+mod rollout;
 mod tracked_unit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::{ClientError, UnitWatch};
-use fleet::v2::UnitStatus;
+use client::{Client, ClientError, UnitWatch};
+use fleet::v2::{PutResult, UnitStatus};
+use futures_util::StreamExt as _;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::output;
@@ -31,6 +34,7 @@ pub(crate) use goal::Goal;
 pub(crate) use phase::{Phase, describe, goal_after_move, phase_after_move, success_message};
 pub(crate) use progress::Progress;
 use progress::StatusLine;
+use rollout::FollowedRollouts;
 use tracked_unit::FailureCause;
 pub(crate) use tracked_unit::TrackedUnit;
 
@@ -42,7 +46,7 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 const ATTEMPT: Duration = Duration::from_secs(2);
 
 /// The time limit of `--block-attempts`; none if it is not positive.
-pub(crate) fn wait_limit(attempts: i64) -> Option<Duration> {
+fn wait_limit(attempts: i64) -> Option<Duration> {
     let attempts = u32::try_from(attempts).unwrap_or(0);
     (attempts > 0).then(|| ATTEMPT.saturating_mul(attempts))
 }
@@ -56,6 +60,7 @@ pub(crate) struct Wait {
     names: BTreeSet<String>,
     /// Units without an outcome.
     units: BTreeMap<String, TrackedUnit>,
+    rollouts: FollowedRollouts,
     progress: Progress,
     unreported: Vec<Failure>,
     /// Names of the failed units whose failures have been reported.
@@ -64,14 +69,15 @@ pub(crate) struct Wait {
 
 impl Wait {
     /// Creates a wait of at most `attempts` times two seconds; without a limit if `attempts` is not
-    /// positive.
-    pub(crate) fn new(goal: Goal, attempts: i64) -> Self {
+    /// positive. It includes the rollouts that the server has named in `results`.
+    pub(crate) fn new(goal: Goal, attempts: i64, results: &[PutResult]) -> Self {
         Wait {
             goal,
             limit: wait_limit(attempts),
             started: Instant::now(),
             names: BTreeSet::new(),
             units: BTreeMap::new(),
+            rollouts: FollowedRollouts::new(results),
             progress: Progress::new(),
             unreported: Vec::new(),
             failed: Vec::new(),
@@ -104,22 +110,40 @@ impl Wait {
     ///
     /// # Errors
     /// If the connection to the server is lost and cannot be restored.
-    pub(crate) async fn run(mut self, watch: &mut UnitWatch) -> Result<Vec<String>, ClientError> {
-        let result = self.wait_for_outcomes(watch).await;
+    pub(crate) async fn run(
+        mut self,
+        client: &Client,
+        watch: &mut UnitWatch,
+    ) -> Result<Vec<String>, ClientError> {
+        let result = self.wait_for_outcomes(client, watch).await;
         self.report_failures();
+        self.failed.extend(self.rollouts.failed);
         result.map(|()| self.failed)
     }
 
-    async fn wait_for_outcomes(&mut self, watch: &mut UnitWatch) -> Result<(), ClientError> {
+    async fn wait_for_outcomes(
+        &mut self,
+        client: &Client,
+        watch: &mut UnitWatch,
+    ) -> Result<(), ClientError> {
         let status_line = StatusLine::new(self.goal, self.units.len());
+        let mut rollouts = self.rollouts.watch(client).await?;
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.units.is_empty() {
+        while !self.units.is_empty() || !self.rollouts.have_ended() {
             tokio::select! {
-                status = watch.next() => self.update(status?, watch.is_polled()),
+                status = watch.next(), if !self.units.is_empty() => {
+                    self.update(status?, watch.is_polled());
+                }
+                Some(changed) = rollouts.next() => self.rollouts.report(&changed?),
                 _ = ticks.tick() => self.check_time(watch.is_polled()),
             }
-            status_line.update(&self.units, self.unreported.len() + self.failed.len());
+            if self.units.is_empty() && !self.rollouts.have_ended() {
+                self.report_failures();
+                output::set_status_line(&self.rollouts.status_line());
+            } else {
+                status_line.update(&self.units, self.unreported.len() + self.failed.len());
+            }
         }
         Ok(())
     }
@@ -137,8 +161,10 @@ impl Wait {
         for name in &names {
             self.check_outcome(name, is_polled);
         }
+        let has_timed_out = self.limit.is_some_and(|it| self.started.elapsed() >= it);
+        self.rollouts.check_time(has_timed_out);
         match self.limit {
-            Some(limit) if self.started.elapsed() >= limit => self.fail_all_as_timed_out(),
+            Some(_) if has_timed_out => self.fail_all_as_timed_out(),
             Some(_) => {}
             None => self.fail_long_pending(),
         }

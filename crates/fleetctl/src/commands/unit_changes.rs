@@ -11,14 +11,13 @@ use fleet::requirements::UpdatePolicy;
 use fleet::rollout::DEFAULT_SETTLE_TIME;
 use fleet::v2::{PutResult, PutUnits, UnitStatus};
 use fleet::{DesiredState, v1};
-use tokio::time::timeout;
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
+use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
-use crate::wait::{Goal, Wait, request_refused, wait_limit};
-use crate::{output, rollout};
+use crate::wait::{Goal, Wait, request_refused};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {
@@ -85,12 +84,6 @@ impl UnitChange {
     /// Whether the change replaces the file of a unit that is to run.
     fn is_update(&self) -> bool {
         self.file.is_some() && self.before.desired_state == Goal::Started.desired_state().as_str()
-    }
-
-    /// Whether a machine runs the unit.
-    fn is_running(&self) -> bool {
-        let mut states = self.before.states.iter();
-        states.any(|state| state.active_state().is_up())
     }
 
     /// Whether there is something to send. Otherwise the command only waits for the unit.
@@ -221,7 +214,7 @@ pub(super) async fn wait_for_changes(
         print_triggered("unit", goal, &single);
         return Ok(failed);
     };
-    let mut wait = Wait::new(goal, blocking.block_attempts);
+    let mut wait = Wait::new(goal, blocking.block_attempts, &rollouts);
     let must_settle = |change: &&UnitChange| goal == Goal::Started && change.settle_time.is_some();
     for change in single
         .into_iter()
@@ -230,27 +223,9 @@ pub(super) async fn wait_for_changes(
         let hash = change.file.as_ref().map(|file| file.hash().to_string());
         wait.add(&change.before, hash, change.settle_time, change.start_again);
     }
-    let not_reached = wait.run(&mut watch).await;
+    let not_reached = wait.run(client, &mut watch).await;
     failed.extend(not_reached.context("Error waiting for units")?);
-    failed.extend(wait_for_rollouts(client, &rollouts, blocking).await?);
     Ok(failed)
-}
-
-/// Waits until running units have their new files. Returns the names of those that do not.
-async fn wait_for_rollouts(
-    client: &Client,
-    rollouts: &[PutResult],
-    blocking: &Blocking,
-) -> anyhow::Result<HashSet<String>> {
-    let limit = wait_limit(blocking.block_attempts).unwrap_or(Duration::MAX);
-    match timeout(limit, rollout::wait(client, rollouts)).await {
-        Ok(failed) => failed.context("Error waiting for units"),
-        Err(_) => {
-            output::set_status_line("");
-            output::eprint("Stopped waiting for the rollout, which continues");
-            Ok(rollouts.iter().map(|result| result.name.clone()).collect())
-        }
-    }
 }
 
 /// The results of the requests that carry out changes.
@@ -285,8 +260,8 @@ impl Sent {
 
 /// Sends the changes, and reports new units and refused requests.
 ///
-/// Units get new files in a rollout if any of them runs: one after the other. A single unit that
-/// need not settle is replaced at once.
+/// The server decides which units get their new files in a rollout. Only a single unit that need not
+/// settle is always replaced at once, as in fleet 1.0.
 ///
 /// # Errors
 /// If the server cannot be reached.
@@ -298,8 +273,7 @@ pub(crate) async fn send_changes(
     let to_send = || changes.iter().filter(|change| change.needs_request(goal));
     let updates: Vec<&UnitChange> = to_send().filter(|change| change.is_update()).collect();
     let must_settle = |change: &&UnitChange| change.global || change.settle_time.is_some();
-    let rollout = (updates.len() > 1 || updates.iter().any(must_settle))
-        && updates.iter().any(|change| change.is_running());
+    let rollout = updates.len() > 1 || updates.iter().any(must_settle);
     let mut by_set: BTreeMap<&str, Vec<&UnitChange>> = BTreeMap::new();
     for change in to_send() {
         by_set.entry(&change.set).or_default().push(change);

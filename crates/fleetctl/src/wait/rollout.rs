@@ -3,61 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-use client::{Client, ClientError, RolloutWatch};
+use client::{Client, ClientError};
 use fleet::v2::{PutResult, Rollout, RolloutUnit};
-use tokio::time::timeout;
+use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
+use tokio::time::Instant;
 use unitfile::UnitName;
 
 use crate::format::{MachineAddresses, names, unit_count};
 use crate::output;
 
-/// Waits until the rollouts that `results` name have ended. Prints each unit that was updated, and
-/// why a rollout failed. Returns the names of the units that did not get the new version.
-///
-/// # Errors
-/// If the connection to the server is lost and cannot be restored.
-pub(crate) async fn wait(
-    client: &Client,
-    results: &[PutResult],
-) -> Result<HashSet<String>, ClientError> {
-    let mut followed = FollowedRollouts::new(results);
-    if followed.services.is_empty() {
-        return Ok(HashSet::new());
-    }
-    let addresses = MachineAddresses::new(client.machines().await?);
-    let services: Vec<String> = followed.services.keys().cloned().collect();
-    let mut watch = client.watch_rollouts(&services).await?;
-    let ended = follow(&mut followed, &mut watch, &addresses).await;
-    output::set_status_line("");
-    ended.map(|()| followed.failed)
-}
-
-async fn follow(
-    followed: &mut FollowedRollouts,
-    watch: &mut RolloutWatch,
-    addresses: &MachineAddresses,
-) -> Result<(), ClientError> {
-    let mut is_stall_reported = false;
-    while !followed.services.is_empty() {
-        let Ok(rollouts) = timeout(followed.stall_limit(), watch.next()).await else {
-            if !std::mem::replace(&mut is_stall_reported, true) {
-                output::eprint(&followed.describe_stall());
-            }
-            continue;
-        };
-        is_stall_reported = false;
-        for rollout in rollouts? {
-            for message in followed.update(&rollout, addresses) {
-                match message {
-                    Message::Result(text) => output::print(&text),
-                    Message::Progress(text) => output::eprint(&text),
-                }
-            }
-        }
-        output::set_status_line(&followed.status_line());
-    }
-    Ok(())
-}
+type Changes = LocalBoxStream<'static, Result<Vec<Rollout>, ClientError>>;
 
 /// How long after the settle time of a unit the next change of its rollout may take.
 const MAX_DELAY: Duration = Duration::from_secs(30);
@@ -72,11 +27,15 @@ enum Message {
 }
 
 /// The rollouts of one command.
-#[derive(Debug, Default)]
-struct FollowedRollouts {
+#[derive(Default)]
+pub(super) struct FollowedRollouts {
     /// Unfinished rollouts by service.
     services: BTreeMap<String, FollowedRollout>,
-    failed: HashSet<String>,
+    /// The units that did not get the new version.
+    pub(super) failed: HashSet<String>,
+    addresses: MachineAddresses,
+    /// When a rollout last changed; none after a stall was reported.
+    last_change: Option<Instant>,
 }
 
 /// A rollout, and the units that this command has requested it for.
@@ -91,7 +50,7 @@ struct FollowedRollout {
 }
 
 impl FollowedRollouts {
-    fn new(results: &[PutResult]) -> Self {
+    pub(super) fn new(results: &[PutResult]) -> Self {
         let mut services: BTreeMap<String, FollowedRollout> = BTreeMap::new();
         for result in results.iter().filter(|result| !result.rollout.is_empty()) {
             let Ok(unit) = UnitName::parse(&result.name) else {
@@ -108,12 +67,63 @@ impl FollowedRollouts {
         }
         FollowedRollouts {
             services,
-            failed: HashSet::new(),
+            ..Self::default()
         }
     }
 
-    /// Takes note of a change.
-    fn update(&mut self, rollout: &Rollout, addresses: &MachineAddresses) -> Vec<Message> {
+    pub(super) fn have_ended(&self) -> bool {
+        self.services.is_empty()
+    }
+
+    /// Returns the present states of the rollouts, and then every change.
+    pub(super) async fn watch(&mut self, client: &Client) -> Result<Changes, ClientError> {
+        if self.have_ended() {
+            return Ok(stream::pending().boxed_local());
+        }
+        self.addresses = MachineAddresses::new(client.machines().await?);
+        self.last_change = Some(Instant::now());
+        let services: Vec<String> = self.services.keys().cloned().collect();
+        let watch = client.watch_rollouts(&services).await?;
+        // a stream continues to reconnect when other events interrupt the wait for it
+        let changes = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
+        Ok(changes.boxed_local())
+    }
+
+    /// Prints each unit that was updated, and why a rollout failed.
+    pub(super) fn report(&mut self, changed: &[Rollout]) {
+        self.last_change = Some(Instant::now());
+        for message in changed.iter().flat_map(|rollout| self.update(rollout)) {
+            match message {
+                Message::Result(text) => output::print(&text),
+                Message::Progress(text) => output::eprint(&text),
+            }
+        }
+    }
+
+    /// Reports a stall once, and gives the rollouts up if the command has timed out.
+    pub(super) fn check_time(&mut self, has_timed_out: bool) {
+        if self.have_ended() {
+            return;
+        }
+        let limit = self.stall_limit();
+        if has_timed_out {
+            output::eprint("Stopped waiting for the rollout, which continues");
+            for (service, followed) in std::mem::take(&mut self.services) {
+                self.failed
+                    .extend(followed.units.into_iter().chain([service]));
+            }
+        } else if self
+            .last_change
+            .take_if(|at| at.elapsed() > limit)
+            .is_some()
+        {
+            output::eprint(&self.describe_stall());
+        }
+    }
+
+    /// Records a change.
+    fn update(&mut self, rollout: &Rollout) -> Vec<Message> {
+        let addresses = &self.addresses;
         let Some(followed) = self.services.get_mut(&rollout.service) else {
             return Vec::new();
         };
@@ -154,7 +164,7 @@ impl FollowedRollouts {
         )
     }
 
-    fn status_line(&self) -> String {
+    pub(super) fn status_line(&self) -> String {
         let rollouts = self.services.iter().map(|(service, followed)| {
             let (updated, total) = (followed.updated.len(), followed.units.len());
             format!("{service}: {updated} of {} updated", unit_count(total))
@@ -312,7 +322,7 @@ mod tests {
     }
 
     fn update(followed: &mut FollowedRollouts, rollout: &Rollout) -> Vec<String> {
-        let messages = followed.update(rollout, &MachineAddresses::default());
+        let messages = followed.update(rollout);
         let text = |message| match message {
             Message::Result(text) | Message::Progress(text) => text,
         };

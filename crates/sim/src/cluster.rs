@@ -50,7 +50,7 @@ pub(crate) struct SimCluster {
     pub(crate) undisturbed: UndisturbedUnits,
     pub(crate) retained: RetainedUnits,
     acknowledged: AcknowledgedWrites,
-    pub(crate) releases: Releases,
+    releases: Releases,
     mirror: Mirror,
     /// The active faults, with the time at which each ends.
     active_faults: Vec<(Instant, Fault)>,
@@ -152,7 +152,8 @@ impl SimCluster {
                 _ => {}
             }
             self.maybe_back_up();
-            self.maybe_release().await;
+            let apis: Vec<_> = self.machines.values().filter_map(SimMachine::api).collect();
+            self.releases.maybe_request(&apis, &self.trace).await;
             let pause = self.random_pause();
             sleep(pause).await;
             self.check_invariants().await;

@@ -9,7 +9,7 @@ use registry::{Error, Precondition, Registry, UnitWrite};
 use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::cluster::SimCluster;
+use crate::trace::Trace;
 
 const SERVICE: &str = "rolling@.service";
 const INSTANCES: u64 = 4;
@@ -30,23 +30,19 @@ impl Releases {
         let rng = rng.clone().fork();
         Releases { rng, requests: 0 }
     }
-}
 
-impl SimCluster {
-    /// Requests a new version of the service, with a low probability.
-    pub(crate) async fn maybe_release(&mut self) {
-        let releases = &mut self.releases;
-        if !releases.rng.percent(PERCENT) {
+    /// Requests a new version of the service through one of the `apis`, with a low probability.
+    pub(crate) async fn maybe_request(&mut self, apis: &[&Registry], trace: &Trace) {
+        if !self.rng.percent(PERCENT) {
             return;
         }
-        releases.requests += 1;
-        let (id, version) = (releases.requests, releases.rng.range(1..=VERSIONS));
-        let apis: Vec<&Registry> = self.machines.values().filter_map(|it| it.api()).collect();
-        let Some(registry) = releases.rng.choose(&apis) else {
+        self.requests += 1;
+        let (id, version) = (self.requests, self.rng.range(1..=VERSIONS));
+        let Some(registry) = self.rng.choose(apis) else {
             return;
         };
-        let response = request(registry, id, version, releases.rng.range(1..=2)).await;
-        self.trace.log(format_args!(
+        let response = request(registry, id, version, self.rng.range(1..=2)).await;
+        trace.log(format_args!(
             "release {id}, version {version}: {response:?}"
         ));
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use fleet::protocol::{START_AGAIN, TEMPLATES};
 use fleet::{Change, Cluster, DesiredState, MachineId, Unit};
 use scheduler::{PlanContext, plan};
 use tokio::time::{Instant, sleep};
@@ -65,11 +66,17 @@ fn find_difference(
     find_unregistered_machine(cluster, machines)
         .or_else(|| find_pending_change(cluster))
         .or_else(|| find_unexpected_unit(cluster, machines))
+        .or_else(|| {
+            machines
+                .values()
+                .find_map(|machine| find_protocol_difference(cluster, machine))
+        })
         .or_else(|| rollouts::find_difference(cluster))
         .or_else(|| {
             cluster
                 .units
                 .values()
+                .filter(|unit| !unit.name.is_template())
                 .find_map(|unit| find_unit_difference(cluster, machines, unit))
         })
 }
@@ -78,10 +85,37 @@ fn find_unregistered_machine(
     cluster: &Cluster,
     machines: &BTreeMap<MachineId, SimMachine>,
 ) -> Option<String> {
-    let missing = machines
-        .keys()
-        .find(|id| !cluster.machines.contains_key(*id))?;
-    Some(format!("{missing} is not registered"))
+    machines.iter().find_map(|(id, machine)| {
+        let registered = cluster
+            .machines
+            .get(id)
+            .map(|it| (&it.address, it.protocols));
+        let expected = (&machine.address, machine.protocols);
+        (registered != Some(expected))
+            .then(|| format!("{id} has {expected:?}, and has registered {registered:?}"))
+    })
+}
+
+/// A schedule that has what its machine's protocol does not allow, or lacks what that has added.
+fn find_protocol_difference(cluster: &Cluster, machine: &SimMachine) -> Option<String> {
+    let (id, protocols) = (&machine.id, machine.protocols);
+    let schedule = cluster.schedule.get(id)?;
+    let is_needed = schedule.keys().any(|it| units::needs_template(it.as_str()));
+    let template = cluster.units.get(units::TEMPLATE);
+    let expected = template.filter(|_| is_needed && protocols.include(TEMPLATES));
+    let assigned = schedule.get(units::TEMPLATE);
+    if assigned.map(|it| it.hash) != expected.map(|it| it.hash) {
+        return Some(format!(
+            "{id} with {protocols:?} has the template {assigned:?}"
+        ));
+    }
+    schedule.iter().find_map(|(name, assignment)| {
+        let requested = cluster.units.get(name)?.start_request;
+        let is_allowed = protocols.include(START_AGAIN) || !units::is_fenced(name.as_str());
+        let expected = if is_allowed { requested } else { 0 };
+        (assignment.start_request != expected)
+            .then(|| format!("{id} with {protocols:?} has {name} as {assignment:?}"))
+    })
 }
 
 /// A new plan would change something, or leaves a unit pending that fits everywhere.

@@ -41,6 +41,10 @@ pub(crate) enum FaultKind {
     SystemdUnreachable,
     /// The machine's metadata changes.
     ChangeMetadata,
+    /// The machine gets another address, which breaks its connections.
+    ChangeAddress,
+    /// fleetd is restarted with the other protocol of the records: upgraded, or downgraded.
+    ChangeProtocol,
     /// All machines are disconnected from the store.
     DisconnectStore,
     /// The store is killed and restarted with its log.
@@ -53,7 +57,7 @@ pub(crate) enum FaultKind {
     SetClock,
 }
 
-const KINDS: [FaultKind; 17] = [
+const KINDS: [FaultKind; 19] = [
     FaultKind::Disconnect,
     FaultKind::BlockRequests,
     FaultKind::BlockResponses,
@@ -66,6 +70,8 @@ const KINDS: [FaultKind; 17] = [
     FaultKind::PowerLoss,
     FaultKind::SystemdUnreachable,
     FaultKind::ChangeMetadata,
+    FaultKind::ChangeAddress,
+    FaultKind::ChangeProtocol,
     FaultKind::DisconnectStore,
     FaultKind::KillStore,
     FaultKind::CompactStore,

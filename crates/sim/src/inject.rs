@@ -1,6 +1,7 @@
 //! Begins and ends each kind of fault.
 
 use anyhow::{Context as _, Result};
+use fleet::Protocols;
 use fleetd::daemon::Shutdown;
 use testkit::{Rng, determinism};
 
@@ -67,7 +68,10 @@ impl Fault {
             FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 0),
             FaultKind::FreezeFleetd => machine.set_frozen(false),
             FaultKind::SystemdUnreachable => machine.systemd().set_unreachable(false),
-            FaultKind::KillFleetd | FaultKind::StopFleetd | FaultKind::PowerLoss => {
+            FaultKind::KillFleetd
+            | FaultKind::ChangeProtocol
+            | FaultKind::StopFleetd
+            | FaultKind::PowerLoss => {
                 machine.start_fleetd().await;
             }
             _ => {}
@@ -124,6 +128,18 @@ async fn begin_on_machine(kind: FaultKind, machine: &mut SimMachine, rng: &mut R
         FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 5),
         FaultKind::ResetConnections => machine.link.reset_connections(),
         FaultKind::KillFleetd => machine.stop_fleetd(Shutdown::KeepUnits).await,
+        FaultKind::ChangeAddress => {
+            machine.address = format!("10.0.0.{}", rng.range(1..=9));
+            machine.link.reset_connections();
+            machine.reload_fleetd();
+        }
+        FaultKind::ChangeProtocol => {
+            machine.stop_fleetd(Shutdown::KeepUnits).await;
+            machine.protocols = match machine.protocols {
+                Protocols::FIRST => Protocols::SUPPORTED,
+                _ => Protocols::FIRST,
+            };
+        }
         FaultKind::FreezeFleetd if machine.runs_fleetd() => machine.set_frozen(true),
         FaultKind::SystemdUnreachable => machine.systemd().set_unreachable(true),
         _ => {}

@@ -41,7 +41,8 @@
 //!
 //! Not simulated: raft between several stores, the store's disk, different clock rates of the
 //! fleetd processes (those of their systemds do differ), and the timers of a frozen fleetd, which
-//! keep running; their effects are held back until it continues.
+//! keep running; their effects are held back until it continues. A machine of the earlier protocol
+//! registers it, but runs the present code; the story `upgrades` has real programs of both.
 
 mod cluster;
 mod convergence;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent::Directories;
 use anyhow::{Context as _, Result};
-use fleet::{Machine, MachineId};
+use fleet::{Machine, MachineId, Protocols};
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
 use registry::Registry;
@@ -27,6 +27,8 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct SimMachine {
     pub(crate) id: MachineId,
     pub(crate) link: Link,
+    pub(crate) address: String,
+    pub(crate) protocols: Protocols,
     pub(crate) metadata: BTreeMap<String, String>,
     /// When a fault last disturbed the machine.
     pub(crate) last_disturbed: Instant,
@@ -65,6 +67,8 @@ impl SimMachine {
         SimMachine {
             id,
             link,
+            address: String::new(),
+            protocols: Protocols::SUPPORTED,
             metadata: BTreeMap::new(),
             last_disturbed: Instant::now(),
             ttl,
@@ -220,6 +224,8 @@ impl SimMachine {
 
     fn registration(&self) -> Machine {
         Machine {
+            address: self.address.clone(),
+            protocols: self.protocols,
             metadata: self.metadata.clone(),
             version: "1.0.0".to_owned(),
             boot_id: format!("boot-{}", self.boot_count),

@@ -164,7 +164,7 @@ impl Records {
     /// Describes what is wrong with a unit's assignment.
     fn check_assignment(&self, unit: &str) -> Option<String> {
         let machines: Vec<&String> = self.schedule.get(unit)?.keys().collect();
-        if machines.is_empty() || units::is_global(unit) {
+        if machines.is_empty() || units::is_global(unit) || unit == units::TEMPLATE {
             return None;
         }
         let target = self.targets.get(unit).map_or("", String::as_str);

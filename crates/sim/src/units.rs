@@ -3,8 +3,11 @@
 use testkit::Rng;
 use unitfile::{UnitFile, UnitName};
 
-/// The kinds of units: the beginning of their names and their `[X-Fleet]` section.
-const KINDS: [(&str, &str); 10] = [
+/// The template that the units of the kind `watched` refer to.
+pub(crate) const TEMPLATE: &str = "alert@.service";
+
+/// The kinds of units: the beginning of their names and their further options.
+const KINDS: [(&str, &str); 12] = [
     ("plain", ""),
     ("slow", ""),
     ("pinned", "[X-Fleet]\nMachineID=m2\n"),
@@ -15,19 +18,21 @@ const KINDS: [(&str, &str); 10] = [
     ("fenced", "[X-Fleet]\nFence=yes\n"),
     ("smooth", "[X-Fleet]\nMoveOrder=start-first\n"),
     ("sticky", "[X-Fleet]\nSticky=true\n"),
+    ("watched", "[Unit]\nOnFailure=alert@%n.service\n"),
+    (TEMPLATE, ""),
 ];
 /// The number of units of each kind.
 const UNITS_PER_KIND: u64 = 4;
 
 /// Chooses a unit. Plain units, which fit on every machine, are more likely than others.
 pub(crate) fn random_name(rng: &mut Rng) -> UnitName {
-    let kind = rng.range(0..=12).saturating_sub(3) as usize;
+    let kind = rng.range(0..=14).saturating_sub(3) as usize;
     unit_name(KINDS[kind].0, rng.range(1..=UNITS_PER_KIND))
 }
 
 /// One of the versions of a unit's file.
 pub(crate) fn unit_file(name: &UnitName, version: u64) -> UnitFile {
-    let (kind, x_fleet_section) = kind_of(name.as_str());
+    let (kind, options) = kind_of(name.as_str());
     let slow_commands = match kind {
         "slow" | "smooth" => "ExecStartPre=/bin/sleep 3\nExecStop=/bin/sleep 4\n",
         // systemd applies the timeout to the command and to each of two signals
@@ -36,7 +41,7 @@ pub(crate) fn unit_file(name: &UnitName, version: u64) -> UnitFile {
         _ => "",
     };
     let text = format!(
-        "[Unit]\nDescription={name}, version {version}\n[Service]\n{slow_commands}ExecStart=/bin/sleep infinity\n{x_fleet_section}"
+        "[Unit]\nDescription={name}, version {version}\n[Service]\n{slow_commands}ExecStart=/bin/sleep infinity\n{options}"
     );
     UnitFile::parse(text.as_bytes()).unwrap_or_default()
 }
@@ -49,6 +54,11 @@ pub(crate) fn is_global(name: &str) -> bool {
 /// Whether the unit is fenced: at most one machine may run it at any time.
 pub(crate) fn is_fenced(name: &str) -> bool {
     kind_of(name).0 == "fenced"
+}
+
+/// Whether the machine of the unit needs [`TEMPLATE`].
+pub(crate) fn needs_template(name: &str) -> bool {
+    kind_of(name).0 == "watched"
 }
 
 /// Whether the unit conflicts with others.
@@ -71,5 +81,9 @@ fn kind_of(name: &str) -> (&'static str, &'static str) {
 
 #[expect(clippy::expect_used, reason = "all kinds are valid in unit names")]
 fn unit_name(kind: &str, number: u64) -> UnitName {
-    UnitName::parse(&format!("{kind}{number}.service")).expect("a valid unit name")
+    let name = match kind {
+        TEMPLATE => kind.to_owned(),
+        _ => format!("{kind}{number}.service"),
+    };
+    UnitName::parse(&name).expect("a valid unit name")
 }

@@ -21,6 +21,8 @@ pub(crate) enum Action {
     Submit(u64, DesiredState),
     /// Sets the desired state.
     SetState(DesiredState),
+    /// Launches the unit, and asks to start it again where it is down.
+    Start,
     /// Destroys the unit.
     Destroy,
 }
@@ -43,10 +45,11 @@ pub(crate) type UnitValue = Option<(Hash, DesiredState)>;
 pub(crate) fn random_request(rng: &mut Rng) -> Request {
     let unit = units::random_name(rng);
     let action = match rng.range(0..=9) {
+        0..=8 if unit.is_template() => Action::Submit(rng.range(1..=2), DesiredState::Inactive),
         0..=4 => Action::Submit(rng.range(1..=2), DesiredState::Launched),
         5 => Action::Submit(rng.range(1..=2), random_state(rng)),
         6 | 7 => Action::SetState(random_state(rng)),
-        8 => Action::SetState(DesiredState::Launched),
+        8 => Action::Start,
         _ => Action::Destroy,
     };
     Request { unit, action }
@@ -73,7 +76,15 @@ impl Request {
             return (Response::Refused, None);
         };
         let revision = snapshot.revisions.get(unit).copied();
-        let response = write(registry, unit, new_value, file.as_ref(), revision).await;
+        let start_request = match self.action {
+            Action::Start => snapshot.cluster.revision.unsigned_abs(),
+            _ => 0,
+        };
+        let record = new_value.map(|(hash, desired)| UnitRecord {
+            start_request,
+            ..UnitRecord::new(hash, desired)
+        });
+        let response = write(registry, unit, record, file.as_ref(), revision).await;
         (response, Some(new_value))
     }
 }
@@ -91,6 +102,7 @@ impl Action {
                 Some((Some((file.hash(), desired)), Some(file)))
             }
             Action::SetState(desired) => Some((Some((current_hash?, desired)), None)),
+            Action::Start => Some((Some((current_hash?, DesiredState::Launched)), None)),
             Action::Destroy => current_hash.map(|_| (None, None)),
         }
     }
@@ -99,11 +111,11 @@ impl Action {
 async fn write(
     registry: &Registry,
     unit: &UnitName,
-    value: UnitValue,
+    record: Option<UnitRecord>,
     file: Option<&UnitFile>,
     revision: Option<i64>,
 ) -> Response {
-    let Some((hash, desired)) = value else {
+    let Some(record) = record else {
         return match registry.destroy_unit(unit).await {
             Ok(_) => Response::Success,
             Err(_) => Response::Failed,
@@ -111,7 +123,7 @@ async fn write(
     };
     let unit_write = UnitWrite {
         name: unit.clone(),
-        record: UnitRecord::new(hash, desired),
+        record,
         file,
         precondition: revision.map_or(Precondition::Absent, Precondition::Revision),
         machine: None,

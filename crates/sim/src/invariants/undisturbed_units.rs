@@ -119,5 +119,6 @@ fn runs_as_assigned(machine: &SimMachine, unit: &UnitName, assignment: &Record) 
     // fleetd writes unit files in the form that the hash is computed from
     let text = machine.systemd().running_text(unit).unwrap_or_default();
     let hash = Hash::of(&text);
-    assignment.value == format!("{{\"hash\":\"{hash}\",\"desired\":\"launched\"}}")
+    let launched = format!("{{\"hash\":\"{hash}\",\"desired\":\"launched\"");
+    assignment.value.starts_with(&launched)
 }

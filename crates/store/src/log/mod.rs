@@ -146,6 +146,11 @@ impl Log {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
+    // another thread would make a simulation unrepeatable
+    #[cfg(test)]
+    if testkit::determinism::is_seeded() {
+        return work();
+    }
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(died) if died.is_panic() => std::panic::resume_unwind(died.into_panic()),

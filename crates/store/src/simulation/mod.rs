@@ -13,6 +13,7 @@
 //! | `observer` | compares the states of the members while they run |
 //! | `history`, `recorder` | what the clients saw |
 //! | `checks` | whether they may have seen that |
+//! | `disasters`, `site` | a second simulation, of whole stores: recoveries and new addresses |
 //!
 //! `cargo test -p store simulation` runs some seeds. `STORE_SIM_SEEDS=1000` runs more, and
 //! `STORE_SIM_SEED=7` repeats one and prints its events.
@@ -20,6 +21,7 @@
 mod checks;
 mod clients;
 mod cluster;
+mod disasters;
 mod disk;
 mod faults;
 mod history;
@@ -31,6 +33,7 @@ mod observer;
 mod recorder;
 mod run;
 mod seeds;
+mod site;
 mod watchers;
 
 pub(crate) use disk::SimulatedDisk;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use testkit::{Rng, determinism};
+use testkit::Rng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,21 +23,11 @@ const RECOVERY: Duration = Duration::from_secs(60);
 const LAST_LEASE: Duration = Duration::from_secs(15);
 const CLIENTS: usize = 5;
 
-/// Runs the simulation of a seed. Call this on a new thread.
+/// Runs the simulation of a seed.
 ///
 /// # Errors
 /// The invariant that does not hold, and what led to that.
-pub(super) fn run(seed: u64) -> Result<Totals, String> {
-    determinism::seed_thread(Rng::new(seed));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .map_err(|error| error.to_string())?;
-    runtime.block_on(simulate(Rng::new(seed)))
-}
-
-async fn simulate(mut rng: Rng) -> Result<Totals, String> {
+pub(super) async fn simulate(mut rng: Rng) -> Result<Totals, String> {
     let recorder = Arc::new(Recorder::new());
     let size = rng.pick(&[3, 5]);
     let max_voters = rng.pick(&[3, size]);

@@ -2,33 +2,51 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use testkit::env_number;
+use testkit::{Rng, determinism, env_number};
 
 use super::recorder::Totals;
-use super::run::run;
+use super::{disasters, run};
 
-/// The number of seeds to run by default.
-const SEEDS: u64 = 12;
+type Outcome = Result<Totals, String>;
+
+#[test]
+fn clusters_keep_their_guarantees_under_faults() {
+    run_seeds(12, run::simulate);
+}
+
+#[test]
+fn one_cluster_remains_after_recoveries_and_new_addresses() {
+    run_seeds(4, disasters::simulate);
+}
 
 /// Runs a seed on a new thread. A panic is a violation.
-fn run_on_thread(seed: u64) -> Result<Totals, String> {
-    let simulation = std::thread::Builder::new().name(format!("seed {seed}"));
-    match simulation
-        .spawn(move || run(seed))
-        .map(|thread| thread.join())
-    {
+fn run_on_thread<F: Future<Output = Outcome> + 'static>(
+    seed: u64,
+    simulate: fn(Rng) -> F,
+) -> Outcome {
+    let run = move || {
+        determinism::seed_thread(Rng::new(seed));
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build();
+        runtime.map_err(|error| error.to_string())?.block_on(async {
+            determinism::start_clocks(|| tokio::time::Instant::now().into_std());
+            simulate(Rng::new(seed)).await
+        })
+    };
+    let thread = std::thread::Builder::new().name(format!("seed {seed}"));
+    match thread.spawn(run).map(|thread| thread.join()) {
         Ok(Ok(result)) => result,
         _ => Err("a panic".to_owned()),
     }
 }
 
-#[test]
-fn clusters_keep_their_guarantees_under_faults() {
+/// Runs `count` seeds, or those that the environment selects.
+fn run_seeds<F: Future<Output = Outcome> + 'static>(count: u64, simulate: fn(Rng) -> F) {
     let (first, count) = match env_number("STORE_SIM_SEED") {
         Some(seed) => (seed, 1),
         None => (
             env_number("STORE_SIM_FROM").unwrap_or(1),
-            env_number("STORE_SIM_SEEDS").unwrap_or(SEEDS),
+            env_number("STORE_SIM_SEEDS").unwrap_or(count),
         ),
     };
     let next = AtomicU64::new(first);
@@ -41,7 +59,7 @@ fn clusters_keep_their_guarantees_under_faults() {
             if seed >= first + count {
                 return (failures, total);
             }
-            match run_on_thread(seed) {
+            match run_on_thread(seed, simulate) {
                 Ok(totals) => {
                     total.successful += totals.successful;
                     total.unknown += totals.unknown;

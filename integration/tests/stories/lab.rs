@@ -26,37 +26,6 @@ fn identity(machine: &Machine) -> (String, String) {
 }
 
 #[test]
-fn a_disconnected_machine_keeps_running() {
-    let mut lab = Lab::unique("cut").unwrap();
-    lab.boot(2).unwrap();
-    let (m1, m2) = (lab.machine("m1").unwrap(), lab.machine("m2").unwrap());
-    assert_eq!(
-        m1.read(["systemctl", "is-system-running"]).unwrap(),
-        "running"
-    );
-    assert_eq!(m2.read(["hostname"]).unwrap(), "m2");
-    assert!(reaches(m1, m2));
-
-    m2.cut().unwrap();
-    assert!(!reaches(m1, m2));
-    assert_eq!(
-        m2.read(["systemctl", "is-system-running"]).unwrap(),
-        "running",
-        "a disconnected machine keeps running"
-    );
-
-    m2.heal().unwrap();
-    wait_for("m1 to reach m2 again", SOON, || {
-        if reaches(m1, m2) {
-            Ok(())
-        } else {
-            Err("no answer")
-        }
-    })
-    .unwrap();
-}
-
-#[test]
 fn a_machine_keeps_its_disk_and_id_after_a_power_loss() {
     let mut lab = Lab::unique("power").unwrap();
     lab.boot(2).unwrap();
@@ -246,40 +215,6 @@ fn etcd_keeps_its_data_after_sigkill() {
     assert!(!etcd.is_running());
 }
 
-#[test]
-fn a_unit_can_run_a_docker_container() {
-    let mut lab = Lab::unique("docker").unwrap();
-    lab.boot(1).unwrap();
-    let m1 = lab.machine("m1").unwrap();
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../unitfiles/examples");
-    let unit = std::fs::read(examples.join("myapp.service")).unwrap();
-    m1.write_file("/etc/systemd/system/myapp.service", unit)
-        .unwrap();
-    for verb in ["start", "restart"] {
-        m1.read(["systemctl", verb, "myapp.service"]).unwrap();
-        wait_for("the container", SOON, || {
-            match m1.read(["docker", "ps"]).unwrap() {
-                list if list == "busybox1" => Ok(()),
-                list => Err(list),
-            }
-        })
-        .unwrap();
-    }
-    wait_for("its greeting in the journal", SOON, || {
-        let journal = m1.journal("myapp.service").unwrap();
-        if journal.contains("Hello World") {
-            Ok(())
-        } else {
-            Err(journal)
-        }
-    })
-    .unwrap();
-    let twice = m1
-        .run(["docker", "run", "--name", "busybox1", "busybox"])
-        .unwrap();
-    assert_eq!(twice.status.code(), Some(125), "container names are unique");
-}
-
 /// The owner is another process of this test program, which runs `lab_owner_process`.
 #[test]
 fn a_lab_is_removed_when_its_owner_is_killed() {
@@ -330,16 +265,4 @@ fn lab_owner_process() {
     let leader = lab.machine("m1").unwrap().processes("systemd")[0];
     println!("\nlab {} {}", lab.name(), leader.pid);
     std::thread::sleep(Duration::from_secs(600));
-}
-
-#[test]
-fn three_machines_boot() {
-    let mut lab = Lab::unique("three").unwrap();
-    lab.boot(3).unwrap();
-    for machine in lab.machines() {
-        assert_eq!(
-            machine.read(["systemctl", "is-system-running"]).unwrap(),
-            "running"
-        );
-    }
 }

@@ -104,19 +104,17 @@ fn removed_machines_start_nothing_when_their_power_returns() -> Result<()> {
 #[test]
 fn machines_whose_power_returns_join_the_recovered_cluster() -> Result<()> {
     run_story("rejoin-s", 3, Backing::EmbeddedStore, |cluster| {
-        start_jobs(cluster, 6)?;
+        let mut staying = start_jobs(cluster, 6)?;
+        staying.retain(|_, (machine, _)| machine == "m1");
         let survivor = cluster.machine("m1")?;
         for name in ["m2", "m3"] {
             cluster.machine(name)?.kill()?;
         }
         wait_for_status(survivor, "The cluster is not writable")?;
+        let refused = cluster.try_fleetctl("stop job@1.service")?;
+        ensure!(!refused.status.success(), "a write without a majority");
         cluster.fleetctl("cluster recover --yes")?;
         start_test_unit(cluster, "alone.service")?;
-        let staying = running_units(cluster)?;
-        let staying = staying
-            .into_iter()
-            .filter(|(_, (machine, _))| machine == "m1")
-            .collect();
         for name in ["m2", "m3"] {
             cluster.machine(name)?.boot()?;
         }

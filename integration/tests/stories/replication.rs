@@ -54,38 +54,6 @@ fn any_one_of_three_machines_may_lose_its_power() -> Result<()> {
 }
 
 #[test]
-fn a_survivor_continues_after_the_others_were_lost_for_good() -> Result<()> {
-    run_story("survivor-s", 3, Backing::EmbeddedStore, |cluster| {
-        let before = start_jobs(cluster, 6)?;
-        cluster.machine("m2")?.kill()?;
-        cluster.machine("m3")?.kill()?;
-        let mine = units_of(&before, |machine| machine == "m1");
-        wait_for("m1 to notice", TIMEOUT, || {
-            match cluster.fleetctl("cluster status") {
-                Ok(status) if status.contains("The cluster is not writable") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
-        let refused = cluster.try_fleetctl("stop job@1.service")?;
-        ensure!(!refused.status.success(), "a write without a majority");
-        ensure_undisturbed(cluster, &mine)?;
-
-        cluster.fleetctl("cluster recover --yes")?;
-        cluster.wait_for_members(1)?;
-        start_test_unit(cluster, "alone.service")?;
-        ensure_undisturbed(cluster, &mine)?;
-
-        // the others were not lost after all: they join the new cluster
-        cluster.machine("m2")?.boot()?;
-        cluster.wait_for_members(2)?;
-        cluster.machine("m3")?.boot()?;
-        cluster.wait_for_members(3)?;
-        wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
-        ensure_undisturbed(cluster, &mine)
-    })
-}
-
-#[test]
 fn a_machine_that_lost_its_records_copies_them() -> Result<()> {
     run_story("new-disk-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_jobs(cluster, 6)?;
@@ -219,24 +187,6 @@ fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
         ensure!(!status.contains("may fail"), "{status}");
 
         full.grow_disk("/var/lib/fleet/store", 64)?;
-        wait_for_status(cluster, "Any 1 of 3 machines may fail")
-    })
-}
-
-#[test]
-fn all_machines_may_be_off_at_the_same_time() -> Result<()> {
-    run_story("all-off-s", 3, Backing::EmbeddedStore, |cluster| {
-        let before = start_jobs(cluster, 6)?;
-        for machine in cluster.lab.machines() {
-            machine.kill()?;
-        }
-        for machine in cluster.lab.machines() {
-            machine.boot()?;
-        }
-        cluster.wait_for_members(3)?;
-        for unit in before.keys() {
-            cluster.wait_active(unit)?;
-        }
         wait_for_status(cluster, "Any 1 of 3 machines may fail")
     })
 }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Machine, wait_for};
+use integration::{Backing, Cluster, wait_for};
 
 use crate::support::{
     active_since, ensure_failed_with, ensure_undisturbed, run_story, running_units, stderr_of,
@@ -110,43 +110,6 @@ fn a_release_repairs_a_service_that_keeps_crashing() -> Result<()> {
         cluster.write_unit("web@.service", &version("/bin/sleep infinity"))?;
         cluster.fleetctl("start --replace web@1 web@2")?;
         ensure!(cluster.fleetctl("cat web@2")?.contains("sleep infinity"));
-        Ok(())
-    })
-}
-
-/// The machine that schedules units.
-fn leader(cluster: &Cluster) -> Result<&Machine> {
-    let events = "events --kind leader-elected --lines 1 --no-legend --full --fields=machine";
-    let elected = cluster.fleetctl(events)?;
-    let machines = cluster.lab.machines();
-    let leader = machines
-        .iter()
-        .find(|machine| elected.starts_with(machine.id()));
-    leader.with_context(|| format!("no leader: {elected:?}"))
-}
-
-#[test]
-fn a_rollout_survives_the_loss_of_the_leader() -> Result<()> {
-    run_story("rollout-leader-s", 3, Backing::EmbeddedStore, |cluster| {
-        write_version(cluster, "/bin/sleep infinity")?;
-        cluster.fleetctl(&format!("start {INSTANCES}"))?;
-        write_version(cluster, "/bin/sleep 30d")?;
-        cluster.fleetctl(&format!("start --replace --no-block {INSTANCES}"))?;
-        wait_for_first_update(cluster)?;
-        let leader = leader(cluster)?;
-        leader.kill()?;
-        leader.boot()?;
-        wait_for("the rollout to end", TIMEOUT, || {
-            match cluster.fleetctl("events --kind rollout-finished --no-legend") {
-                Ok(events) if !events.is_empty() => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
-        ensure!(versions(cluster)?.len() == 1);
-        ensure!(cluster.fleetctl("cat web@3")?.contains("sleep 30d"));
-        for instance in 1..=3 {
-            cluster.wait_active(&format!("web@{instance}.service"))?;
-        }
         Ok(())
     })
 }

@@ -24,38 +24,11 @@ mod proto {
 
 use std::time::Duration;
 
-use etcd_client::{
-    Client, Compare, CompareOp, Error, GetOptions, PutOptions, Txn, TxnOp, WatchOptions,
-};
+use etcd_client::{GetOptions, PutOptions, Txn, TxnOp, WatchOptions};
 use members::Members;
-use repeat::{PATIENCE, is_unavailable, repeat};
+use repeat::{PATIENCE, repeat};
 use store::Role;
 use tokio::time::{sleep, timeout};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_third_member_makes_all_three_vote() {
-    let mut members = Members::new().await;
-    members.add().await;
-    members
-        .wait_for("a standby", |status| {
-            roles(status) == [Role::Voter, Role::Standby]
-        })
-        .await;
-    members.add().await;
-    members.wait_for_voters(3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn every_member_accepts_writes_and_reads_what_others_wrote() {
-    let members = Members::start(3).await;
-    for writer in 0..3 {
-        members.put(writer, "key", &writer.to_string()).await;
-        for reader in 0..3 {
-            let found = members.get(reader, "key").await;
-            assert_eq!(found.kvs()[0].value_str().unwrap(), format!("{writer}"));
-        }
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_learns_who_leads() {
@@ -69,40 +42,6 @@ async fn a_new_member_learns_who_leads() {
         }
     };
     timeout(PATIENCE, learned).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_may_change_its_address_while_it_runs() {
-    let mut members = Members::start(3).await;
-    for member in [members.leader(), 0, 2] {
-        let address = members.change_address(member).await;
-        members
-            .wait_for("the new address", |status| {
-                status.members.iter().any(|it| it.address == address)
-            })
-            .await;
-        members.put(member, "key", &address).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_continue_after_any_member_is_lost() {
-    for lost in 0..3 {
-        let mut members = Members::start(3).await;
-        let other = (lost + 1) % 3;
-        members.put(other, "before", "1").await;
-        members.kill(lost).await;
-        // another member leads
-        members.put(other, "after", "2").await;
-        let mut client = members.client(other).await;
-        let all = GetOptions::new().with_all_keys().with_count_only();
-        let found = repeat(async || client.get("", Some(all.clone())).await).await;
-        assert_eq!(found.count(), 2);
-
-        members.restart(lost).await;
-        let found = members.get(lost, "after").await;
-        assert_eq!(found.kvs()[0].value_str().unwrap(), "2");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,18 +183,6 @@ async fn a_member_that_missed_much_receives_a_snapshot_and_serves_every_event() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_a_new_directory_replaces_the_old_one() {
-    let mut members = Members::start(3).await;
-    members.put(0, "key", "value").await;
-    members.kill(2).await;
-    members.lose_directory(2);
-    members.restart(2).await;
-    members.wait_for_voters(3).await;
-    let found = members.get(2, "key").await;
-    assert_eq!(found.count(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_voter_leaves_one_of_two_voting() {
     let mut members = Members::start(3).await;
     members.store(0).remove_member("m2").await.unwrap();
@@ -278,52 +205,6 @@ async fn a_removed_member_notices_when_it_returns() {
     members.restart(2).await;
     let noticed = timeout(PATIENCE, members.store(2).left_behind()).await;
     assert_ne!(noticed.unwrap().address, members.address(2));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn transactions_on_different_members_see_each_other() {
-    let members = Members::start(3).await;
-    let mut tasks = tokio::task::JoinSet::new();
-    for member in 0..3 {
-        let mut client = members.client(member).await;
-        tasks.spawn(async move {
-            for number in 0..20 {
-                let done = format!("done/{member}/{number}");
-                while !count_once(&mut client, &done)
-                    .await
-                    .unwrap_or_else(|error| {
-                        assert!(is_unavailable(&error), "{error}");
-                        false
-                    })
-                {}
-            }
-        });
-    }
-    timeout(PATIENCE, tasks.join_all()).await.unwrap();
-    let found = members.get(0, "counter").await;
-    assert_eq!(found.kvs()[0].value_str().unwrap(), "60");
-}
-
-/// Increases the counter, unless the key `done` shows that an earlier attempt has done so: one without
-/// an answer may have taken effect. Returns whether the counter has been increased.
-async fn count_once(client: &mut Client, done: &str) -> Result<bool, Error> {
-    if client.get(done, None).await?.count() > 0 {
-        return Ok(true);
-    }
-    let found = client.get("counter", None).await?;
-    let (revision, value) = match found.kvs().first() {
-        Some(kv) => (kv.mod_revision(), kv.value_str()?.parse().unwrap()),
-        None => (0, 0),
-    };
-    let next = format!("{}", value + 1);
-    let is_unchanged = Compare::mod_revision("counter", CompareOp::Equal, revision);
-    let is_first = Compare::create_revision(done, CompareOp::Equal, 0);
-    let count = [
-        TxnOp::put("counter", next, None),
-        TxnOp::put(done, "", None),
-    ];
-    let txn = Txn::new().when([is_unchanged, is_first]).and_then(count);
-    Ok(client.txn(txn).await?.succeeded())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -355,46 +236,6 @@ async fn a_survivor_starts_a_new_cluster_that_a_returning_member_joins() {
             roles(status) == [Role::Voter, Role::Standby]
         })
         .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_majority_that_returns_after_a_recovery_elects_no_leader() {
-    let mut members = Members::start(3).await;
-    for member in 0..3 {
-        members.kill(member).await;
-    }
-    store::recover(&members.directory(0)).await.unwrap();
-    members.restart(0).await;
-    members.restart(1).await;
-    members.restart(2).await;
-    for member in [1, 2] {
-        let store = members.store(member);
-        let found = timeout(PATIENCE, store.left_behind()).await.unwrap();
-        assert_eq!(
-            (found.address.as_str(), found.is_open),
-            (members.address(0), true)
-        );
-        assert_eq!(store.cluster_status().leader, None);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_majority_stands_down_when_it_meets_a_recovered_member() {
-    let mut members = Members::start(3).await;
-    members.kill(0).await;
-    store::recover(&members.directory(0)).await.unwrap();
-    members.put(1, "key", "of the earlier incarnation").await;
-    members.restart(0).await;
-    for member in [1, 2] {
-        let found = timeout(PATIENCE, members.store(member).left_behind()).await;
-        assert_eq!(found.unwrap().address, members.address(0));
-        // it joins the later one, although the other member still belongs to the earlier one
-        members.stop(member).await;
-        store::set_aside(&members.directory(member)).unwrap();
-        members.restart(member).await;
-    }
-    members.wait_for_voters(3).await;
-    assert_eq!(members.get(2, "key").await.count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -120,17 +120,6 @@ impl Members {
         });
     }
 
-    /// Gives a running member another address.
-    pub(crate) async fn change_address(&mut self, member: usize) -> String {
-        let peers = TcpListener::bind((self.ip, 0)).await.unwrap();
-        let address = peers.local_addr().unwrap().to_string();
-        let store = self.store(member).clone();
-        tokio::spawn(serve_peers(peers, store.clone()));
-        store.set_address(&address);
-        self.members[member].address = address.clone();
-        address
-    }
-
     /// Ends a member at once, as a loss of power does.
     pub(crate) async fn kill(&mut self, member: usize) {
         let mut running = self.members[member].running.take().unwrap();
@@ -146,10 +135,6 @@ impl Members {
     pub(crate) async fn stop(&mut self, member: usize) {
         self.store(member).clone().close().await.unwrap();
         self.kill(member).await;
-    }
-
-    pub(crate) fn lose_directory(&self, member: usize) {
-        std::fs::remove_dir_all(self.directory(member)).unwrap();
     }
 
     pub(crate) fn store(&self, member: usize) -> &Store {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fleet::{MachineId, UnitRecord};
+use fleet::{DesiredState, MachineId, UnitRecord};
 use registry::{Precondition, Registry, UnitWrite};
 use store::MemoryLog;
 use systemd::Invocation;
@@ -14,8 +14,9 @@ use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
 use crate::cluster::SimCluster;
-use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT};
+use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT, SimMachine};
 use crate::units;
+use crate::workload::{Action, Request};
 
 /// The time that machines need to register and report their units, and the leader to plan, in
 /// addition to two leases.
@@ -56,6 +57,24 @@ impl SimCluster {
             expected.retain(|(_, unit), _| !units::has_conflicts(unit.as_str()));
             self.check_invocations(&expected, self.ttl * 2 + RECOVERY_TIME)
                 .await;
+            self.check_new_unit().await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the machines follow the schedule of the new epoch.
+    async fn check_new_unit(&mut self) -> Result<()> {
+        let request = Request {
+            unit: UnitName::parse("new.service")?,
+            action: Action::Submit(1, DesiredState::Launched),
+        };
+        let api = self.machines.values().find_map(SimMachine::api);
+        request.send(api.context("no fleetd runs")?).await;
+        sleep(self.ttl).await;
+        let runs_it = |machine: &SimMachine| machine.running().contains_key(&request.unit);
+        if !self.machines.values().any(runs_it) {
+            self.trace
+                .record_violation("no new unit starts after the records were replaced");
         }
         Ok(())
     }

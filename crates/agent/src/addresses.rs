@@ -14,16 +14,16 @@ use address::{AddressFiles, Grant, boot_time};
 use fleet::Assignment;
 use fleet::address::{UnitAddress, address_of_service, address_service, gone_after};
 use fleet::event::{Event, EventKind};
-use registry::{ClaimOutcome, Membership};
+use registry::{ClaimOutcome, Membership, Registry};
 use systemd::{Status, Systemd};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
-use crate::fence::{claim_backoff, unaware_of_rollback};
+use crate::fence::{Fence, claim_backoff, unaware_of_rollback};
+use crate::publisher::Publisher;
 use crate::task_result::TaskResult;
 
 /// Pause between attempts to read the claims of an earlier agent.
@@ -48,7 +48,12 @@ pub(crate) type NeededAddresses = BTreeMap<IpAddr, NeededAddress>;
 
 /// The addresses that the units need, and those that this machine may have.
 #[derive(Debug)]
-pub(crate) struct Addresses {
+pub(crate) struct Addresses<S> {
+    registry: Registry,
+    systemd: Arc<S>,
+    publisher: Arc<Publisher>,
+    /// Has the membership under which claims are released.
+    fence: Arc<Fence<S>>,
     files: AddressFiles,
     /// None until the agent has adopted the units.
     needed: watch::Sender<Option<NeededAddresses>>,
@@ -66,9 +71,19 @@ struct GrantedAddress {
     rollback: Option<Instant>,
 }
 
-impl Addresses {
-    pub(crate) fn new(directory: &Path) -> Addresses {
+impl<S: Systemd> Addresses<S> {
+    pub(crate) fn new(
+        directory: &Path,
+        registry: Registry,
+        systemd: Arc<S>,
+        publisher: Arc<Publisher>,
+        fence: Arc<Fence<S>>,
+    ) -> Self {
         Addresses {
+            registry,
+            systemd,
+            publisher,
+            fence,
             files: AddressFiles::new(directory),
             needed: watch::Sender::default(),
             granted: Mutex::default(),
@@ -126,34 +141,29 @@ impl Addresses {
         let written = self.files.grant(&grant);
         written.map_err(|error| Failure::transient(format!("cannot grant {ip}: {error}")))
     }
-}
 
-impl<S: Systemd> Agent<S> {
     /// Returns the addresses that the units of this machine need, and whether the machine has them.
-    pub fn addresses(&self) -> BTreeMap<IpAddr, bool> {
-        let needed = self.addresses.needed.borrow();
+    pub(crate) fn states(&self) -> BTreeMap<IpAddr, bool> {
+        let needed = self.needed.borrow();
         let addresses = needed.iter().flat_map(BTreeMap::keys);
         addresses
-            .map(|ip| (*ip, self.addresses.files.report(*ip).added))
+            .map(|ip| (*ip, self.files.report(*ip).added))
             .collect()
     }
 
     /// Returns why a unit does not have one of its addresses; empty if it has them.
-    pub(crate) fn address_problem(&self, unit: &UnitName) -> String {
-        self.address_problems()
-            .get(unit)
-            .cloned()
-            .unwrap_or_default()
+    pub(crate) fn problem(&self, unit: &UnitName) -> String {
+        self.problems().get(unit).cloned().unwrap_or_default()
     }
 
     /// Gives this machine the addresses that its units need, and gives up all others. Never returns.
-    pub(crate) async fn keep_addresses(
+    pub(crate) async fn run(
         self: &Arc<Self>,
         mut memberships: watch::Receiver<Membership>,
         results: mpsc::UnboundedSender<TaskResult>,
     ) {
-        let mut needed = self.addresses.needed.subscribe();
-        // the sender belongs to the agent
+        let mut needed = self.needed.subscribe();
+        // the sender belongs to `self`
         let _ = needed.wait_for(Option::is_some).await;
         let (mut tasks, mut in_progress) = (JoinSet::new(), BTreeSet::new());
         // an earlier agent may have claimed addresses that no unit needs any more
@@ -203,7 +213,7 @@ impl<S: Systemd> Agent<S> {
                 break;
             };
             let membership = task.memberships.borrow_and_update().clone();
-            self.addresses.write_need(&needed);
+            self.write_need(&needed);
             let claimed = self.claim_address(&needed, &membership).await;
             let event = async {
                 match claimed {
@@ -216,7 +226,7 @@ impl<S: Systemd> Agent<S> {
                                 .await;
                             let problem =
                                 format!("machine {machine} may still have {ip} (Address=)");
-                            self.set_address_problem(&needed.unit, ip, problem, &task.results);
+                            self.set_problem(&needed.unit, ip, problem, &task.results);
                             std::future::pending::<()>().await;
                         };
                         tokio::select! {
@@ -225,7 +235,7 @@ impl<S: Systemd> Agent<S> {
                         }
                     }
                     Err(failure) => {
-                        self.set_address_problem(&needed.unit, ip, failure.problem, &task.results);
+                        self.set_problem(&needed.unit, ip, failure.problem, &task.results);
                         self.registry.back_off(&mut backoff).await;
                     }
                 }
@@ -252,12 +262,7 @@ impl<S: Systemd> Agent<S> {
             let lease = (granted.membership.lease, granted.membership.generation);
             lease == (membership.lease, membership.generation) && granted.rollback == rollback
         };
-        if let Some(granted) = self
-            .addresses
-            .granted()
-            .get_mut(&ip)
-            .filter(|it| is_current(it))
-        {
+        if let Some(granted) = self.granted().get_mut(&ip).filter(|it| is_current(it)) {
             granted.needed = needed.clone();
             return Ok(Claimed::Held);
         }
@@ -274,7 +279,7 @@ impl<S: Systemd> Agent<S> {
             Ok(ClaimOutcome::Held(_)) => {
                 let noticed_after = unaware_of_rollback(membership.ttl) + gone_after;
                 let may_be_elsewhere = rollback.is_some_and(|it| it.elapsed() < noticed_after);
-                let grant = self.addresses.files.read_grant(ip);
+                let grant = self.files.read_grant(ip);
                 let was_granted = grant.is_some_and(|grant| !grant.until.is_zero());
                 if !may_be_elsewhere || was_granted {
                     let granted = GrantedAddress {
@@ -282,14 +287,14 @@ impl<S: Systemd> Agent<S> {
                         membership: membership.clone(),
                         rollback,
                     };
-                    self.addresses.granted().insert(ip, granted);
+                    self.granted().insert(ip, granted);
                     return Ok(Claimed::Held);
                 }
                 format!("etcd was restored to an earlier state, and another machine may have {ip}")
             }
             Ok(ClaimOutcome::HeldBy(machine)) => {
                 self.revoke_address(ip).await;
-                self.addresses.write_need(needed);
+                self.write_need(needed);
                 return Ok(Claimed::HeldBy(service, machine.short().to_owned()));
             }
             Ok(ClaimOutcome::Malformed(key)) => {
@@ -310,21 +315,21 @@ impl<S: Systemd> Agent<S> {
         results: &mpsc::UnboundedSender<TaskResult>,
     ) {
         let mut renewals = membership.renewals();
-        let mut was_added = self.addresses.files.report(ip).added;
+        let mut was_added = self.files.report(ip).added;
         loop {
             renewals.borrow_and_update();
-            let Some(granted) = self.addresses.granted().get(&ip).cloned() else {
+            let Some(granted) = self.granted().get(&ip).cloned() else {
                 return;
             };
             if granted.rollback != self.registry.last_rollback() {
                 return;
             }
-            let written = self.addresses.write_grant(ip);
+            let written = self.write_grant(ip);
             let problem = match written {
                 Ok(()) => self.check_address_service(ip).await,
                 Err(failure) => failure.problem,
             };
-            let is_added = problem.is_empty() && self.addresses.files.report(ip).added;
+            let is_added = problem.is_empty() && self.files.report(ip).added;
             if is_added && !was_added {
                 let event = Event::new(EventKind::AddressAdded).for_unit(&granted.needed.unit);
                 let event = event.on_machine(&membership.machine.id);
@@ -332,7 +337,7 @@ impl<S: Systemd> Agent<S> {
                 self.publisher.push_event(event.with_reason(address));
             }
             was_added = is_added;
-            self.set_address_problem(&granted.needed.unit, ip, problem, results);
+            self.set_problem(&granted.needed.unit, ip, problem, results);
             tokio::select! {
                 Ok(()) = renewals.changed() => {}
                 () = sleep(PROBLEM_CHECK_PAUSE), if !is_added => {}
@@ -351,20 +356,20 @@ impl<S: Systemd> Agent<S> {
             let status = status.remove(&service);
             !status.as_ref().is_some_and(Status::is_up)
         });
-        let is_needed = self.addresses.granted().contains_key(&ip);
+        let is_needed = self.granted().contains_key(&ip);
         if is_down
             && is_needed
             && let Err(error) = self.systemd.start(&service).await
         {
             return format!("cannot add {ip}: {}", with_causes(&error));
         }
-        self.addresses.files.report(ip).problem
+        self.files.report(ip).problem
     }
 
     /// Renews the grants of all addresses, for a machine that leaves the cluster. Never returns.
-    pub(crate) async fn renew_granted_addresses(&self) {
+    pub(crate) async fn renew_granted(&self) {
         let (results, _) = mpsc::unbounded_channel();
-        let granted = self.addresses.granted().clone();
+        let granted = self.granted().clone();
         let renewals = granted
             .iter()
             .map(|(ip, granted)| self.serve_address(*ip, &granted.membership, &results));
@@ -373,8 +378,8 @@ impl<S: Systemd> Agent<S> {
     }
 
     /// Releases the addresses of a unit that is down, or runs on another machine.
-    pub(crate) async fn release_addresses(&self, unit: &UnitName) {
-        let granted = self.addresses.granted().clone();
+    pub(crate) async fn release_of(&self, unit: &UnitName) {
+        let granted = self.granted().clone();
         for (ip, granted) in granted {
             if granted.needed.unit == *unit {
                 self.release_address(ip).await;
@@ -405,25 +410,25 @@ impl<S: Systemd> Agent<S> {
 
     /// Revokes the grant of an address and waits until the machine does not have the address.
     async fn revoke_address(&self, ip: IpAddr) {
-        let granted = self.addresses.granted().remove(&ip);
+        let granted = self.granted().remove(&ip);
         if let Some(granted) = granted {
-            self.address_problems().remove(&granted.needed.unit);
+            self.problems().remove(&granted.needed.unit);
         }
-        let files = &self.addresses.files;
+        let files = &self.files;
         while !files.revoke(ip).unwrap_or(false) || !files.is_gone(ip) {
             sleep(CHECK_PAUSE).await;
         }
         files.forget(ip);
     }
 
-    fn set_address_problem(
+    fn set_problem(
         &self,
         unit: &UnitName,
         ip: IpAddr,
         problem: String,
         results: &mpsc::UnboundedSender<TaskResult>,
     ) {
-        let mut problems = self.address_problems();
+        let mut problems = self.problems();
         let known = problems.get(unit).map_or("", String::as_str);
         if known == problem {
             return;
@@ -439,8 +444,8 @@ impl<S: Systemd> Agent<S> {
         let _ = results.send(TaskResult::AddressesChecked(unit.clone()));
     }
 
-    fn address_problems(&self) -> MutexGuard<'_, BTreeMap<UnitName, String>> {
-        let problems = self.addresses.problems.lock();
+    fn problems(&self) -> MutexGuard<'_, BTreeMap<UnitName, String>> {
+        let problems = self.problems.lock();
         problems.unwrap_or_else(PoisonError::into_inner)
     }
 }

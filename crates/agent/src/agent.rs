@@ -1,6 +1,7 @@
 //! The agent: its connections to systemd, etcd and the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -17,7 +18,7 @@ use crate::credentials::CredentialSource;
 use crate::failure::with_causes;
 use crate::fence::Fence;
 use crate::liveness::Liveness;
-use crate::own_units::OwnUnits;
+use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;
 use crate::revision_file::RevisionFile;
 use crate::runs::{RunObserver, RunWriter};
@@ -31,21 +32,19 @@ const STATUS_RETRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Agent<S> {
     pub(crate) registry: Registry,
-    pub(crate) systemd: S,
-    pub(crate) files: UnitFiles,
+    pub(crate) systemd: Arc<S>,
+    pub(crate) files: Arc<UnitFiles>,
     /// `None` if the machine has no certificate of a cluster.
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
     pub(crate) in_unit_path: bool,
-    /// The other directories in which systemd looks for unit files.
-    pub(crate) other_unit_directories: Vec<PathBuf>,
-    pub(crate) own_units: watch::Sender<OwnUnits>,
+    pub(crate) own_units: OwnUnitGuard<S>,
     pub(crate) revision_file: RevisionFile,
-    pub(crate) publisher: Publisher,
+    pub(crate) publisher: Arc<Publisher>,
     pub(crate) runs: RunObserver,
     pub(crate) run_writer: Arc<RunWriter>,
-    pub(crate) fence: Fence,
-    pub(crate) addresses: Addresses,
+    pub(crate) fence: Arc<Fence<S>>,
+    pub(crate) addresses: Arc<Addresses<S>>,
     pub(crate) counters: Counters,
     pub(crate) liveness: Liveness,
 }
@@ -91,22 +90,30 @@ impl<S: Systemd> Agent<S> {
             .partition(|path| *path == directories.units);
         let revision_file = RevisionFile::new(&directories);
         let in_unit_path = !own_directory.is_empty();
-        let addresses = Addresses::new(&directories.addresses);
-        let files = UnitFiles::open(directories, in_unit_path)?;
+        let systemd = Arc::new(systemd);
+        let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
         files.write_drop_ins()?;
         revision_file.load(&registry);
-        let fence = Fence::new(files.is_marked_lease_expired());
+        let fence = Arc::new(Fence::new(registry.clone(), systemd.clone(), files.clone()));
         let run_writer = Arc::new(RunWriter::new(registry.clone()));
+        let publisher = Arc::new(Publisher::new(Arc::clone(&run_writer)));
+        let addresses = Arc::new(Addresses::new(
+            &files.directories.addresses,
+            registry.clone(),
+            systemd.clone(),
+            publisher.clone(),
+            fence.clone(),
+        ));
+        let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
         Ok(Arc::new(Agent {
             registry,
             systemd,
             files,
             credentials,
             in_unit_path,
-            other_unit_directories,
-            own_units: watch::Sender::default(),
+            own_units,
             revision_file,
-            publisher: Publisher::new(Arc::clone(&run_writer)),
+            publisher,
             runs: RunObserver::new(Arc::clone(&run_writer)),
             run_writer,
             fence,
@@ -124,6 +131,16 @@ impl<S: Systemd> Agent<S> {
     /// Returns the units whose latest state is not published yet.
     pub fn unpublished(&self) -> BTreeSet<UnitName> {
         self.publisher.unpublished()
+    }
+
+    /// Returns the units that this machine refuses because of their names.
+    pub fn own_units(&self) -> watch::Receiver<OwnUnits> {
+        self.own_units.refused()
+    }
+
+    /// Returns the addresses that the units of this machine need, and whether the machine has them.
+    pub fn addresses(&self) -> BTreeMap<IpAddr, bool> {
+        self.addresses.states()
     }
 
     /// Returns what the agent has done so far.

@@ -3,28 +3,14 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Debug;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use fleet::credentials::{UsedCredential, used_credentials};
 use futures_util::future::BoxFuture;
-use systemd::Systemd;
 use unitfile::{Hash, UnitFile};
 
-use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
-
-/// The credentials of a unit by name.
-pub(crate) type Credentials = BTreeMap<String, Credential>;
-
-/// Where a credential comes from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Credential {
-    /// The cluster has this value.
-    Cluster(Vec<u8>),
-    /// The machine has it at this path, or systemd has received it under this name.
-    Machine(PathBuf),
-}
+use crate::unit_files::{Credential, Credentials, UnitFiles};
 
 /// The result of [`CredentialSource::read`].
 pub type CredentialResult = Result<Option<Vec<u8>>, Box<dyn Error + Send + Sync>>;
@@ -35,45 +21,47 @@ pub trait CredentialSource: Debug + Send + Sync {
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult>;
 }
 
-impl<S: Systemd> Agent<S> {
-    /// Returns the credentials of each file that names any, or why one is missing.
-    pub(crate) async fn read_credentials(
-        &self,
-        files: &BTreeMap<Hash, Arc<UnitFile>>,
-    ) -> BTreeMap<Hash, Result<Credentials, Failure>> {
-        let mut all = BTreeMap::new();
-        for (hash, file) in files {
-            let used = used_credentials(file);
-            if !used.is_empty() {
-                all.insert(*hash, self.read_all(&used).await);
-            }
+/// Returns the credentials of each file that names any, or why one is missing.
+pub(crate) async fn read_credentials(
+    source: Option<&dyn CredentialSource>,
+    unit_files: &UnitFiles,
+    files: &BTreeMap<Hash, Arc<UnitFile>>,
+) -> BTreeMap<Hash, Result<Credentials, Failure>> {
+    let mut all = BTreeMap::new();
+    for (hash, file) in files {
+        let used = used_credentials(file);
+        if !used.is_empty() {
+            all.insert(*hash, read_all(source, unit_files, &used).await);
         }
-        all
     }
+    all
+}
 
-    async fn read_all(&self, used: &[UsedCredential]) -> Result<Credentials, Failure> {
-        let mut credentials = Credentials::new();
-        for credential in used {
-            let name = &credential.name;
-            let value = match &self.credentials {
-                Some(source) => source.read(credential).await,
-                None => Ok(None),
-            };
-            let value = value.map_err(|error| {
-                let cause = with_causes(&*error);
-                Failure::transient(format!("cannot read credential {name}: {cause}"))
-            })?;
-            let found = match value {
-                Some(value) => Some(Credential::Cluster(value)),
-                None => self
-                    .files
-                    .find_machine_credential(name)
-                    .map(Credential::Machine),
-            };
-            credentials.insert(name.clone(), found.ok_or_else(|| missing(credential))?);
-        }
-        Ok(credentials)
+async fn read_all(
+    source: Option<&dyn CredentialSource>,
+    unit_files: &UnitFiles,
+    used: &[UsedCredential],
+) -> Result<Credentials, Failure> {
+    let mut credentials = Credentials::new();
+    for credential in used {
+        let name = &credential.name;
+        let value = match source {
+            Some(source) => source.read(credential).await,
+            None => Ok(None),
+        };
+        let value = value.map_err(|error| {
+            let cause = with_causes(&*error);
+            Failure::transient(format!("cannot read credential {name}: {cause}"))
+        })?;
+        let found = match value {
+            Some(value) => Some(Credential::Cluster(value)),
+            None => unit_files
+                .find_machine_credential(name)
+                .map(Credential::Machine),
+        };
+        credentials.insert(name.clone(), found.ok_or_else(|| missing(credential))?);
     }
+    Ok(credentials)
 }
 
 /// systemd would start the unit without the credential.

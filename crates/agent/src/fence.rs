@@ -9,14 +9,15 @@ mod lease;
 mod recovery;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use registry::{Backoff, Membership};
+use registry::{Backoff, Membership, Registry};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
 use crate::failure::Failure;
+use crate::unit_files::UnitFiles;
 
 pub(crate) use recovery::StartedUnit;
 
@@ -35,8 +36,11 @@ pub(crate) fn claim_backoff() -> Backoff {
 }
 
 /// The claims of this machine and the state of its lease timer.
-#[derive(Debug, Default)]
-pub(crate) struct Fence {
+#[derive(Debug)]
+pub(crate) struct Fence<S> {
+    registry: Registry,
+    systemd: Arc<S>,
+    files: Arc<UnitFiles>,
     state: Mutex<FenceState>,
     /// Held during each change of claims or of the timer, so that these changes follow each other.
     change: tokio::sync::Mutex<()>,
@@ -59,14 +63,17 @@ struct FenceState {
     lease_units_checked: Option<SystemTime>,
 }
 
-impl Fence {
-    /// `lease_expired`: the fenced units were stopped, and an earlier agent has not restarted them.
-    pub(crate) fn new(lease_expired: bool) -> Self {
+impl<S> Fence<S> {
+    pub(crate) fn new(registry: Registry, systemd: Arc<S>, files: Arc<UnitFiles>) -> Self {
         let state = FenceState {
-            lease_expired,
+            // an earlier agent may not have restarted the fenced units
+            lease_expired: files.is_marked_lease_expired(),
             ..FenceState::default()
         };
         Fence {
+            registry,
+            systemd,
+            files,
             state: Mutex::new(state),
             change: tokio::sync::Mutex::default(),
         }

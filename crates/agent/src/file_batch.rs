@@ -82,7 +82,10 @@ impl FileBatch {
             .keys()
             .map(|name| (name.clone(), agent.files.requirements(name)))
             .collect();
-        let mut start_blockers = agent.start_blockers(&self.start_gate, &requirements).await;
+        let mut start_blockers = self
+            .start_gate
+            .blockers(&agent.files, &agent.registry, &requirements)
+            .await;
         let mut claimed_units = Vec::new();
         for (name, assignment) in &self.starts {
             let is_ready =
@@ -90,7 +93,7 @@ impl FileBatch {
             if !is_ready || !requirements[name].fence {
                 continue;
             }
-            match agent.claim_before_start(name, assignment).await {
+            match agent.fence.claim_before_start(name, assignment).await {
                 Ok(true) => claimed_units.push(name.clone()),
                 Ok(false) => {}
                 Err(failure) => drop(start_blockers.insert(name.clone(), failure)),

@@ -6,34 +6,31 @@ use std::time::Duration;
 
 use fleet::MachineId;
 use fleet::handover::{HandoverState, handover_state};
-use systemd::Systemd;
+use registry::Registry;
 use unitfile::UnitName;
 
-use crate::agent::Agent;
 use crate::failure::with_causes;
 
 /// Pause between two checks of the other machines.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-impl<S: Systemd> Agent<S> {
-    /// Returns how far other machines are with units that run on `machine`, which is this one. The
-    /// result is empty if etcd does not answer.
-    pub(crate) async fn handover_states(
-        &self,
-        machine: &MachineId,
-        units: Vec<UnitName>,
-    ) -> BTreeMap<UnitName, HandoverState> {
-        let cluster = match self.registry.placements(&units).await {
-            Ok(cluster) => cluster,
-            Err(error) => {
-                tracing::debug!(error = %with_causes(&error), "cannot check handovers");
-                return BTreeMap::new();
-            }
-        };
-        let state = |unit: UnitName| {
-            let state = handover_state(&cluster, unit.as_str(), machine);
-            (unit, state)
-        };
-        units.into_iter().map(state).collect()
-    }
+/// Returns how far other machines are with units that run on `machine`, which is this one. The
+/// result is empty if etcd does not answer.
+pub(crate) async fn handover_states(
+    registry: &Registry,
+    machine: &MachineId,
+    units: Vec<UnitName>,
+) -> BTreeMap<UnitName, HandoverState> {
+    let cluster = match registry.placements(&units).await {
+        Ok(cluster) => cluster,
+        Err(error) => {
+            tracing::debug!(error = %with_causes(&error), "cannot check handovers");
+            return BTreeMap::new();
+        }
+    };
+    let state = |unit: UnitName| {
+        let state = handover_state(&cluster, unit.as_str(), machine);
+        (unit, state)
+    };
+    units.into_iter().map(state).collect()
 }

@@ -31,7 +31,7 @@ pub(crate) async fn stop_units<S: Systemd>(
     // a stop lets systemd forget a job that has just ended
     agent
         .runs
-        .observe(&agent.systemd, &agent.files, &names)
+        .observe(agent.systemd(), &agent.files, &names)
         .await;
     let is_trigger = |name: &UnitName| matches!(name.suffix(), "socket" | "timer" | "path");
     let (triggers, others): (Vec<_>, Vec<_>) = names.into_iter().partition(is_trigger);
@@ -62,7 +62,10 @@ async fn stop_unit<S: Systemd>(
     };
     let stopped = wait_until_down(agent, &name, job).await;
     let unit = std::slice::from_ref(&name);
-    agent.runs.observe(&agent.systemd, &agent.files, unit).await;
+    agent
+        .runs
+        .observe(agent.systemd(), &agent.files, unit)
+        .await;
     (name, stopped)
 }
 

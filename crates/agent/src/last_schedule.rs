@@ -14,12 +14,10 @@ use std::time::Duration;
 
 use fleet::{MachineId, Requirements, requirements};
 use serde::{Deserialize, Serialize};
-use systemd::Systemd;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::file_batch::run_blocking;
 use crate::unit_files::{Directories, FileError, UnitFiles};
@@ -59,35 +57,33 @@ pub(crate) fn runs_only_here(requirements: &Requirements) -> bool {
     (requirements.global || requirements.sticky) && !requirements.fence
 }
 
-impl<S: Systemd> Agent<S> {
-    /// Saves the schedule whenever `assigned` changes. Never returns.
-    pub(crate) async fn keep_last_schedule(
-        self: &Arc<Self>,
-        machine: MachineId,
-        mut assigned: watch::Receiver<AssignedUnits>,
-    ) {
-        let mut saved = LastSchedule::read(&self.files.directories, &machine);
-        while assigned.changed().await.is_ok() {
-            let units = assigned.borrow_and_update().clone();
-            let (agent, previous, machine) = (Arc::clone(self), saved.clone(), machine.clone());
-            let written = run_blocking(move || {
-                let schedule = previous.updated(&agent.files, &machine, &units);
-                if schedule != previous {
-                    schedule.write(&agent.files.directories)?;
-                }
-                Ok::<_, FileError>(schedule)
-            });
-            match written.await {
-                Ok(Ok(schedule)) => saved = schedule,
-                Ok(Err(error)) => {
-                    tracing::warn!(error = %with_causes(&error), "cannot save the schedule");
-                }
-                Err(error) => tracing::warn!(%error, "cannot save the schedule"),
+/// Saves the schedule whenever `assigned` changes. Never returns.
+pub(crate) async fn keep_last_schedule(
+    files: &Arc<UnitFiles>,
+    machine: MachineId,
+    mut assigned: watch::Receiver<AssignedUnits>,
+) {
+    let mut saved = LastSchedule::read(&files.directories, &machine);
+    while assigned.changed().await.is_ok() {
+        let units = assigned.borrow_and_update().clone();
+        let (files, previous, machine) = (Arc::clone(files), saved.clone(), machine.clone());
+        let written = run_blocking(move || {
+            let schedule = previous.updated(&files, &machine, &units);
+            if schedule != previous {
+                schedule.write(&files.directories)?;
             }
-            sleep(SAVE_INTERVAL).await;
+            Ok::<_, FileError>(schedule)
+        });
+        match written.await {
+            Ok(Ok(schedule)) => saved = schedule,
+            Ok(Err(error)) => {
+                tracing::warn!(error = %with_causes(&error), "cannot save the schedule");
+            }
+            Err(error) => tracing::warn!(%error, "cannot save the schedule"),
         }
-        std::future::pending().await
+        sleep(SAVE_INTERVAL).await;
     }
+    std::future::pending().await
 }
 
 impl LastSchedule {

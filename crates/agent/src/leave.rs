@@ -16,7 +16,7 @@ use unitfile::UnitName;
 use crate::agent::{Agent, AgentError};
 use crate::failure::Failure;
 use crate::file_batch::{FileBatch, FileChange};
-use crate::handover::CHECK_INTERVAL;
+use crate::handover::{CHECK_INTERVAL, handover_states};
 use crate::jobs;
 
 /// Time for releasing the claim on a fenced unit that is down. If it is not released, it ends some
@@ -119,8 +119,8 @@ impl<S: Systemd> Agent<S> {
                         releases.push(async move {
                             let releases = async {
                                 tokio::join!(
-                                    self.release_claim(&name),
-                                    self.release_addresses(&name)
+                                    self.fence.release_claim(&name),
+                                    self.addresses.release_of(&name)
                                 )
                             };
                             let _ = timeout(RELEASE_TIMEOUT, releases).await;
@@ -135,14 +135,14 @@ impl<S: Systemd> Agent<S> {
         let all_stopped = async {
             tokio::select! {
                 _ = async { tokio::join!(stops, handle_results) } => {}
-                () = self.renew_granted_addresses() => {}
+                () = self.addresses.renew_granted() => {}
             }
         };
         if timeout(stop_timeout, all_stopped).await.is_err() {
             tracing::warn!(timeout = ?stop_timeout, "some units did not stop in time");
         }
         if let Some(machine) = records_as {
-            let flush = self.run_writer.flush_with_lines(machine, &self.systemd);
+            let flush = self.run_writer.flush_with_lines(machine, self.systemd());
             let _ = timeout(RECORD_TIMEOUT, Box::pin(flush)).await;
         }
         let batch = FileBatch {
@@ -258,7 +258,7 @@ impl<S: Systemd> Agent<S> {
             let check = async {
                 sleep(CHECK_INTERVAL).await;
                 let status = self.systemd.status(&units).await.unwrap_or_default();
-                let states = self.handover_states(machine, units.clone());
+                let states = handover_states(&self.registry, machine, units.clone());
                 let states = timeout(HANDOVER_CHECK_TIMEOUT, states).await;
                 (states.unwrap_or_default(), status)
             };
@@ -287,7 +287,7 @@ impl<S: Systemd> Agent<S> {
             if !due.is_empty() {
                 let results = results.clone();
                 stops.push(async move {
-                    let addresses = due.iter().map(|unit| self.release_addresses(unit));
+                    let addresses = due.iter().map(|unit| self.addresses.release_of(unit));
                     tokio::join!(join_all(addresses), self.stop_units(due.clone(), results));
                 });
             }

@@ -6,6 +6,9 @@
 //! touch those that run as they should. [`Agent::leave`] stops all units when the machine leaves
 //! the cluster.
 //!
+//! [`Agent`] holds the parts. Only its entry points (`run`, `leave`, `isolation`), the reconciler and
+//! the steps see it; every other module gets the parts that it needs.
+//!
 //! | module | |
 //! |---|---|
 //! | [`lifecycle`] | phases of a unit, and the steps from the actual to the desired state |

@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use systemd::{Systemd, SystemdError};
 use tokio::sync::watch;
 use unitfile::UnitName;
 
-use crate::agent::Agent;
+use crate::unit_files::UnitFiles;
 
 /// How often to check whether refused names are free now, because a package was removed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,19 +28,39 @@ const TYPES_WITHOUT_FILE: [&str; 2] = ["mount", "swap"];
 /// Names of refused units, with the origin of the machine's own units.
 pub type OwnUnits = BTreeMap<UnitName, String>;
 
-impl<S: Systemd> Agent<S> {
+/// Finds the machine's own units, and keeps the names that were refused because of them.
+#[derive(Debug)]
+pub(crate) struct OwnUnitGuard<S> {
+    systemd: Arc<S>,
+    files: Arc<UnitFiles>,
+    /// Where systemd looks for unit files, apart from the directory that fleetd writes to.
+    other_directories: Vec<PathBuf>,
+    refused: watch::Sender<OwnUnits>,
+}
+
+impl<S: Systemd> OwnUnitGuard<S> {
+    pub(crate) fn new(
+        systemd: Arc<S>,
+        files: Arc<UnitFiles>,
+        other_directories: Vec<PathBuf>,
+    ) -> Self {
+        OwnUnitGuard {
+            systemd,
+            files,
+            other_directories,
+            refused: watch::Sender::default(),
+        }
+    }
+
     /// Returns the units that this machine refuses because of their names.
-    pub fn own_units(&self) -> watch::Receiver<OwnUnits> {
-        self.own_units.subscribe()
+    pub(crate) fn refused(&self) -> watch::Receiver<OwnUnits> {
+        self.refused.subscribe()
     }
 
     /// Returns the names that belong to this machine, and registers them as refused.
-    pub(crate) async fn refuse_own_units(
-        &self,
-        names: Vec<UnitName>,
-    ) -> Result<OwnUnits, SystemdError> {
+    pub(crate) async fn refuse(&self, names: Vec<UnitName>) -> Result<OwnUnits, SystemdError> {
         let own_units = self.find_own_units(names).await?;
-        self.own_units.send_if_modified(|known| {
+        self.refused.send_if_modified(|known| {
             let count = known.len();
             known.extend(own_units.clone());
             known.len() != count
@@ -51,10 +72,10 @@ impl<S: Systemd> Agent<S> {
     pub(crate) async fn release_names(&self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let refused: Vec<UnitName> = self.own_units.borrow().keys().cloned().collect();
+            let refused: Vec<UnitName> = self.refused.borrow().keys().cloned().collect();
             if let Ok(own_units) = self.find_own_units(refused.clone()).await {
                 let released = refused.iter().filter(|name| !own_units.contains_key(*name));
-                self.own_units.send_if_modified(|known| {
+                self.refused.send_if_modified(|known| {
                     let count = known.len();
                     released.for_each(|name| drop(known.remove(name)));
                     known.len() != count
@@ -92,7 +113,7 @@ impl<S: Systemd> Agent<S> {
         let mut candidates = candidates.filter(|name| !self.files.is_managed(name));
         candidates.find_map(|name| {
             let written_by_fleet = self.files.path(name);
-            let others = self.other_unit_directories.iter();
+            let others = self.other_directories.iter();
             let mut paths = others
                 .map(|directory| directory.join(name.as_str()))
                 .filter(|path| !is_link_to(path, &written_by_fleet))

@@ -5,6 +5,9 @@
 //! a background task, a renewed lease, or a retry that is due. [`Reconciler::reconcile`] then looks
 //! at the complete state, so that no event is needed to be correct. Slow work runs in background
 //! tasks, which report a [`TaskResult`].
+//!
+//! `status`, `steps`, `results` and `fencing` are the stages of the loop, and share its state. The
+//! other modules get the parts that they need.
 
 mod addresses;
 mod crashes;
@@ -16,8 +19,9 @@ mod removals;
 mod results;
 mod status;
 mod steps;
+mod tasks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,16 +29,16 @@ use fleet::DesiredState;
 use registry::{Membership, ScheduleWatch};
 use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use unitfile::UnitName;
 
 use crate::agent::{Agent, AgentError};
 use crate::last_schedule::AssignedUnits;
 use crate::task_result::TaskResult;
-use crate::unit::ManagedUnit;
+use crate::unit::{ManagedUnit, ManagedUnits};
 use finishing_jobs::FinishingJobs;
 use handovers::Handovers;
+use tasks::Tasks;
 
 /// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
 /// does not keep a processor busy.
@@ -49,7 +53,7 @@ pub(crate) struct Reconciler<S> {
     agent: Arc<Agent<S>>,
     schedule: ScheduleWatch,
     memberships: watch::Receiver<Membership>,
-    units: BTreeMap<UnitName, ManagedUnit>,
+    units: ManagedUnits,
     /// Whether a batch of unit files is being changed. There is one at a time.
     changing_files: bool,
     handovers: Handovers,
@@ -64,9 +68,7 @@ pub(crate) struct Reconciler<S> {
     lease_expiries: u64,
     /// The latest rollback of etcd that was handled.
     handled_rollback: Option<Instant>,
-    tasks: JoinSet<()>,
-    results: mpsc::UnboundedReceiver<TaskResult>,
-    result_sender: mpsc::UnboundedSender<TaskResult>,
+    tasks: Tasks,
     next_status_check: Instant,
 }
 
@@ -80,7 +82,6 @@ impl<S: Systemd> Reconciler<S> {
         let files = agent.files.scan()?;
         let names: Vec<UnitName> = files.keys().cloned().collect();
         let machine = memberships.borrow().machine.id.clone();
-        let (result_sender, results) = mpsc::unbounded_channel();
         let mut reconciler = Reconciler {
             agent: Arc::clone(agent),
             schedule: agent.registry.watch_schedule(&machine).await,
@@ -97,9 +98,7 @@ impl<S: Systemd> Reconciler<S> {
             lease_overdue: false,
             lease_expiries: 0,
             handled_rollback: agent.registry.last_rollback(),
-            tasks: JoinSet::new(),
-            results,
-            result_sender,
+            tasks: Tasks::new(),
             next_status_check: Instant::now(),
         };
         tracing::info!(units = names.len(), "adopting units");
@@ -109,9 +108,15 @@ impl<S: Systemd> Reconciler<S> {
         agent.systemd.remember(&running).await;
         agent
             .runs
-            .observe(&agent.systemd, &agent.files, &names)
+            .observe(agent.systemd(), &agent.files, &names)
             .await;
-        reconciler.read_endings(&status).await;
+        endings::read_endings(
+            &mut reconciler.units,
+            agent.systemd(),
+            &agent.files,
+            &status,
+        )
+        .await;
         reconciler.read_state_times(&status).await;
         reconciler.observe(status);
         names
@@ -125,7 +130,7 @@ impl<S: Systemd> Reconciler<S> {
 
     /// Returns the channel on which background tasks report their results.
     pub(crate) fn result_sender(&self) -> mpsc::UnboundedSender<TaskResult> {
-        self.result_sender.clone()
+        self.tasks.sender()
     }
 
     /// Returns the schedule as far as it has to be saved.
@@ -154,15 +159,22 @@ impl<S: Systemd> Reconciler<S> {
         self.handle_failed_units();
         self.complete_unreported_stops();
         self.handle_lease_expiry();
-        self.update_handovers();
+        let confirmed = self.is_schedule_confirmed().then_some(&self.schedule);
+        self.handovers
+            .follow(&self.units, confirmed, &self.agent.files);
         self.handle_rollback();
         self.release_unused_claims();
         // the steps to the desired state
         self.start_steps();
-        self.update_addresses();
+        let needed = addresses::needed(&self.units, &self.schedule, &self.agent.files);
+        self.agent.addresses.set_needed(needed);
         // what has been reached
-        self.forget_removed_units();
-        self.confirm_removals();
+        let publisher = &self.agent.publisher;
+        removals::forget_removed_units(&mut self.units, &self.schedule, publisher);
+        let completed = self
+            .is_schedule_confirmed()
+            .then(|| removals::completed(&self.units, &self.schedule));
+        publisher.set_completed_removals(completed.unwrap_or_default());
         self.update_assigned_units();
     }
 
@@ -188,25 +200,20 @@ impl<S: Systemd> Reconciler<S> {
         tokio::select! {
             () = self.schedule.changed() => true,
             changed = changed_units => self.check_status(changed).await,
-            Some(result) = self.results.recv() => self.handle_results(result),
+            result = self.tasks.next_result() => self.handle_results(result),
             Ok(()) = self.memberships.changed() => {
                 self.recover_fence();
                 true
             }
             true = lease_renewed, if self.lease_overdue => true,
-            Some(task) = self.tasks.join_next() => {
-                if let Err(error) = task {
-                    tracing::error!(%error, "background task failed");
-                }
-                false
-            }
             () = sleep_until(next_retry) => true,
             () = sleep_until(next_handover_check) => {
-                self.check_handovers();
+                let machine = self.memberships.borrow().machine.id.clone();
+                self.handovers.check(machine, &self.agent.registry, &mut self.tasks);
                 false
             }
             () = sleep_until(next_job_check) => {
-                self.check_finishing_jobs();
+                self.finishing_jobs.check(&self.units, &self.agent.registry, &mut self.tasks);
                 true
             }
         }
@@ -245,8 +252,11 @@ impl<S: Systemd> Reconciler<S> {
             }
         }
         reset_units.iter().for_each(|name| self.publish(name));
-        self.cancel_obsolete_stops();
-        self.log_orphans();
+        if self.is_schedule_confirmed() {
+            removals::cancel_obsolete_stops(&mut self.units, &self.schedule, &self.agent.files);
+            self.agent.registry.follow_epoch(self.schedule.epoch);
+            removals::log_orphans(&self.units, &self.schedule, &mut self.orphans);
+        }
     }
 
     fn update_assigned_units(&self) {

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::agent::{Agent, AgentError};
+use crate::last_schedule::keep_last_schedule;
 use crate::reconciler::Reconciler;
 use crate::task_result::TaskResult;
 
@@ -28,7 +29,8 @@ impl<S: Systemd> Agent<S> {
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
         let machine = memberships.borrow().machine.id.clone();
-        let last_schedule = self.keep_last_schedule(machine.clone(), reconciler.assigned_units());
+        let last_schedule =
+            keep_last_schedule(&self.files, machine.clone(), reconciler.assigned_units());
         let publisher = self.publisher.run(memberships.clone(), read_files);
         let mut fences = JoinSet::new();
         fences.spawn(Arc::clone(self).keep_fences(memberships.clone(), reconciler.result_sender()));
@@ -37,9 +39,9 @@ impl<S: Systemd> Agent<S> {
             Box::pin(publisher),
             fences.join_all(),
             Box::pin(last_schedule),
-            Box::pin(self.run_writer.run(&machine, &self.systemd)),
+            Box::pin(self.run_writer.run(&machine, self.systemd())),
             self.revision_file.keep_saved(&self.registry, memberships),
-            self.release_names()
+            self.own_units.release_names()
         );
         Ok(())
     }
@@ -52,8 +54,11 @@ impl<S: Systemd> Agent<S> {
         results: mpsc::UnboundedSender<TaskResult>,
     ) {
         tokio::join!(
-            Box::pin(self.keep_lease_timer_armed(memberships.clone(), results.clone())),
-            Box::pin(self.keep_addresses(memberships, results)),
+            Box::pin(
+                self.fence
+                    .keep_lease_timer_armed(memberships.clone(), results.clone())
+            ),
+            Box::pin(self.addresses.run(memberships, results)),
         );
     }
 }

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::{MachineId, Requirements, glob};
-use systemd::Systemd;
+use registry::Registry;
 use unitfile::UnitName;
 
-use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
+use crate::unit_files::UnitFiles;
 
 /// What may still run although the schedule has removed it.
 #[derive(Debug, Default)]
@@ -29,27 +29,28 @@ pub(crate) struct StartGate {
     pub(crate) idle_units: BTreeSet<UnitName>,
 }
 
-impl<S: Systemd> Agent<S> {
+impl StartGate {
     /// Returns the units that must not start yet, with the reason. `starts` has the requirements of
     /// all units to start.
-    pub(crate) async fn start_blockers(
+    pub(crate) async fn blockers(
         &self,
-        gate: &StartGate,
+        files: &UnitFiles,
+        registry: &Registry,
         starts: &BTreeMap<UnitName, Requirements>,
     ) -> BTreeMap<UnitName, Failure> {
-        let stopping_units: Vec<(&UnitName, Requirements)> = gate
+        let stopping_units: Vec<(&UnitName, Requirements)> = self
             .stopping_units
             .iter()
-            .map(|name| (name, self.files.requirements(name)))
+            .map(|name| (name, files.requirements(name)))
             .collect();
         let started_together: BTreeMap<&UnitName, BTreeSet<UnitName>> = starts
             .keys()
-            .map(|name| (name, self.started_together(gate, name)))
+            .map(|name| (name, self.started_together(files, name)))
             .collect();
         let others = started_together.values().flatten();
         let others = others.filter(|name| !starts.contains_key(*name));
         let others: BTreeMap<UnitName, Requirements> = others
-            .map(|name| (name.clone(), self.files.requirements(name)))
+            .map(|name| (name.clone(), files.requirements(name)))
             .collect();
         let mut blockers = BTreeMap::new();
         let mut may_run_elsewhere = Vec::new();
@@ -60,7 +61,7 @@ impl<S: Systemd> Agent<S> {
             if let Some((other, _)) = conflicting {
                 let problem = format!("{other} is still stopping on this machine (Conflicts=)");
                 blockers.insert(name.clone(), Failure::waiting(problem));
-            } else if let Some(other) = self.replaced_dependency(gate, name) {
+            } else if let Some(other) = self.replaced_dependency(files, name) {
                 // the start would cancel the stop
                 let problem = format!("{other}, which it depends on, is still stopping");
                 blockers.insert(name.clone(), Failure::waiting(problem));
@@ -68,8 +69,8 @@ impl<S: Systemd> Agent<S> {
                 may_run_elsewhere.push(name.clone());
             }
         }
-        if let Some(machine) = &gate.machine {
-            blockers.extend(self.running_elsewhere(machine, may_run_elsewhere).await);
+        if let Some(machine) = &self.machine {
+            blockers.extend(running_elsewhere(registry, machine, may_run_elsewhere).await);
         }
         let mut waiting = BTreeMap::new();
         for (name, units) in started_together {
@@ -87,12 +88,12 @@ impl<S: Systemd> Agent<S> {
     }
 
     /// Returns the units that are down and that systemd starts together with a unit.
-    fn started_together(&self, gate: &StartGate, name: &UnitName) -> BTreeSet<UnitName> {
+    fn started_together(&self, files: &UnitFiles, name: &UnitName) -> BTreeSet<UnitName> {
         let mut found = BTreeSet::new();
         let mut open = vec![name.clone()];
         while let Some(unit) = open.pop() {
-            for dependency in self.files.dependencies(&unit) {
-                let is_idle = dependency != *name && gate.idle_units.contains(&dependency);
+            for dependency in files.dependencies(&unit) {
+                let is_idle = dependency != *name && self.idle_units.contains(&dependency);
                 if is_idle && found.insert(dependency.clone()) {
                     open.push(dependency);
                 }
@@ -102,36 +103,12 @@ impl<S: Systemd> Agent<S> {
     }
 
     /// Returns a unit that systemd would start together with this one although it is being stopped.
-    fn replaced_dependency(&self, gate: &StartGate, name: &UnitName) -> Option<UnitName> {
-        if gate.replaced_units.is_empty() {
+    fn replaced_dependency(&self, files: &UnitFiles, name: &UnitName) -> Option<UnitName> {
+        if self.replaced_units.is_empty() {
             return None;
         }
-        let mut dependencies = self.files.dependencies(name).into_iter();
-        dependencies.find(|unit| gate.replaced_units.contains(unit))
-    }
-
-    /// Returns the units that another machine reports as running.
-    async fn running_elsewhere(
-        &self,
-        this_machine: &MachineId,
-        units: Vec<UnitName>,
-    ) -> BTreeMap<UnitName, Failure> {
-        let states = match self.registry.unit_states(&units).await {
-            Ok(states) => states,
-            Err(error) => {
-                // without etcd no unit is moved either
-                tracing::debug!(error = %with_causes(&error), "cannot check whether units run elsewhere");
-                return BTreeMap::new();
-            }
-        };
-        let blocker = |unit: UnitName| {
-            let mut states = states.get(&unit)?.iter();
-            let (other, _) = states
-                .find(|(machine, state)| *machine != this_machine && state.occupies_machine())?;
-            let problem = format!("still running on machine {other:.8}");
-            Some((unit, Failure::waiting(problem)))
-        };
-        units.into_iter().filter_map(blocker).collect()
+        let mut dependencies = files.dependencies(name).into_iter();
+        dependencies.find(|unit| self.replaced_units.contains(unit))
     }
 }
 
@@ -140,6 +117,30 @@ impl<S: Systemd> Agent<S> {
 fn waits_for_other_machines(requirements: &Requirements) -> bool {
     let has_claim_only = requirements.fence && !requirements.is_job;
     !(requirements.global || requirements.start_first || has_claim_only)
+}
+
+/// Returns the units that another machine reports as running.
+async fn running_elsewhere(
+    registry: &Registry,
+    this_machine: &MachineId,
+    units: Vec<UnitName>,
+) -> BTreeMap<UnitName, Failure> {
+    let states = match registry.unit_states(&units).await {
+        Ok(states) => states,
+        Err(error) => {
+            // without etcd no unit is moved either
+            tracing::debug!(error = %with_causes(&error), "cannot check whether units run elsewhere");
+            return BTreeMap::new();
+        }
+    };
+    let blocker = |unit: UnitName| {
+        let mut states = states.get(&unit)?.iter();
+        let (other, _) =
+            states.find(|(machine, state)| *machine != this_machine && state.occupies_machine())?;
+        let problem = format!("still running on machine {other:.8}");
+        Some((unit, Failure::waiting(problem)))
+    };
+    units.into_iter().filter_map(blocker).collect()
 }
 
 fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {

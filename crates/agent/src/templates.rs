@@ -7,8 +7,8 @@ use fleet::ActiveState;
 use systemd::{Status, Systemd, SystemdError};
 use unitfile::UnitName;
 
-use crate::agent::Agent;
 use crate::failure::Failure;
+use crate::unit_files::UnitFiles;
 
 /// The status of a template: loaded, and never active.
 pub(crate) fn template_status() -> Status {
@@ -20,42 +20,43 @@ pub(crate) fn template_status() -> Status {
     }
 }
 
-impl<S: Systemd> Agent<S> {
-    /// Replaces each template by its instances that systemd has in memory.
-    pub(crate) async fn resolve_templates(
-        &self,
-        names: Vec<UnitName>,
-    ) -> Result<Vec<UnitName>, SystemdError> {
-        let (templates, mut units): (Vec<_>, Vec<_>) =
-            names.into_iter().partition(UnitName::is_template);
-        for template in &templates {
-            units.extend(self.systemd.instances(template).await?.into_keys());
-        }
-        Ok(units)
+/// Replaces each template by its instances that systemd has in memory.
+pub(crate) async fn resolve_templates(
+    systemd: &impl Systemd,
+    names: Vec<UnitName>,
+) -> Result<Vec<UnitName>, SystemdError> {
+    let (templates, mut units): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(UnitName::is_template);
+    for template in &templates {
+        units.extend(systemd.instances(template).await?.into_keys());
     }
+    Ok(units)
+}
 
-    /// Removes the file of a template. Instances that no unit refers to any more are stopped, apart
-    /// from jobs that end by themselves.
-    pub(crate) async fn remove_template(&self, template: &UnitName) -> Result<(), Failure> {
-        let instances = self
-            .systemd
-            .instances(template)
-            .await
-            .map_err(|error| Failure::of_systemd("remove", &error))?;
-        tracing::info!(%template, "removing template");
-        self.files.remove(template)?;
-        let is_used = !instances.is_empty() && self.files.refer_to(template);
-        for (instance, status) in instances {
-            if self.files.is_managed(&instance) {
-                continue;
-            }
-            let changed = match status.active_state() {
-                ActiveState::Active if !is_used => self.systemd.stop(&instance).await.map(drop),
-                ActiveState::Failed => self.systemd.reset_failed(&instance).await,
-                _ => Ok(()),
-            };
-            changed.map_err(|error| Failure::of_systemd("stop", &error))?;
+/// Removes the file of a template. Instances that no unit refers to any more are stopped, apart
+/// from jobs that end by themselves.
+pub(crate) async fn remove_template(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
+    template: &UnitName,
+) -> Result<(), Failure> {
+    let instances = systemd
+        .instances(template)
+        .await
+        .map_err(|error| Failure::of_systemd("remove", &error))?;
+    tracing::info!(%template, "removing template");
+    files.remove(template)?;
+    let is_used = !instances.is_empty() && files.refer_to(template);
+    for (instance, status) in instances {
+        if files.is_managed(&instance) {
+            continue;
         }
-        Ok(())
+        let changed = match status.active_state() {
+            ActiveState::Active if !is_used => systemd.stop(&instance).await.map(drop),
+            ActiveState::Failed => systemd.reset_failed(&instance).await,
+            _ => Ok(()),
+        };
+        changed.map_err(|error| Failure::of_systemd("stop", &error))?;
     }
+    Ok(())
 }

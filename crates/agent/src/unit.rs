@@ -8,6 +8,7 @@ mod restart_backoff;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use fleet::{ActiveState, Assignment, DesiredState, Ending};
@@ -22,6 +23,9 @@ use crate::unit_files::ManagedFile;
 use crash_monitor::CrashMonitor;
 use operation::Operation;
 use restart_backoff::RestartBackoff;
+
+/// The units of this machine by name.
+pub(crate) type ManagedUnits = BTreeMap<UnitName, ManagedUnit>;
 
 /// A unit on this machine.
 #[derive(Debug, Default)]
@@ -205,7 +209,7 @@ impl ManagedUnit {
             && previous.is_some_and(|it| has_same_state(it, status))
     }
 
-    /// Takes note of when systemd says that the present state began. The agent has seen the
+    /// Records when systemd says that the present state began. The agent has seen the
     /// beginning a little later, which is not worth another write.
     pub(crate) fn state_began(&mut self, time: SystemTime) {
         let is_later = |known: SystemTime| time > known + Duration::from_secs(1);
@@ -224,7 +228,7 @@ impl ManagedUnit {
         self.operation.in_progress || self.operation.paused_until().is_some()
     }
 
-    /// Takes note of the status that systemd reports. Returns whether the unit came up or went
+    /// Records the status that systemd reports. Returns whether the unit came up or went
     /// down.
     pub(crate) fn observe(&mut self, status: Status) -> bool {
         let was_up = self.is_up();

@@ -28,6 +28,7 @@ use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::lifecycle::Phase;
 pub(crate) use addresses::UnitAddresses;
+pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
 pub use history::UnitHistory;

@@ -8,11 +8,11 @@ use registry::ClaimOutcome;
 use systemd::Systemd;
 use unitfile::{UnitFile, UnitName};
 
-use crate::agent::Agent;
+use super::Fence;
 use crate::failure::{Failure, with_causes};
 use crate::fence::{claim_backoff, unaware_of_rollback};
 
-impl<S: Systemd> Agent<S> {
+impl<S: Systemd> Fence<S> {
     /// Claims a unit that is about to start, and binds it to the lease. Returns false for a unit
     /// that is not fenced.
     pub(crate) async fn claim_before_start(
@@ -23,7 +23,7 @@ impl<S: Systemd> Agent<S> {
         let Some(file) = self.files.fenced_file(name) else {
             return Ok(false);
         };
-        let _change = self.fence.change.lock().await;
+        let _change = self.change.lock().await;
         let was_claimed = self.files.has_token(name);
         let token = self.claim(name, &file, Some(assignment), false).await?;
         if !was_claimed && self.may_run_elsewhere_after_rollback(name, &file) {
@@ -33,7 +33,7 @@ impl<S: Systemd> Agent<S> {
         }
         self.arm_lease_timer().await?;
         if self.files.write_token(name, &file, token)? {
-            self.fence.files_changed();
+            self.files_changed();
         }
         Ok(true)
     }
@@ -48,13 +48,13 @@ impl<S: Systemd> Agent<S> {
     ) -> Result<i64, Failure> {
         let stop_time =
             max_stop_time(name, file).map_err(|error| Failure::permanent(error.to_string()))?;
-        let membership = self.fence.membership()?;
-        self.fence.lock().releasing.remove(name);
+        let membership = self.membership()?;
+        self.lock().releasing.remove(name);
         let stopped_after = stopped_after(membership.ttl, stop_time);
         let outcome = membership.claim(name, assignment, stopped_after, renew);
         match outcome.await {
             Ok(ClaimOutcome::Held(token)) => {
-                self.fence.lock().claimed.insert(name.clone());
+                self.lock().claimed.insert(name.clone());
                 Ok(token)
             }
             Ok(ClaimOutcome::HeldBy(machine)) => Err(Failure::waiting(format!(
@@ -74,8 +74,7 @@ impl<S: Systemd> Agent<S> {
     /// Whether another machine may be running a unit although etcd has no claim: after a rollback,
     /// that machine needs time to notice it and to stop the unit.
     fn may_run_elsewhere_after_rollback(&self, name: &UnitName, file: &UnitFile) -> bool {
-        let (Some(rollback), Ok(membership)) =
-            (self.registry.last_rollback(), self.fence.membership())
+        let (Some(rollback), Ok(membership)) = (self.registry.last_rollback(), self.membership())
         else {
             return false;
         };
@@ -87,7 +86,7 @@ impl<S: Systemd> Agent<S> {
     /// Releases the claim on a unit that is down. Repeats that until etcd answers.
     pub(crate) async fn release_claim(&self, name: &UnitName) {
         {
-            let mut state = self.fence.lock();
+            let mut state = self.lock();
             if !state.claimed.remove(name) {
                 return;
             }
@@ -101,15 +100,15 @@ impl<S: Systemd> Agent<S> {
     }
 
     async fn try_release_claim(&self, name: &UnitName) -> Result<(), Failure> {
-        let _change = self.fence.change.lock().await;
-        let was_claimed_again = !self.fence.lock().releasing.contains(name);
+        let _change = self.change.lock().await;
+        let was_claimed_again = !self.lock().releasing.contains(name);
         if was_claimed_again {
             return Ok(());
         }
         self.files.remove_token(name)?;
-        let released = self.fence.membership()?.release(name).await;
+        let released = self.membership()?.release(name).await;
         released.map_err(|error| Failure::transient(with_causes(&error)))?;
-        self.fence.lock().releasing.remove(name);
+        self.lock().releasing.remove(name);
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::agent::Agent;
+use super::Fence;
 use crate::failure::Failure;
 use crate::task_result::TaskResult;
 use crate::unit_files::FileError;
@@ -15,7 +15,7 @@ use crate::unit_files::FileError;
 /// Pause after the timer could not be armed.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-impl<S: Systemd> Agent<S> {
+impl<S: Systemd> Fence<S> {
     /// Re-arms the timer at each renewal of the lease, while this machine has claims. Never
     /// returns.
     pub(crate) async fn keep_lease_timer_armed(
@@ -26,7 +26,7 @@ impl<S: Systemd> Agent<S> {
         loop {
             let membership = memberships.borrow_and_update().clone();
             let mut renewals = membership.renewals();
-            self.fence.set_membership(membership);
+            self.set_membership(membership);
             tokio::select! {
                 () = self.follow_renewals(&mut renewals, &results) => {}
                 changed = memberships.changed() => if changed.is_err() {
@@ -65,12 +65,12 @@ impl<S: Systemd> Agent<S> {
         &self,
         results: &mpsc::UnboundedSender<TaskResult>,
     ) -> Result<(), Failure> {
-        if !self.fence.has_claims() {
+        if !self.has_claims() {
             return Ok(());
         }
-        let _change = self.fence.change.lock().await;
+        let _change = self.change.lock().await;
         self.arm_lease_timer().await?;
-        if self.fence.lock().lease_expired {
+        if self.lock().lease_expired {
             // wakes the reconciler, which may have ended
             let _ = results.send(TaskResult::FenceChecked(Vec::new()));
         }
@@ -80,9 +80,9 @@ impl<S: Systemd> Agent<S> {
     /// Sets the timer to the end of the lease, and notes whether the previous timer has elapsed.
     pub(super) async fn arm_lease_timer(&self) -> Result<(), Failure> {
         let not_renewed = || Failure::transient("this machine's lease is not being renewed");
-        let membership = self.fence.membership()?;
+        let membership = self.membership()?;
         let lease_end = *membership.renewals().borrow() + membership.ttl;
-        let previous = self.fence.lock().armed_until;
+        let previous = self.lock().armed_until;
         if lease_end <= Instant::now() {
             return Err(not_renewed());
         }
@@ -101,7 +101,7 @@ impl<S: Systemd> Agent<S> {
             .arm_lease_timer(lease_end)
             .await
             .map_err(|error| Failure::of_systemd("fence", &error))?;
-        let mut state = self.fence.lock();
+        let mut state = self.lock();
         state.armed_until = Some(lease_end);
         state.lease_expired |= has_elapsed;
         if lease_end <= Instant::now() {
@@ -116,11 +116,11 @@ impl<S: Systemd> Agent<S> {
     /// Writes the units of the lease if a file was added to or removed from their directory.
     fn write_lease_units(&self) -> Result<(), FileError> {
         let changed_at = self.files.lease_units_directory_changed_at();
-        if changed_at.is_none() || self.fence.lock().lease_units_checked != changed_at {
+        if changed_at.is_none() || self.lock().lease_units_checked != changed_at {
             if self.files.write_lease_units()? {
-                self.fence.files_changed();
+                self.files_changed();
             }
-            self.fence.lock().lease_units_checked = changed_at;
+            self.lock().lease_units_checked = changed_at;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use systemd::Systemd;
 use tokio::sync::mpsc;
 use unitfile::UnitName;
 
-use crate::agent::Agent;
+use super::Fence;
 use crate::failure::{Failure, FailureKind, with_causes};
 use crate::fence::claim_backoff;
 use crate::task_result::TaskResult;
@@ -22,10 +22,10 @@ pub(crate) struct StartedUnit {
     pub(crate) assignment: Option<Assignment>,
 }
 
-impl<S: Systemd> Agent<S> {
+impl<S: Systemd> Fence<S> {
     /// Claims the running units where possible, and reports those that belong to another machine.
     /// Repeats that until etcd answers.
-    pub(crate) async fn recover_fence(
+    pub(crate) async fn recover(
         self: Arc<Self>,
         started_units: Vec<StartedUnit>,
         results: mpsc::UnboundedSender<TaskResult>,
@@ -50,15 +50,14 @@ impl<S: Systemd> Agent<S> {
         &self,
         started_units: &[StartedUnit],
     ) -> Result<Vec<UnitName>, Failure> {
-        let _change = self.fence.change.lock().await;
+        let _change = self.change.lock().await;
         let claims = self
-            .fence
             .membership()?
             .claims()
             .await
             .map_err(|error| Failure::transient(with_causes(&error)))?;
         {
-            let mut state = self.fence.lock();
+            let mut state = self.lock();
             let units = claims.into_keys();
             state.claimed = units
                 .filter(|unit| address_of_service(unit).is_none())
@@ -66,7 +65,7 @@ impl<S: Systemd> Agent<S> {
             state.releasing.clear();
         }
         let mut unclaimable = Vec::new();
-        if started_units.is_empty() && !self.fence.has_claims() {
+        if started_units.is_empty() && !self.has_claims() {
             return Ok(unclaimable);
         }
         self.arm_lease_timer().await?;
@@ -84,7 +83,7 @@ impl<S: Systemd> Agent<S> {
         let StartedUnit {
             name, assignment, ..
         } = unit;
-        if self.fence.lock().claimed.contains(name) {
+        if self.lock().claimed.contains(name) {
             return Ok(true);
         }
         let Some(file) = self.files.fenced_file(name) else {

@@ -26,7 +26,7 @@ pub(super) async fn create_links<S: Systemd>(
         .into_iter()
         .filter(|name| !name.is_template() && agent.files.has_install_section(name))
         .collect();
-    enable(agent, changes, &installable).await
+    enable(agent.systemd(), changes, &installable).await
 }
 
 async fn link_into_unit_path<S: Systemd>(
@@ -42,21 +42,21 @@ async fn link_into_unit_path<S: Systemd>(
     }
 }
 
-async fn enable<S: Systemd>(
-    agent: &Agent<S>,
+async fn enable(
+    systemd: &impl Systemd,
     changes: &mut FileChanges,
     names: &[UnitName],
 ) -> Vec<PathBuf> {
     if names.is_empty() {
         return Vec::new();
     }
-    if let Ok(links) = agent.systemd.enable(names).await {
+    if let Ok(links) = systemd.enable(names).await {
         return links;
     }
     // one unit can make the call fail for all
     let mut all_links = Vec::new();
     for name in names {
-        match agent.systemd.enable(std::slice::from_ref(name)).await {
+        match systemd.enable(std::slice::from_ref(name)).await {
             Ok(links) => all_links.extend(links),
             // the unit can run without its links
             Err(error) => {

@@ -15,6 +15,7 @@ use unitfile::UnitName;
 use super::{FileChanges, all_failed};
 use crate::agent::Agent;
 use crate::failure::Failure;
+use crate::templates::resolve_templates;
 
 /// Reloads systemd if `must_reload` is true or the changes need it. If that fails, all changes have
 /// failed.
@@ -30,8 +31,8 @@ pub(super) async fn reload_if_needed<S: Systemd>(
         .map(|(name, _)| name.clone())
         .collect();
     let reloaded = async {
-        let loaded = agent.resolve_templates(changed.clone()).await?;
-        if must_reload || needs_reload(agent, &loaded, new_links).await? {
+        let loaded = resolve_templates(agent.systemd(), changed.clone()).await?;
+        if must_reload || needs_reload(agent.systemd(), &loaded, new_links).await? {
             tracing::info!("reloading systemd");
             agent.counters.reloads.fetch_add(1, Relaxed);
             agent.systemd.reload().await?;
@@ -46,44 +47,44 @@ pub(super) async fn reload_if_needed<S: Systemd>(
     })
 }
 
-async fn needs_reload<S: Systemd>(
-    agent: &Agent<S>,
+async fn needs_reload(
+    systemd: &impl Systemd,
     changed: &[UnitName],
     new_links: &[PathBuf],
 ) -> Result<bool, SystemdError> {
     Ok(!changed.is_empty()
-        && (!agent.systemd.need_reload(changed).await?.is_empty()
-            || runs_without_file(agent, changed).await?
-            || has_unnoticed_links(agent, new_links).await?))
+        && (!systemd.need_reload(changed).await?.is_empty()
+            || runs_without_file(systemd, changed).await?
+            || has_unnoticed_links(systemd, new_links).await?))
 }
 
 /// Whether a unit is active that systemd has loaded while its file was missing. systemd does not
 /// look for the file again.
-async fn runs_without_file<S: Systemd>(
-    agent: &Agent<S>,
+async fn runs_without_file(
+    systemd: &impl Systemd,
     changed: &[UnitName],
 ) -> Result<bool, SystemdError> {
-    let in_memory = Vec::from_iter(agent.systemd.in_memory(changed).await?);
+    let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
     if in_memory.is_empty() {
         return Ok(false);
     }
-    let status = agent.systemd.status(&in_memory).await?;
+    let status = systemd.status(&in_memory).await?;
     let mut status = status.values();
     Ok(status.any(|status| status.is_up() && status.load != "loaded"))
 }
 
 /// Whether a new link belongs to a unit in memory, which systemd does not notice.
-async fn has_unnoticed_links<S: Systemd>(
-    agent: &Agent<S>,
+async fn has_unnoticed_links(
+    systemd: &impl Systemd,
     new_links: &[PathBuf],
 ) -> Result<bool, SystemdError> {
     let linked: BTreeSet<UnitName> = new_links
         .iter()
         .filter_map(|link| unit_of_link(link))
         .collect();
-    let in_memory = agent.systemd.in_memory(&Vec::from_iter(linked)).await?;
+    let in_memory = systemd.in_memory(&Vec::from_iter(linked)).await?;
     let in_memory = Vec::from_iter(in_memory);
-    let status = agent.systemd.status(&in_memory).await?;
+    let status = systemd.status(&in_memory).await?;
     // an active target has started its units already, and fleetd starts the new one
     let is_active_target = |name: &UnitName| {
         name.suffix() == "target" && status.get(name).is_some_and(|status| status.is_up())

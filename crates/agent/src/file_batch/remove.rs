@@ -6,6 +6,7 @@ use unitfile::UnitName;
 use super::{FileChange, FileChanges, all_failed};
 use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
+use crate::templates::remove_template;
 
 pub(super) async fn remove_files<S: Systemd>(
     agent: &Agent<S>,
@@ -14,7 +15,7 @@ pub(super) async fn remove_files<S: Systemd>(
     let (templates, names): (Vec<_>, Vec<_>) = names.into_iter().partition(UnitName::is_template);
     let mut changes = remove_unit_files(agent, names).await;
     for template in templates {
-        let removed = agent.remove_template(&template).await;
+        let removed = remove_template(agent.systemd(), &agent.files, &template).await;
         changes.insert(template, removed.map(|()| FileChange::Removed));
     }
     changes
@@ -28,7 +29,7 @@ async fn remove_unit_files<S: Systemd>(agent: &Agent<S>, names: Vec<UnitName>) -
         Ok(status) => status,
         Err(error) => return all_failed(names, &Failure::of_systemd("remove", &error)),
     };
-    remove_links(agent, &names).await;
+    remove_links(agent.systemd(), &names).await;
     let mut changes = FileChanges::new();
     for name in names {
         let removed = remove_file(agent, &name, status.get(&name)).await;
@@ -56,13 +57,13 @@ async fn remove_file<S: Systemd>(
 }
 
 /// Removes the `[Install]` links. A failure is only logged, because systemd ignores dangling links.
-async fn remove_links<S: Systemd>(agent: &Agent<S>, names: &[UnitName]) {
-    if agent.systemd.disable(names).await.is_ok() {
+async fn remove_links(systemd: &impl Systemd, names: &[UnitName]) {
+    if systemd.disable(names).await.is_ok() {
         return;
     }
     // one unit can make the call fail for all
     for name in names {
-        if let Err(error) = agent.systemd.disable(std::slice::from_ref(name)).await {
+        if let Err(error) = systemd.disable(std::slice::from_ref(name)).await {
             tracing::warn!(unit = %name, error = %with_causes(&error), "cannot remove links");
         }
     }

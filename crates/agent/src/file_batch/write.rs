@@ -9,8 +9,9 @@ use unitfile::{Hash, UnitFile, UnitName};
 
 use super::{FileChange, FileChanges, all_failed};
 use crate::agent::Agent;
-use crate::credentials::Credentials;
+use crate::credentials::read_credentials;
 use crate::failure::{Failure, with_causes};
+use crate::unit_files::Credentials;
 
 pub(super) async fn write_files<S: Systemd>(
     agent: &Arc<Agent<S>>,
@@ -59,7 +60,7 @@ async fn refuse_own_units<S: Systemd>(
 ) -> FileChanges {
     let is_new = |name: &&UnitName| !agent.files.is_managed(name);
     let new: Vec<UnitName> = writes.keys().filter(is_new).cloned().collect();
-    let refused = match agent.refuse_own_units(new.clone()).await {
+    let refused = match agent.own_units.refuse(new.clone()).await {
         Ok(refused) => refused.into_iter(),
         Err(error) => return all_failed(new, &Failure::of_systemd("status", &error)),
     };
@@ -79,7 +80,7 @@ async fn write_to_disk<S: Systemd>(
     files: BTreeMap<Hash, Arc<UnitFile>>,
 ) -> FileChanges {
     let names: Vec<UnitName> = writes.keys().cloned().collect();
-    let credentials = agent.read_credentials(&files).await;
+    let credentials = read_credentials(agent.credentials.as_deref(), &agent.files, &files).await;
     let writer = Arc::clone(agent);
     let written = run_blocking(move || {
         let mut changes = FileChanges::new();

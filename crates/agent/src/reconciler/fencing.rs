@@ -24,7 +24,7 @@ impl<S: Systemd> Reconciler<S> {
                 assignment: self.schedule.assignments.get(name).cloned(),
             });
         let task =
-            Arc::clone(&self.agent).recover_fence(started_units.collect(), self.result_sender());
+            Arc::clone(&self.agent.fence).recover(started_units.collect(), self.result_sender());
         self.tasks.spawn(task);
     }
 
@@ -102,9 +102,9 @@ impl<S: Systemd> Reconciler<S> {
             let unit = self.units.get(&name);
             let in_use = unit.is_some_and(|unit| unit.operation.in_progress || unit.is_up());
             if !must_run && !in_use {
-                let agent = Arc::clone(&self.agent);
+                let fence = Arc::clone(&self.agent.fence);
                 self.tasks
-                    .spawn(async move { agent.release_claim(&name).await });
+                    .spawn(async move { fence.release_claim(&name).await });
             }
         }
     }

@@ -4,18 +4,19 @@
 //! A job that an operator stops, unloads or destroys is stopped at once.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::{Assignment, DesiredState};
-use systemd::Systemd;
+use registry::{Registry, ScheduleWatch};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::{FAR_FUTURE, Reconciler};
+use super::FAR_FUTURE;
+use super::tasks::Tasks;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
-use crate::unit::ManagedUnit;
+use crate::unit::{ManagedUnit, ManagedUnits};
+use crate::unit_files::UnitFiles;
 
 /// Pause between two looks at the jobs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,43 +53,38 @@ impl FinishingJobs {
             }
         }
     }
-}
 
-impl FinishingJob {
-    /// Takes note of the unit's present assignment. An operator who stops a unit changes only its
-    /// desired state.
-    fn follow(&mut self, assignment: Option<&Assignment>) {
-        if let (Some(next), Some(assignment)) = (&self.next, assignment)
-            && next.hash == assignment.hash
-            && assignment.desired < next.desired
-        {
-            self.is_stopped = true;
-        }
-        self.next = assignment.cloned();
-    }
-}
-
-impl<S: Systemd> Reconciler<S> {
     /// Removes the jobs from `stops` that may end by themselves.
-    pub(super) fn let_jobs_finish(&mut self, stops: &mut Vec<UnitName>) {
-        let units = &self.units;
+    pub(super) fn let_finish(
+        &mut self,
+        stops: &mut Vec<UnitName>,
+        units: &ManagedUnits,
+        schedule: &ScheduleWatch,
+        files: &UnitFiles,
+    ) {
         let is_running = |name: &UnitName| units.get(name).is_some_and(ManagedUnit::is_activating);
-        self.finishing_jobs.jobs.retain(|name, _| is_running(name));
-        stops.retain(|name| !self.may_finish(name));
+        self.jobs.retain(|name, _| is_running(name));
+        stops.retain(|name| !self.may_finish(name, units, schedule, files));
     }
 
-    fn may_finish(&mut self, name: &UnitName) -> bool {
-        let Some(unit) = self.units.get(name).filter(|unit| unit.is_activating()) else {
+    fn may_finish(
+        &mut self,
+        name: &UnitName,
+        units: &ManagedUnits,
+        schedule: &ScheduleWatch,
+        files: &UnitFiles,
+    ) -> bool {
+        let Some(unit) = units.get(name).filter(|unit| unit.is_activating()) else {
             return false;
         };
-        let assignment = self.schedule.assignments.get(name);
+        let assignment = schedule.assignments.get(name);
         // an operator has stopped the unit, which keeps its file
         if assignment.is_some_and(|assignment| Some(assignment.hash) == unit.file) {
             return false;
         }
         let now = Instant::now();
-        if !self.finishing_jobs.jobs.contains_key(name) {
-            let Some(wait) = self.agent.files.job_wait(name) else {
+        if !self.jobs.contains_key(name) {
+            let Some(wait) = files.job_wait(name) else {
                 return false;
             };
             tracing::info!(unit = %name, limit = ?wait, "waiting for the end of a running job");
@@ -97,10 +93,10 @@ impl<S: Systemd> Reconciler<S> {
                 next: assignment.cloned(),
                 is_stopped: false,
             };
-            self.finishing_jobs.jobs.insert(name.clone(), job);
-            self.finishing_jobs.next_check = Some(now);
+            self.jobs.insert(name.clone(), job);
+            self.next_check = Some(now);
         }
-        let job = self.finishing_jobs.jobs.get_mut(name);
+        let job = self.jobs.get_mut(name);
         job.is_some_and(|job| {
             job.follow(assignment);
             !job.is_stopped && now < job.stop_at
@@ -109,16 +105,12 @@ impl<S: Systemd> Reconciler<S> {
 
     /// Finds out in the background whether an operator has stopped jobs that are to leave this
     /// machine: their removal looks the same as that of units which move.
-    pub(super) fn check_finishing_jobs(&mut self) {
-        self.finishing_jobs.next_check = Some(Instant::now() + CHECK_INTERVAL);
-        let leaving = self
-            .finishing_jobs
-            .jobs
-            .iter()
-            .filter(|(_, job)| job.next.is_none());
+    pub(super) fn check(&mut self, units: &ManagedUnits, registry: &Registry, tasks: &mut Tasks) {
+        self.next_check = Some(Instant::now() + CHECK_INTERVAL);
+        let leaving = self.jobs.iter().filter(|(_, job)| job.next.is_none());
         let leaving: Vec<(UnitName, DesiredState)> = leaving
             .map(|(name, _)| {
-                let unit = self.units.get(name);
+                let unit = units.get(name);
                 let is_launched = unit.is_some_and(|unit| unit.phase.is_launched());
                 let desired = if is_launched {
                     DesiredState::Launched
@@ -131,10 +123,10 @@ impl<S: Systemd> Reconciler<S> {
         if leaving.is_empty() {
             return;
         }
-        let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-        self.tasks.spawn(async move {
+        let (registry, results) = (registry.clone(), tasks.sender());
+        tasks.spawn(async move {
             let names: Vec<UnitName> = leaving.iter().map(|(name, _)| name.clone()).collect();
-            let cluster = match agent.registry.placements(&names).await {
+            let cluster = match registry.placements(&names).await {
                 Ok(cluster) => cluster,
                 Err(error) => {
                     tracing::debug!(error = %with_causes(&error), "cannot check finishing jobs");
@@ -151,5 +143,19 @@ impl<S: Systemd> Reconciler<S> {
                 drop(results.send(TaskResult::JobsStopped(stopped)));
             }
         });
+    }
+}
+
+impl FinishingJob {
+    /// Records the unit's present assignment. An operator who stops a unit changes only its
+    /// desired state.
+    fn follow(&mut self, assignment: Option<&Assignment>) {
+        if let (Some(next), Some(assignment)) = (&self.next, assignment)
+            && next.hash == assignment.hash
+            && assignment.desired < next.desired
+        {
+            self.is_stopped = true;
+        }
+        self.next = assignment.cloned();
     }
 }

@@ -1,16 +1,19 @@
 //! Keeps units running until another machine has started them (`MoveOrder=start-first`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use fleet::MachineId;
 use fleet::handover::HandoverState;
-use systemd::Systemd;
+use registry::{Registry, ScheduleWatch};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::{FAR_FUTURE, Reconciler};
-use crate::handover::CHECK_INTERVAL;
+use super::FAR_FUTURE;
+use super::tasks::Tasks;
+use crate::handover::{CHECK_INTERVAL, handover_states};
 use crate::task_result::TaskResult;
+use crate::unit::ManagedUnits;
+use crate::unit_files::UnitFiles;
 
 /// The units that run here and must move to another machine, starting there first.
 #[derive(Debug, Default)]
@@ -51,7 +54,7 @@ impl Handovers {
         }
     }
 
-    /// Takes note of the progress on other machines. It is unknown while etcd does not answer.
+    /// Records the progress on other machines. It is unknown while etcd does not answer.
     pub(super) fn update(&mut self, states: &BTreeMap<UnitName, HandoverState>) {
         self.next_check = Some(Instant::now() + CHECK_INTERVAL);
         let is_complete = |name: &UnitName| states.get(name) == Some(&HandoverState::Complete);
@@ -64,36 +67,31 @@ impl Handovers {
         self.complete.extend(complete);
         self.waiting = waiting;
     }
-}
 
-impl<S: Systemd> Reconciler<S> {
-    /// Finds the units that must move to another machine and start there first.
-    pub(super) fn update_handovers(&mut self) {
-        let mut moving = BTreeSet::new();
-        if self.is_schedule_confirmed() {
-            for (name, unit) in &self.units {
-                let must_move = self.schedule.removals.contains_key(name)
-                    && unit.phase.is_launched()
-                    && unit.is_up();
-                if must_move
-                    && (self.handovers.contains(name)
-                        || self.agent.files.requirements(name).start_first)
-                {
-                    moving.insert(name.clone());
-                }
-            }
-        }
-        self.handovers.set_moving(&moving);
+    /// Finds the units that must move to another machine and start there first. There are none
+    /// without a confirmed schedule.
+    pub(super) fn follow(
+        &mut self,
+        units: &ManagedUnits,
+        schedule: Option<&ScheduleWatch>,
+        files: &UnitFiles,
+    ) {
+        let must_move = |name: &&UnitName| {
+            let unit = units.get(*name);
+            unit.is_some_and(|unit| unit.phase.is_launched() && unit.is_up())
+                && (self.contains(name) || files.requirements(name).start_first)
+        };
+        let removed = schedule.iter().flat_map(|it| it.removals.keys());
+        self.set_moving(&removed.filter(must_move).cloned().collect());
     }
 
     /// Asks in the background how the units fare on other machines.
-    pub(super) fn check_handovers(&mut self) {
-        self.handovers.next_check = None;
-        let names = self.handovers.waiting.iter().cloned().collect();
-        let machine = self.memberships.borrow().machine.id.clone();
-        let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-        self.tasks.spawn(async move {
-            let states = agent.handover_states(&machine, names).await;
+    pub(super) fn check(&mut self, machine: MachineId, registry: &Registry, tasks: &mut Tasks) {
+        self.next_check = None;
+        let names = self.waiting.iter().cloned().collect();
+        let (registry, results) = (registry.clone(), tasks.sender());
+        tasks.spawn(async move {
+            let states = handover_states(&registry, &machine, names).await;
             drop(results.send(TaskResult::HandoversChecked(states)));
         });
     }

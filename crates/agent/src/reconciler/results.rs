@@ -29,7 +29,7 @@ impl<S: Systemd> Reconciler<S> {
                     | TaskResult::Probe(..)
             );
             self.handle_result(result);
-            next = self.results.try_recv().ok();
+            next = self.tasks.arrived_result();
         }
         must_reconcile
     }
@@ -78,7 +78,7 @@ impl<S: Systemd> Reconciler<S> {
         }
     }
 
-    /// Takes note of changed unit files, and starts their units.
+    /// Records changed unit files, and starts their units.
     fn start_prepared(&mut self, batch: PreparedBatch, starts: &BTreeSet<UnitName>) {
         self.changing_files = false;
         // a lease that expired before these starts does not affect them

@@ -8,8 +8,7 @@ use systemd::{ChangedUnits, Status, Systemd};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::Reconciler;
-use crate::agent::Agent;
+use super::{Reconciler, crashes, endings};
 use crate::failure::with_causes;
 use crate::unit::ManagedUnit;
 
@@ -39,25 +38,40 @@ impl<S: Systemd> Reconciler<S> {
             return self.restart_dependents().await || may_find_missing_units;
         }
         let status = self.agent.read_status(&names).await;
-        let Agent {
-            runs,
-            systemd,
-            files,
-            ..
-        } = &*self.agent;
-        runs.observe(systemd, files, &names).await;
+        let (systemd, files) = (self.agent.systemd(), &self.agent.files);
+        self.agent.runs.observe(systemd, files, &names).await;
         let restarted = status.iter().filter(|(name, status)| {
             let unit = self.units.get(*name);
             changed.names.contains(*name) && unit.is_some_and(|unit| unit.may_be_restarted(status))
         });
         let restarted = restarted.map(|(name, status)| (name.clone(), status.clone()));
         self.read_state_times(&restarted.collect()).await;
-        self.read_endings(&status).await;
+        let (systemd, files) = (self.agent.systemd(), &self.agent.files);
+        endings::read_endings(&mut self.units, systemd, files, &status).await;
         let mut any_changed = self.observe(status);
-        self.notice_crashes(&names).await;
+        for name in crashes::count_restarts(&mut self.units, self.agent.systemd(), &names).await {
+            self.publish(&name);
+        }
+        names.iter().for_each(|name| self.explain_failure(name));
         any_changed |= self.restart_dependents().await;
         self.next_status_check = Instant::now() + STATUS_INTERVAL;
         any_changed || may_find_missing_units
+    }
+
+    /// Prepares the start of units whose dependencies are back. Returns whether there are any.
+    pub(super) async fn restart_dependents(&mut self) -> bool {
+        let awaited = endings::awaited_dependencies(&self.units);
+        let status = self.agent.read_status(&awaited).await;
+        !status.is_empty()
+            && endings::restart_dependents(&mut self.units, &self.agent.files, status)
+    }
+
+    /// Searches the journal for the reason if a unit has crashed for the first time since its start.
+    pub(super) fn explain_failure(&mut self, name: &UnitName) {
+        let unit = self.units.get_mut(name);
+        if let Some(unit) = unit.filter(|unit| unit.may_have_crashed() && unit.has_crashed()) {
+            crashes::explain(name.clone(), unit, &self.agent.systemd, &mut self.tasks);
+        }
     }
 
     /// Makes the next attempt possible for all units that need another one. Returns whether there
@@ -79,7 +93,7 @@ impl<S: Systemd> Reconciler<S> {
         }
     }
 
-    /// Takes note of the status of units. Returns whether one of them came up or went down.
+    /// Records the status of units. Returns whether one of them came up or went down.
     pub(super) fn observe(&mut self, status: BTreeMap<UnitName, Status>) -> bool {
         let mut any_changed = false;
         for (name, status) in status {
@@ -158,7 +172,7 @@ impl<S: Systemd> Reconciler<S> {
         let state = unit.and_then(|unit| unit.report(assignment));
         let mut state = state.filter(is_reported);
         if let Some(state) = state.as_mut().filter(|state| state.problem.is_empty()) {
-            state.problem = self.agent.address_problem(name);
+            state.problem = self.agent.addresses.problem(name);
         }
         let is_down = !unit.is_some_and(ManagedUnit::is_up);
         let reason = (is_down && self.agent.fence.is_stopped_by_timer(name))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use systemd::Systemd;
 use unitfile::UnitName;
 
-use super::Reconciler;
+use super::{Reconciler, endings};
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
 use crate::jobs;
@@ -25,11 +25,12 @@ struct DueSteps {
 impl<S: Systemd> Reconciler<S> {
     pub(super) fn start_steps(&mut self) {
         let mut due = self.due_steps();
-        if self.start_dependents_with(&due.batch.starts) {
+        if endings::start_dependents_with(&mut self.units, &due.batch.starts) {
             due = self.due_steps();
         }
         let DueSteps { mut stops, batch } = due;
-        self.let_jobs_finish(&mut stops);
+        self.finishing_jobs
+            .let_finish(&mut stops, &self.units, &self.schedule, &self.agent.files);
         if stops.is_empty() && batch.is_empty() {
             return;
         }

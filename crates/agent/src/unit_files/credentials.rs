@@ -4,6 +4,7 @@
 //! drop-in names their paths. Otherwise systemd would search its own directories, and start the unit
 //! without a credential that is not there. Up to version 250, it does not even search them.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -15,7 +16,6 @@ use unitfile::{UnitFile, UnitName};
 
 use super::error::OrFileError as _;
 use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
-use crate::credentials::{Credential, Credentials};
 
 /// The drop-in with the paths of the credentials.
 const DROP_IN: &str = "zz-fleet-credentials.conf";
@@ -30,6 +30,18 @@ const SYSTEMD_DIRECTORIES: [&str; 4] = [
 /// Beside the copies of the credentials: a list of those that systemd has received at boot, such as
 /// from a hypervisor. fleet.service writes it, because fleetd cannot read their directory.
 const SYSTEM_CREDENTIALS: &str = "system-credentials";
+
+/// The credentials of a unit by name.
+pub(crate) type Credentials = BTreeMap<String, Credential>;
+
+/// Where a credential comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Credential {
+    /// The cluster has this value.
+    Cluster(Vec<u8>),
+    /// The machine has it at this path, or systemd has received it under this name.
+    Machine(PathBuf),
+}
 
 impl UnitFiles {
     /// Replaces the credentials of a unit. Returns whether systemd must reload its files.

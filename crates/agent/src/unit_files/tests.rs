@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::credentials::Credential;
 
 struct TestFiles {
     files: UnitFiles,

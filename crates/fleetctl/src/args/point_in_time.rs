@@ -17,12 +17,12 @@ pub(crate) enum PointInTime {
 
 impl PointInTime {
     /// Parses a time. A date without a time zone is in UTC.
-    pub(super) fn parse_utc(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse_utc(text: &str) -> Result<Self, String> {
         Self::parse(text, &TimeZone::UTC)
     }
 
     /// Parses a time. A date without a time zone is in local time.
-    pub(super) fn parse_local(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse_local(text: &str) -> Result<Self, String> {
         Self::parse(text, &TimeZone::system())
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fleet::{Cordon, format_time_span, parse_time_span};
 
 /// Parses a number of lines, or `all`, as journalctl does.
-pub(super) fn line_count(text: &str) -> Result<String, String> {
+pub(crate) fn line_count(text: &str) -> Result<String, String> {
     if text == "all" {
         return Ok(text.to_owned());
     }
@@ -16,7 +16,7 @@ pub(super) fn line_count(text: &str) -> Result<String, String> {
 }
 
 /// Parses a positive number of seconds of at most one day.
-pub(super) fn seconds(text: &str) -> Result<f64, String> {
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let Ok(seconds) = text.parse::<f64>() else {
         return Err("expected a number of seconds".to_owned());
     };
@@ -28,17 +28,17 @@ pub(super) fn seconds(text: &str) -> Result<f64, String> {
 }
 
 /// Parses a time span such as `90`, `10min` or `2h` into seconds.
-pub(super) fn time_span_seconds(text: &str) -> Result<u64, String> {
+pub(crate) fn time_span_seconds(text: &str) -> Result<u64, String> {
     parse_time_span(text).ok_or_else(|| "expected a time span such as 90, 10min or 2h".to_owned())
 }
 
 /// Parses a time span.
-pub(super) fn time_span(text: &str) -> Result<Duration, String> {
+pub(crate) fn time_span(text: &str) -> Result<Duration, String> {
     time_span_seconds(text).map(Duration::from_secs)
 }
 
 /// Parses the grace period of a cordon.
-pub(super) fn grace_period(text: &str) -> Result<Duration, String> {
+pub(crate) fn grace_period(text: &str) -> Result<Duration, String> {
     let grace = time_span(text)?;
     if grace <= Cordon::MAX_GRACE {
         Ok(grace)

@@ -1,10 +1,11 @@
 //! `fleetctl apply DIR`: makes the cluster run what a directory describes.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use clap::Args;
 use client::{CONCURRENT_REQUESTS, Client, ClientError, unit_file};
 use fleet::v2::UnitSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -15,18 +16,64 @@ use super::planned_changes::make_changes;
 use crate::apply::{
     Change, Plan, PlanOptions, desired_units, format_plan, plan, separated_units, summarize,
 };
-use crate::args::Apply;
+use crate::args::Blocking;
 use crate::check::check;
 use crate::format::MachineAddresses;
 use crate::unit_directory::{UnitDirectory, read_source_files};
 use crate::{credentials, output};
+
+/// Options of `apply`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Directory with unit files and drop-ins
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove units that an earlier apply created and the directory does not have any more
+    #[arg(long)]
+    prune: bool,
+    /// Name under which the cluster remembers the units [default: name of the directory]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    set: Option<String>,
+    /// Also change units that belong to another set, and move them to this one
+    #[arg(long)]
+    take_over: bool,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+pub(super) const HELP: &str = "\
+Shows what will change, then creates, changes and starts units, and waits for them. Units that are
+as the directory has them are not touched.
+
+The directory and its sub-directories contain unit files (web@.service), and drop-ins in directories
+such as web@.service.d. The files in credentials/ are set as with \"fleetctl credential set\". Hidden
+files are left out. Of a template with Instances=3 in its [X-Fleet]
+section, the instances 1 to 3 are started, and others with a number removed. A service that has a
+timer, socket or path unit is loaded beside it, and not started.
+
+The files are checked first, as with \"fleetctl check\". Warnings are printed; an error keeps
+everything as it is.
+
+Running units are updated one after the other. If one crashes within UpdateSettleSec= (10 seconds),
+the previous version of its service returns.
+
+The exit code is 0 if the cluster is as the directory describes, and 1 if something failed. With
+--dry-run it is 2 if something would change.
+
+Examples:
+  fleetctl apply --dry-run shop
+  fleetctl apply --prune shop";
 
 /// The exit code of a dry run that found changes.
 const WOULD_CHANGE: u8 = 2;
 /// The number of ignored files that are named.
 const MAX_IGNORED: usize = 20;
 
-pub(crate) async fn run(client: &Client, options: &Apply) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
     let files = report_all(path, read_source_files(path).map_err(|error| vec![error]))?;
     let check = check(client, path, &files).await;

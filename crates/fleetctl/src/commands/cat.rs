@@ -3,15 +3,26 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::{Client, unit_file};
 use fleet::credentials::without_credential_versions;
 
-use crate::args::Cat;
 use crate::output;
 use crate::similar_units::with_similar_units;
 use crate::unit_argument::find_argument;
 
-pub(crate) async fn run(client: &Client, options: &Cat) -> anyhow::Result<ExitCode> {
+/// Options of `cat`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit name
+    units: Vec<String>,
+}
+
+pub(super) const HELP: &str = "\
+Example:
+  fleetctl cat hello.service > hello.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let [argument] = options.units.as_slice() else {
         bail!("One unit file must be provided")
     };

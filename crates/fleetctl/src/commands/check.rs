@@ -5,15 +5,36 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
+use clap::Args;
 use client::Client;
 
 use super::exit_code;
-use crate::args::Check;
 use crate::check::check;
 use crate::output;
 use crate::unit_directory::{FileKind, SourceFile, read_source_files};
 
-pub(crate) async fn run(client: &Client, options: &Check) -> anyhow::Result<ExitCode> {
+/// Options of `check`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Directories for `fleetctl apply`, or single unit files
+    #[arg(value_name = "DIR|FILE", required = true)]
+    paths: Vec<PathBuf>,
+}
+
+pub(super) const HELP: &str = "\
+Prints a line for each problem, with the file and the line: options and sections that have no effect,
+values that systemd does not understand, and what the cluster would refuse. A member of the cluster
+asks its systemd (systemd-analyze verify). Nothing is stored or started.
+
+Programs and units that a file names may be missing: they may exist on other machines.
+
+The exit code is 0 if there is no problem, and otherwise 1.
+
+Examples:
+  fleetctl check shop
+  fleetctl check web.service backup.timer";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let mut is_clean = true;
     let mut unchecked = None;
     for (directory, files) in read_paths(&options.paths)? {

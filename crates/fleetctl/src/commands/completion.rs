@@ -2,10 +2,23 @@
 
 use std::process::ExitCode;
 
+use clap::Args;
 use clap_complete::Shell;
 
 use crate::args::Cli;
 use crate::output;
+
+/// Options of `completion`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Shell
+    #[arg(value_enum)]
+    pub(super) shell: clap_complete::Shell,
+}
+
+pub(super) const HELP: &str = "\
+Example:
+  source <(fleetctl completion bash)           the packages install them for all users";
 
 /// Completes the names of units where a command takes them. bash would offer files; only `load` and
 /// `start` take those, too.

@@ -1,16 +1,48 @@
 //! `fleetctl cordon MACHINE...`: keeps new units off machines.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::format_time_span;
 use fleet::v2::Cordon;
 
 use super::exit_code;
 use super::machine_selection::{report_failure, select};
-use crate::args::Cordon as Options;
+use crate::args::values;
 use crate::{machines, output};
+
+/// Options of `cordon`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Machines: name, ID prefix, address, or metadata such as zone=a
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+    /// Reason, shown in the state of the machine
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    reason: String,
+    /// Time for which units stay assigned while the machine is down, e.g. 10min
+    #[arg(long, value_name = "TIME", value_parser = values::grace_period)]
+    grace: Option<Duration>,
+}
+
+pub(super) const HELP: &str = "\
+Units that the machine already has stay there. Global units ignore cordons.
+
+With --grace, units stay assigned to the machine while it is down, for example during a reboot, for
+up to 30 days. Options that are not given keep their previous values; --grace 0 removes the grace
+period.
+
+Examples:
+  fleetctl cordon 113f16a7 --reason 'disk is slow'
+  fleetctl cordon 113f16a7 --grace 10min --reason 'new kernel'";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let selection = select(client, &options.machines, "cordon", machines::find_known).await?;

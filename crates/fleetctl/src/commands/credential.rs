@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use clap::{Args, Subcommand};
 use client::{Client, unit_file};
 use fleet::credentials::{used_credentials, with_credential_versions};
 use fleet::limits::{CREDENTIAL, check_credential};
@@ -13,11 +15,75 @@ use unitfile::UnitFile;
 
 use super::exit_code;
 use super::unit_changes::replace_files;
-use crate::args::{Credential, CredentialCommand, CredentialList, CredentialSet, OutputFormat};
+use crate::args::{Blocking, OutputFormat};
 use crate::format::or_dash;
 use crate::{local_file, output, table, timestamp};
 
-pub(crate) async fn run(client: &Client, options: &Credential) -> anyhow::Result<ExitCode> {
+/// Options of `credential`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl lists the credentials.
+    #[command(subcommand)]
+    command: Option<CredentialCommand>,
+}
+
+/// The commands below `credential`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CredentialCommand {
+    /// Set the value of a credential, and update the units that name it
+    #[command(after_help = SET_HELP)]
+    Set(CredentialSet),
+    /// List the credentials, without their values
+    List(CredentialList),
+    /// Delete credentials that no unit names
+    Delete {
+        /// Names of the credentials
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+    },
+}
+
+/// Options of `credential set`.
+#[derive(Debug, Args)]
+pub(crate) struct CredentialSet {
+    /// Name of the credential, as in `LoadCredential=NAME`
+    name: String,
+    /// File with the value [default: standard input]
+    file: Option<PathBuf>,
+    /// Accept an empty value
+    #[arg(long)]
+    allow_empty: bool,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+/// Options of `credential list`.
+#[derive(Debug, Args)]
+pub(crate) struct CredentialList {
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+}
+
+const SET_HELP: &str = "\
+Running units that name the credential are restarted one after the other, as with `fleetctl start
+--replace`. If one of them fails, they return to the previous value.
+
+Examples:
+  fleetctl credential set nginx.conf nginx.conf
+  pwgen 32 1 | fleetctl credential set db-password";
+
+pub(super) const HELP: &str = "\
+A unit reads a credential with `LoadCredential=NAME` in its `[Service]` section, from the file
+$CREDENTIALS_DIRECTORY/NAME, or %d/NAME in its unit file. Values are encrypted in the cluster's
+records, and no command prints them.
+
+Examples:
+  fleetctl credential set nginx.conf < nginx.conf
+  fleetctl credential list";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     match &options.command {
         Some(CredentialCommand::Set(options)) => set(client, options).await,
         Some(CredentialCommand::Delete { names }) => delete(client, names).await,

@@ -7,12 +7,16 @@ use client::{CONCURRENT_REQUESTS, Client, ClientError};
 use futures_util::{StreamExt, stream};
 use unitfile::UnitName;
 
+use super::stop_unload::Options;
 use super::{exit_code, unit_arguments};
-use crate::args::StopUnload;
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
 use crate::{format, output};
 
-pub(crate) async fn run(client: &Client, options: &StopUnload) -> anyhow::Result<ExitCode> {
+pub(super) const HELP: &str = "\
+Example:
+  fleetctl destroy hello.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use clap::Args;
 use client::{Client, UnitWatch};
 use fleet::v2::{Cordon, UnitStatus};
 use tokio::time::{Instant, interval};
@@ -13,10 +14,51 @@ use super::cordon::reason;
 use super::exit_code;
 use super::handover::still_running_note;
 use super::machine_selection::{report_failure, select};
-use crate::args::Drain as Options;
+use crate::args::values;
 use crate::machines::{self, MachineRef};
 use crate::output;
 use crate::wait::{Phase, phase_after_move, success_message};
+
+/// Options of `drain`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Machines: name, ID prefix, address, or metadata such as zone=a
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+    /// Reason, shown in the state of the machine
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    reason: String,
+    /// Number of units per machine to move concurrently
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
+    max: u32,
+    /// Also move units with Sticky=yes; their data stays behind
+    #[arg(long)]
+    sticky: bool,
+    /// Move all remaining units at once after this time, e.g. 10min
+    #[arg(long, value_name = "TIME", value_parser = values::time_span)]
+    pub(crate) deadline: Option<Duration>,
+    /// Return immediately; cannot be combined with --deadline
+    #[arg(long)]
+    pub(crate) no_block: bool,
+}
+
+pub(super) const HELP: &str = "\
+The leader moves the next unit when the previous one has started on its new machine. The drain
+continues if this command is interrupted; \"fleetctl uncordon\" ends it.
+
+These units are not moved: global units, units that no other machine can run, and units with
+Sticky=yes, unless --sticky is given.
+
+With several machines, --max applies to each machine and --deadline to all.
+
+Examples:
+  fleetctl drain 113f16a7 8d8c2b1f
+  fleetctl drain 113f16a7 --max 10 --deadline 10min";
 
 /// How often the deadline and the units that cannot be moved are checked.
 const TICK: Duration = Duration::from_millis(500);

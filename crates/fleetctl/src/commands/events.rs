@@ -3,16 +3,74 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
+use fleet::event::EventKind;
 use fleet::v2::{Event, MachineSummary};
 
-use crate::args::{Events as Options, OutputFormat};
+use crate::args::{OutputFormat, PointInTime, values};
 use crate::columns::{self, Column, Context};
 use crate::format::{machine_id, or_dash, unit_count};
 use crate::machines::has_name;
 use crate::table::GrowingTable;
 use crate::unit_argument::possible_names;
 use crate::{output, timestamp};
+
+/// Options of `events`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Show only events of these units (names or patterns) and machines (names or ID prefixes)
+    #[arg(value_name = "UNIT|MACHINE")]
+    units_or_machines: Vec<String>,
+    /// Number of past events to show, or "all"
+    #[arg(short = 'n', long, value_name = "N", default_value = "50", value_parser = values::line_count)]
+    lines: String,
+    /// Show only events of the last 10min, 2h, 1d, or since a date (UTC)
+    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_utc)]
+    since: Option<PointInTime>,
+    /// Show only events of these kinds (comma-separated)
+    #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = kinds(), hide_possible_values = true)]
+    kind: Vec<EventKind>,
+    /// Continue to print new events
+    #[arg(short = 'f', long, alias = "f")]
+    follow: bool,
+    /// Comma-separated columns
+    #[arg(long, default_value = "time,kind,unit,machine,reason")]
+    fields: String,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+    /// Do not shorten machine IDs and times
+    #[arg(short = 'l', long, alias = "l")]
+    full: bool,
+    /// Do not print the header
+    #[arg(long)]
+    no_legend: bool,
+}
+
+/// Parses the kind of an event. Shell completions offer all kinds.
+fn kinds() -> impl TypedValueParser<Value = EventKind> {
+    let names = EventKind::ALL.map(EventKind::as_str);
+    PossibleValuesParser::new(names).try_map(|name| name.parse::<EventKind>())
+}
+
+pub(super) const HELP: &str = "\
+The cluster keeps the last 2,000 events, also of deleted units and forgotten machines.
+
+Fields: time, kind, unit, machine, reason
+Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, machine-leaving,
+machine-returned, machine-forgotten, mass-failure, mass-failure-over, drained, leader-elected,
+rollout-started, rollout-finished, rollout-failed, rollout-restored, started, exited, stopped,
+restarted, skipped, failed, pending, address-added, adopted, machine-fenced, fence-failed,
+cordoned, draining, uncordoned
+Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
+
+Examples:
+  fleetctl events                              the last 50 events
+  fleetctl events --since 1h 'web@*' 113f16a7  events of some units and a machine
+  fleetctl events --kind failed,moved --since 2026-11-28
+  fleetctl events -f hello.service             follow the events of a unit";
 
 const COLUMNS: [Column<Event>; 5] = [
     Column {
@@ -185,5 +243,21 @@ fn reason(event: &Event, context: &Context) -> String {
     match event.from_machine_id.as_str() {
         "" => or_dash(&event.reason),
         from => format!("from {}: {}", machine_id(from, context.full), event.reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_help_lists_all_kinds_of_events() {
+        let (_, rest) = HELP.split_once("Kinds: ").unwrap_or_default();
+        let (kinds, _) = rest.split_once("\nDates").unwrap_or_default();
+        let listed: Vec<&str> = kinds
+            .split([',', '\n', ' '])
+            .filter(|word| !word.is_empty())
+            .collect();
+        assert_eq!(listed, EventKind::ALL.map(EventKind::as_str));
     }
 }

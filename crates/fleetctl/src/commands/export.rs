@@ -1,17 +1,30 @@
 //! `fleetctl export DIR`: writes all unit files and their desired states to a directory.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 
 use super::exit_code;
-use crate::args::Export;
 use crate::format::unit_count;
 use crate::output;
 use crate::transfer::{ImportCandidate, export_dir};
 
-pub(crate) async fn run(client: &Client, options: &Export) -> anyhow::Result<ExitCode> {
+/// Options of `export`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Directory to write to: new, empty, or with an earlier export
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+}
+
+pub(super) const HELP: &str = "\
+Example:
+  fleetctl export backup && fleetctl import --dry-run backup";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let response = client.units().await;
     let units = response.context("Error retrieving list of units from repository")?;
     let mut exported = Vec::with_capacity(units.len());

@@ -1,15 +1,22 @@
 //! `fleetctl fd-forward SOCKET`: connects stdin and stdout to a unix socket. `fleetctl --tunnel`
 //! runs it on the bastion.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use tokio::io::{AsyncWriteExt, copy, stdin, stdout};
 use tokio::net::UnixStream;
 
-use crate::args::FdForward;
+/// Options of `fd-forward`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Path of the socket
+    sockets: Vec<PathBuf>,
+}
 
-pub(crate) async fn run(options: &FdForward) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let [path] = options.sockets.as_slice() else {
         bail!("Provide a single argument")
     };

@@ -3,14 +3,39 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use clap::Args;
 use client::Client;
 use fleet::v2::FenceOutcome;
 
-use crate::args::{Fence, FenceTest};
 use crate::{format, machines, output, table};
 
-pub(crate) async fn run(client: &Client, command: &Fence) -> anyhow::Result<ExitCode> {
-    let Fence::Test(FenceTest { machine, full }) = command;
+/// The commands below `fence`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Options {
+    /// Check that the other machines could switch a machine off
+    #[command(after_help = TEST_HELP)]
+    Test(FenceTest),
+}
+
+/// Options of `fence test`.
+#[derive(Debug, Args)]
+pub(crate) struct FenceTest {
+    /// Name, address or ID prefix of the machine
+    machine: String,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    full: bool,
+}
+
+const TEST_HELP: &str = "\
+Each other machine asks its fence agent (fence_command in fleet.conf) for the state of the machine's
+power. Nothing is switched off. The exit code is 1 if an agent fails, or no machine has one.
+
+Example:
+  fleetctl fence test web-3";
+
+pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<ExitCode> {
+    let Options::Test(FenceTest { machine, full }) = command;
     let failed = || format!("Unable to test the fencing of {machine}");
     let known = client.machine_summaries().await.with_context(failed)?;
     let id = &machines::select(&known, machine)

@@ -3,14 +3,41 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::Client;
 use fleet::v2::MachineSummary;
 
-use crate::args::Forget;
 use crate::machines::{self, NotFound};
 use crate::{format, output};
 
-pub(crate) async fn run(client: &Client, options: &Forget) -> anyhow::Result<ExitCode> {
+/// Options of `forget`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Lost machines: name or ID prefix
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+    /// Confirm that the machines are off: start their fenced units elsewhere at once
+    #[arg(long)]
+    powered_off: bool,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    full: bool,
+}
+
+pub(super) const HELP: &str = "\
+The units of a lost machine are rescheduled automatically, except in these cases:
+  - the unit has Sticky= or MoveDelaySec=, or the machine has a grace period
+  - many machines were lost at once, which looks like a network failure
+\"fleetctl forget\" reschedules them immediately.
+
+A unit with Fence=yes still waits until the machine must have stopped it. --powered-off ends that
+wait. Check first that the machine is off: otherwise the unit runs twice.
+
+Examples:
+  fleetctl forget 113f16a7
+  fleetctl forget web-3 --powered-off";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let failed = "Unable to forget";
     let lost = client.lost_machines().await.context(failed)?;
     let candidates = if options.powered_off {

@@ -3,16 +3,29 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::{Client, ClientError};
 use fleet::v2::UnitVersion;
 
-use crate::args::History;
 use crate::format::or_dash;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::{output, table, timestamp};
 
-pub(crate) async fn run(client: &Client, options: &History) -> anyhow::Result<ExitCode> {
+/// Options of `history`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit name
+    unit: String,
+}
+
+pub(super) const HELP: &str = "\
+The cluster keeps the last five earlier versions. `fleetctl undo` returns to the latest of them.
+
+Example:
+  fleetctl history web@1";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let name = find_argument(client, &options.unit).await.name;
     let response = client.unit_versions(&name).await;
     if let Err(ClientError::Api { code: 404, .. }) = response {

@@ -4,18 +4,64 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::{Args, ValueEnum};
 use client::{Client, put_error};
 use fleet::{DesiredState, v1};
 
 use super::exit_code;
-use crate::args::{GlobalOptions, Import, NewState};
+use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
 use crate::server_selection::Servers;
 use crate::transfer::{ImportCandidate, PlannedImport, export_dir, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
 use crate::{orphans, output, table};
 
-pub(crate) async fn run(global: &GlobalOptions, options: &Import) -> anyhow::Result<ExitCode> {
+/// Options of `import`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// API endpoint of the cluster to import from
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Restore units that machines run but the cluster's store has lost
+    #[arg(long, conflicts_with = "from")]
+    from_machines: bool,
+    /// Export directory (without --from and --from-machines), then units [default: all]
+    #[arg(value_name = "DIR] [UNIT")]
+    arguments: Vec<String>,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace the unit files and desired states of existing units
+    #[arg(long)]
+    replace: bool,
+    /// Desired state of new units
+    #[arg(long, value_name = "STATE", value_enum, default_value = "keep")]
+    state: NewState,
+}
+
+/// Desired state of units that an import creates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum NewState {
+    /// The state at the source.
+    Keep,
+    /// Not scheduled.
+    Inactive,
+    /// Scheduled, not started.
+    Loaded,
+    /// Started.
+    Launched,
+}
+
+pub(super) const HELP: &str = "\
+Existing units keep their unit files and desired states unless --replace is given, so importing the
+same units again changes nothing. The exit code is 1 if a unit is skipped.
+
+Examples:
+  fleetctl import --from http://10.0.0.1:49153 --dry-run
+  fleetctl import --from http://10.0.0.1:49153 --state inactive 'web@*.service'
+  fleetctl import backup";
+
+pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<ExitCode> {
     let cluster = connect::connect(global).await?;
     let candidates = candidates(global, &cluster, options).await?;
     if options.from_machines && candidates.is_empty() {
@@ -46,7 +92,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Import) -> anyhow::Res
 async fn candidates(
     global: &GlobalOptions,
     cluster: &Connection,
-    options: &Import,
+    options: &Options,
 ) -> anyhow::Result<Vec<ImportCandidate>> {
     let arguments = options.arguments.as_slice();
     let (all, selected) = match (&options.from, arguments) {

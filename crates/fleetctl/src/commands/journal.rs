@@ -6,21 +6,68 @@ mod printer;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::{Client, ClientError, JournalItem, JournalStream};
 use fleet::v2::JournalRequest;
 use unitfile::UnitName;
 
-use crate::args::Journal;
+use crate::args::{PointInTime, SshPort, values};
 use crate::connect::Connection;
+use crate::journal_format::JournalMode;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{format, machines, output};
 use printer::Printer;
 
+/// Options of `journal`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// Number of past entries to show, or "all" [default: 10, with --since and --until all]
+    #[arg(short = 'n', long, value_name = "N", value_parser = values::line_count)]
+    lines: Option<String>,
+    /// Continue to print new entries
+    #[arg(short = 'f', long, alias = "f", conflicts_with = "until")]
+    follow: bool,
+    /// Show only entries of the last 10min, 2h, 1d, or since a date
+    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
+    since: Option<PointInTime>,
+    /// Show only entries until a time or date
+    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
+    until: Option<PointInTime>,
+    /// Show only the journal of this machine; can be repeated
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Vec<String>,
+    /// Output mode, as in journalctl
+    #[arg(
+        short = 'o',
+        long,
+        value_name = "MODE",
+        default_value = "short",
+        value_enum
+    )]
+    output: JournalMode,
+    /// Run journalctl with sudo, if the server is so old that SSH is needed
+    #[arg(long)]
+    sudo: bool,
+    /// The machine's SSH port.
+    #[command(flatten)]
+    port: SshPort,
+}
+
+pub(super) const HELP: &str = "\
+Shows the entries of all machines, ordered by time. Dates are in local time.
+
+Examples:
+  fleetctl journal hello.service
+  fleetctl journal --follow 'web@*' db         follow several units
+  fleetctl journal --since 1h -o json web@1    the last hour as JSON";
+
 /// Number of past entries without `--lines`, `--since` and `--until`.
 const DEFAULT_LINES: u64 = 10;
 
-pub(crate) async fn run(cluster: &Connection, options: &Journal) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let client = &cluster.client;
     let arguments = find_arguments(client, &options.units).await;
     let several_units = arguments.len() > 1 || arguments.iter().any(UnitArgument::is_pattern);
@@ -65,7 +112,7 @@ async fn check_units(client: &Client, names: &[String]) -> anyhow::Result<Option
 
 async fn request(
     client: &Client,
-    options: &Journal,
+    options: &Options,
     units: Vec<String>,
 ) -> anyhow::Result<JournalRequest> {
     let mut machines = Vec::with_capacity(options.machine.len());
@@ -88,7 +135,7 @@ async fn request(
 }
 
 /// The number of past entries to print; all if `None`.
-fn last_lines(options: &Journal) -> Option<u64> {
+fn last_lines(options: &Options) -> Option<u64> {
     match options.lines.as_deref() {
         Some(lines) => lines.parse().ok(),
         None if options.since.is_some() || options.until.is_some() => None,

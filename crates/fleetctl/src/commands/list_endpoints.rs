@@ -3,15 +3,38 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Args;
 use client::Client;
 use fleet::v2::Endpoint;
 
-use crate::args::{ListEndpoints, OutputFormat};
+use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
 use crate::format::{machine_id, or_dash};
 use crate::output;
 use crate::similar_units::ensure_units_exist;
 use crate::unit_argument::parse_arguments;
+
+/// Options of `list-endpoints`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Show only these units (names or patterns)
+    units: Vec<String>,
+    /// Show only ports with this name or number
+    #[arg(long)]
+    port: Option<String>,
+    /// Comma-separated columns
+    #[arg(long, default_value = "unit,endpoint,name,machine")]
+    fields: String,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+pub(super) const HELP: &str = "\
+A running unit has an endpoint for each Port= in its [X-Fleet] section.
+
+Example:
+  fleetctl list-endpoints 'web@*' --no-legend --fields=endpoint";
 
 const COLUMNS: [Column<Endpoint>; 4] = [
     Column {
@@ -32,7 +55,7 @@ const COLUMNS: [Column<Endpoint>; 4] = [
     },
 ];
 
-pub(crate) async fn run(client: &Client, options: &ListEndpoints) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
     let arguments = parse_arguments(&options.units);
     ensure_units_exist(client, &arguments).await?;

@@ -10,15 +10,33 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Args;
 use client::{Client, ClientError};
 use fleet::format_time_span;
 use fleet::v1::Machine;
 use fleet::v2::{Cordon, LostMachine};
 
-use crate::args::{ListMachines, OutputFormat};
+use crate::args::{Ignored, OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
 use crate::format::{machine_id, or_dash, short_id, unit_count};
 use crate::{escape, format, output};
+
+/// Options of `list-machines`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Comma-separated columns [default in a pipe: machine,ip,metadata]
+    #[arg(long)]
+    fields: Option<String>,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+    #[command(flatten)]
+    ignored: Ignored,
+}
+
+pub(super) const HELP: &str = "\
+Fields: machine, ip, metadata, state
+The field state shows cordons and drains. With it, lost machines that retain units are listed, too.";
 
 const DEFAULT_FIELDS: &str = "machine,ip,metadata";
 
@@ -54,7 +72,7 @@ const COLUMNS: [Column<Row>; 5] = [
     },
 ];
 
-pub(crate) async fn run(client: &Client, options: &ListMachines) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let fields = options.fields.as_deref();
     let columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
     if options.table.output == OutputFormat::Json {

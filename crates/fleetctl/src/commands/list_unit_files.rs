@@ -3,15 +3,31 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Args;
 use client::{Client, is_global, unit_file};
 use fleet::v1;
 use unitfile::UnitFile;
 
-use crate::args::{ListUnitFiles, OutputFormat};
+use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
 use crate::format::{MachineAddresses, or_dash};
 use crate::output;
 use crate::unit_argument::{is_selected, parse_arguments};
+
+/// Options of `list-unit-files`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Show only these units (names or patterns)
+    units: Vec<String>,
+    /// Comma-separated columns
+    #[arg(long, default_value = "unit,hash,dstate,state,target")]
+    fields: String,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+pub(super) const HELP: &str = "Fields: unit, hash, dstate, state, target, global, desc";
 
 /// A unit with its parsed unit file.
 struct Row {
@@ -55,7 +71,7 @@ const COLUMNS: [Column<Row>; 8] = [
     },
 ];
 
-pub(crate) async fn run(client: &Client, options: &ListUnitFiles) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
     if columns::is_selected(&columns, "tmachine") {
         output::eprint("WARNING: The \"tmachine\" field is deprecated. Use \"target\" instead");

@@ -13,6 +13,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Args;
 use client::{Client, unit_file};
 use fleet::Requirements;
 use fleet::v2::{UnitStatus, UnitSummary};
@@ -20,10 +21,35 @@ use unitfile::UnitName;
 
 use self::filter::Filter;
 use self::row::Row;
-use crate::args::{ListUnits, OutputFormat};
+use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context, is_selected};
 use crate::format::{MachineAddresses, or_dash, unit_count};
 use crate::{orphans, output};
+
+/// Options of `list-units`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Show only these units (names or patterns)
+    units: Vec<String>,
+    /// Show only units in one of these states, such as failed, pending or running
+    #[arg(long, value_name = "STATE", value_delimiter = ',')]
+    state: Vec<String>,
+    /// Show only the units of this machine (name or ID prefix)
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Option<String>,
+    /// Also show memory and processor time
+    #[arg(long)]
+    usage: bool,
+    /// Comma-separated columns [default in a pipe: unit,machine,active,sub]
+    #[arg(long)]
+    fields: Option<String>,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+pub(super) const HELP: &str =
+    "Fields: unit, machine, active, sub, load, hash, address, memory, cpu";
 
 const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";
@@ -73,7 +99,7 @@ const COLUMNS: [Column<Row>; 9] = [
     },
 ];
 
-pub(crate) async fn run(client: &Client, options: &ListUnits) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let fields = options.fields.as_deref();
     let mut columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
     let has_usage_field = is_selected(&columns, "memory") || is_selected(&columns, "cpu");

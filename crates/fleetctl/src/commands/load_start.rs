@@ -3,22 +3,54 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use clap::Args;
 use client::Client;
 use fleet::Activity;
 use fleet::v2::{MachineUnitState, UnitStatus};
 
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, unit_arguments};
-use crate::args::LoadStart;
+use crate::args::{Blocking, FileOptions};
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, Resolver};
 use crate::unit_argument::{expand_patterns, is_template};
 use crate::wait::{Goal, describe};
 
+/// Options of `load` and `start`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names, paths of unit files, or patterns for units of the cluster
+    units: Vec<String>,
+    /// How to treat unit files.
+    #[command(flatten)]
+    files: FileOptions,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+pub(super) const LOAD_HELP: &str = "\
+Example:
+  fleetctl load hello.service";
+
+pub(super) const START_HELP: &str = "\
+Submits units that the cluster does not have, and waits until systemd has started them. The command
+fails if a unit fails within 100 ms, or if no machine can run it. With --block-attempts=N it waits
+for at most 2*N seconds.
+
+With --replace, several running units are updated one after the other. If one fails with its new
+unit file, all of them get the previous one back, and the command fails. See UpdateParallelism= and
+UpdateSettleSec= in the documentation of unit options.
+
+Examples:
+  fleetctl start hello.service
+  fleetctl start --replace hello.service       replace the unit file with ./hello.service
+  fleetctl start --no-block units/*.service";
+
 pub(crate) async fn run(
     client: &Client,
     goal: Goal,
-    options: &LoadStart,
+    options: &Options,
 ) -> anyhow::Result<ExitCode> {
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);

@@ -1,11 +1,20 @@
 //! `fleetctl man DIR`: writes a manual page for fleetctl and one for each command.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 
 use crate::args::Cli;
+
+/// Options of `man`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Directory to write to, such as /usr/local/share/man/man1
+    #[arg(value_name = "DIR")]
+    pub(super) directory: PathBuf,
+}
 
 pub(crate) fn run(directory: &Path) -> anyhow::Result<ExitCode> {
     let failed = || format!("cannot write manual pages to {}", directory.display());

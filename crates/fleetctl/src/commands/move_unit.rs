@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use clap::Args;
 use client::{Client, UnitWatch};
 use fleet::v2::UnitStatus;
 use tokio::time::{sleep, timeout};
 
 use super::handover::still_running_note;
-use crate::args::Move;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::wait::{
@@ -18,12 +18,30 @@ use crate::wait::{
 };
 use crate::{machines, output};
 
+/// Options of `move`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit name
+    unit: String,
+    /// Target machine: name, ID prefix or address
+    machine: String,
+    /// Return immediately
+    #[arg(long)]
+    no_block: bool,
+}
+
+pub(super) const HELP: &str = "\
+The machine must meet the unit's requirements. Units that follow this one with MachineOf= move, too.
+
+Example:
+  fleetctl move db.service 113f16a7";
+
 /// How long the leader may take to reassign the unit.
 const REASSIGNMENT_LIMIT: Duration = Duration::from_secs(15);
 /// How often progress is reported.
 const TICK: Duration = Duration::from_millis(500);
 
-pub(crate) async fn run(client: &Client, options: &Move) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let unit = find_argument(client, &options.unit).await.name;
     let found = machines::find_live(client, &options.machine).await;
     let machine = found.context("Unable to move")?;

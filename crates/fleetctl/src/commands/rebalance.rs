@@ -3,13 +3,38 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::v2::Rebalance;
 
 use super::move_unit::move_and_wait;
-use crate::args::{OutputFormat, Rebalance as Options};
+use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
 use crate::{output, table};
+
+/// Options of `rebalance`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Make the moves, one at a time
+    #[arg(long)]
+    apply: bool,
+    /// Maximum number of moves
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    max_moves: Option<u32>,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    full: bool,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+}
+
+pub(super) const HELP: &str = "\
+Also moves units to machines that they prefer (Prefer=, Spread=). Units with Sticky=yes stay.
+
+Examples:
+  fleetctl rebalance
+  fleetctl rebalance --max-moves 10 --apply";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let response = client.rebalance(options.max_moves).await;

@@ -6,22 +6,40 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::{Client, ClientError, UnitWatch};
 use fleet::v2::UnitStatus;
 use tokio::time::timeout;
 
 use super::unit_changes::{UnitChange, apply_changes, send_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
-use crate::args::{Blocking, Restart};
+use crate::args::Blocking;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, Resolver};
 use crate::unit_argument::expand_patterns;
 use crate::wait::Goal;
 
+/// Options of `restart`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+    /// Accepted for scripts; the command uses only the API.
+    #[arg(long, hide = true)]
+    ssh_port: Option<u16>,
+}
+
+pub(super) const HELP: &str = "\
+Example:
+  fleetctl restart 'web@*'                     all instances of web@.service";
+
 /// How long a global unit may take to stop on all machines. systemd kills units after 90 s.
 const GLOBAL_STOP_LIMIT: Duration = Duration::from_secs(120);
 
-pub(crate) async fn run(client: &Client, options: &Restart) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };

@@ -4,22 +4,41 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::run::MAX_RUNS;
 use fleet::v2::UnitRun;
 
-use crate::args::{OutputFormat, Runs};
+use crate::args::{OutputFormat, TableOptions};
 use crate::color::Color;
 use crate::format::{duration, machine_id, or_dash};
 use crate::similar_units::ensure_units_exist;
 use crate::unit_argument::parse_arguments;
 use crate::{output, table, terminal_table, timestamp};
 
+/// Options of `runs`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Services or their timers (names or patterns)
+    units: Vec<String>,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+pub(super) const HELP: &str = "\
+A job is a service with Type=oneshot, or one that a timer starts. MESSAGE has the cause of a failure
+and the last line that the job has logged.
+
+Examples:
+  fleetctl runs                                the latest run of each job, failures first
+  fleetctl runs backup                         the last ten runs of backup.service, latest first";
+
 const HEADER: [&str; 6] = [
     "UNIT", "STARTED", "MACHINE", "DURATION", "RESULT", "MESSAGE",
 ];
 
-pub(crate) async fn run(client: &Client, options: &Runs) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let arguments = parse_arguments(&options.units);
     ensure_units_exist(client, &arguments).await?;
     let units: Vec<String> = arguments.into_iter().map(|it| it.name).collect();

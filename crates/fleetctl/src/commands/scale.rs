@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
+use clap::Args;
 use client::{Client, unit_file};
 use fleet::v2::UnitSummary;
 use fleet::{DesiredState, requirements};
@@ -12,11 +13,31 @@ use unitfile::{UnitFile, UnitName};
 use super::exit_code;
 use super::planned_changes::make_changes;
 use crate::apply::{Change, PlannedUnit, PutChange, instance, instance_number};
-use crate::args::Scale;
+use crate::args::Blocking;
 use crate::output;
 use crate::unit_argument::find_argument;
 
-pub(crate) async fn run(client: &Client, options: &Scale) -> anyhow::Result<ExitCode> {
+/// Options of `scale`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Template, such as web@
+    template: String,
+    /// Number of instances
+    #[arg(value_parser = clap::value_parser!(u32).range(0..=i64::from(fleet::requirements::MAX_INSTANCES)))]
+    count: u32,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+pub(super) const HELP: &str = "\
+Starts the instances 1 to COUNT, and removes those with higher numbers. \"fleetctl apply\" returns to
+the number that the template has in Instances=.
+
+Example:
+  fleetctl scale web@ 5";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let template = parse_template(client, &options.template).await?;
     let response = client.unit_summaries().await;
     let existing = response.context("Error retrieving list of units")?;

@@ -4,14 +4,45 @@ use std::io::IsTerminal;
 use std::process::{ExitCode, Stdio};
 
 use anyhow::{Context, anyhow, bail, ensure};
+use clap::Args;
 use client::Client;
 
-use crate::args::Ssh as Options;
+use crate::args::SshPort;
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, NotFound, machines_of_unit};
 use crate::remote;
 use crate::ssh::quote;
 use crate::unit_argument::find_argument;
+
+/// Options of `ssh`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Connect to this machine (name, ID prefix or address)
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Option<String>,
+    /// Connect to the machine that has this unit
+    #[arg(short = 'u', long, value_name = "UNIT")]
+    unit: Option<String>,
+    /// Forward the local SSH agent
+    #[arg(short = 'A', long, alias = "A")]
+    forward_agent: bool,
+    /// The machine's SSH port.
+    #[command(flatten)]
+    port: SshPort,
+    /// Machine or unit (without --machine and --unit), then a command
+    #[arg(value_name = "MACHINE|UNIT] [COMMAND")]
+    words: Vec<String>,
+}
+
+pub(super) const HELP: &str = "\
+Authenticates with the keys of the SSH agent and the default keys of ssh(1). Host keys are stored in
+~/.fleetctl/known_hosts. The exit code is that of the command.
+
+Examples:
+  fleetctl ssh 113f16a7                        open a shell on a machine
+  fleetctl ssh hello.service uptime            run a command on the machine of a unit
+  fleetctl ssh --machine 113f -- ls -l /run
+  fleetctl list-machines --no-legend --full | cut -f1 | xargs -I@ fleetctl ssh @ uptime";
 
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let Connection { client, ssh } = cluster;
@@ -107,7 +138,8 @@ async fn find_by_unit(client: &Client, text: &str) -> anyhow::Result<MachineRef>
 #[cfg(test)]
 mod tests {
     use super::after_dashes;
-    use crate::args::{Cli, Command};
+    use crate::args::Cli;
+    use crate::commands::Command;
 
     /// The words of `fleetctl ssh LINE` that are not options.
     fn words(line: &str) -> Vec<String> {

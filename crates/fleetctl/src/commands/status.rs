@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::{Client, ClientError, unit_file};
 use fleet::v2::UnitReport;
 use fleet::{glob, v1};
 
 use super::why;
-use crate::args::Status;
+use crate::args::{IgnoredBlocking, SshPort};
 use crate::color::{self, Color};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
@@ -16,9 +17,34 @@ use crate::similar_units::unit_not_found;
 use crate::unit_argument::{find_arguments, instances_pattern};
 use crate::{escape, output, remote};
 
+/// Options of `status`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// The machine's SSH port.
+    #[command(flatten)]
+    port: SshPort,
+    /// Show only this machine (name or ID prefix)
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Option<String>,
+    /// Accepted for scripts; there is nothing to wait for.
+    #[command(flatten)]
+    blocking: IgnoredBlocking,
+}
+
+pub(super) const HELP: &str = "\
+Shows what `systemctl status` prints on the units' machines. The exit code is that of systemctl: 0
+for an active unit, 3 for an inactive one. Ends at the first unit that is not active, unless a
+pattern is given.
+
+Examples:
+  fleetctl status hello.service
+  fleetctl status 'web@*'";
+
 /// Shows units. As in fleet 1.0, ends at the first one that is not active, with the exit code of
 /// systemctl. All units that match a pattern are shown.
-pub(crate) async fn run(cluster: &Connection, options: &Status) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let client = &cluster.client;
     let machine_ids = match &options.machine {
         Some(machine) => vec![machines::find_live(client, machine).await?.id],
@@ -60,7 +86,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Status) -> anyhow::Resul
 /// Shows a unit on all its machines. Returns the first exit code of systemctl that is not 0.
 async fn show(
     cluster: &Connection,
-    options: &Status,
+    options: &Options,
     unit: &v1::Unit,
     machine_ids: &[String],
     is_first: bool,
@@ -90,7 +116,7 @@ async fn show(
 /// Shows a unit on one machine: with the API, or over SSH if the server cannot ask the machine.
 async fn show_on(
     cluster: &Connection,
-    options: &Status,
+    options: &Options,
     unit: &str,
     machine: &MachineRef,
 ) -> anyhow::Result<u8> {

@@ -3,20 +3,39 @@
 
 use std::process::ExitCode;
 
+use clap::Args;
 use client::{Client, ClientError, UnitWatch};
 use fleet::v2::UnitStatus;
 
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
-use crate::args::StopUnload;
+use crate::args::Blocking;
 use crate::unit_argument::{UnitArgument, expand_patterns};
 use crate::wait::Goal;
 use crate::{orphans, output};
 
+/// Options of `stop`, `unload` and `destroy`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    pub(super) units: Vec<String>,
+    /// How long to wait.
+    #[command(flatten)]
+    pub(super) blocking: Blocking,
+}
+
+pub(super) const STOP_HELP: &str = "\
+Example:
+  fleetctl stop hello.service";
+
+pub(super) const UNLOAD_HELP: &str = "\
+Example:
+  fleetctl unload hello.service";
+
 pub(crate) async fn run(
     client: &Client,
     goal: Goal,
-    options: &StopUnload,
+    options: &Options,
 ) -> anyhow::Result<ExitCode> {
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);

@@ -4,16 +4,34 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 
 use super::unit_changes::{UnitChange, send_changes};
 use super::{exit_code, unit_arguments};
-use crate::args::Submit;
+use crate::args::{FileOptions, IgnoredBlocking};
 use crate::resolve::Resolver;
 use crate::unit_argument::resolve_former_names;
 use crate::wait::Goal;
 
-pub(crate) async fn run(client: &Client, options: &Submit) -> anyhow::Result<ExitCode> {
+/// Options of `submit`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or paths of unit files
+    units: Vec<String>,
+    /// How to treat unit files.
+    #[command(flatten)]
+    files: FileOptions,
+    /// Accepted for scripts; there is nothing to wait for.
+    #[command(flatten)]
+    blocking: IgnoredBlocking,
+}
+
+pub(super) const HELP: &str = "\
+Example:
+  fleetctl submit units/*.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let goal = Goal::Submitted;
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);

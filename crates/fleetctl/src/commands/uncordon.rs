@@ -3,14 +3,28 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 
 use super::exit_code;
 use super::machine_selection::{report_failure, select};
-use crate::args::Uncordon;
 use crate::{machines, output};
 
-pub(crate) async fn run(client: &Client, options: &Uncordon) -> anyhow::Result<ExitCode> {
+/// Options of `uncordon`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Machines: name, ID prefix, address, or metadata such as zone=a
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+}
+
+pub(super) const HELP: &str = "\
+Also ends a drain.
+
+Example:
+  fleetctl uncordon 113f16a7 8d8c2b1f";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let selection = select(client, &options.machines, "uncordon", machines::find_known).await?;
     let cordons = client.cordons().await.context("Unable to uncordon")?;
     let mut succeeded = selection.complete;

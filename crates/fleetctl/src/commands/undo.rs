@@ -3,18 +3,37 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::{Client, version_file};
 use unitfile::UnitName;
 
 use super::exit_code;
 use super::history::submitted;
 use super::unit_changes::replace_files;
-use crate::args::Undo;
+use crate::args::Blocking;
 use crate::output;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 
-pub(crate) async fn run(client: &Client, options: &Undo) -> anyhow::Result<ExitCode> {
+/// Options of `undo`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit name, or a template such as web@ for all its instances
+    unit: String,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+pub(super) const HELP: &str = "\
+Running units are updated one after the other, as with `fleetctl start --replace`. A second `undo`
+returns to the version before the first one.
+
+Examples:
+  fleetctl undo hello.service
+  fleetctl undo web@                           all instances of web@.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let argument = find_argument(client, &options.unit).await.name;
     let name = UnitName::parse(&argument)
         .with_context(|| format!("{argument:?} is not a valid unit name"))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
+use clap::Args;
 use client::{Client, unit_file, unit_options};
 use fleet::format_time_span;
 use fleet::v1;
@@ -11,12 +12,63 @@ use fleet::v2::{Simulation, SimulationRequest};
 use unitfile::UnitFile;
 
 use super::exit_code;
-use crate::args::{OutputFormat, WhatIf as Options};
+use crate::args::OutputFormat;
 use crate::format::{self, MachineAddresses};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::resolve::{FileAction, Resolver};
 use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{machines, output, table};
+
+/// Options of `what-if`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Lose these machines (comma-separated)
+    #[arg(long, value_name = "MACHINE", value_delimiter = ',')]
+    lose: Vec<String>,
+    /// Drain these machines (name, ID or KEY=VALUE, comma-separated)
+    #[arg(long, value_name = "MACHINE|KEY=VALUE", value_delimiter = ',')]
+    drain: Vec<String>,
+    /// Also move units with Sticky=yes off drained machines
+    #[arg(long, requires = "drain")]
+    sticky: bool,
+    /// Number of machines to add
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "0",
+        hide_default_value = true,
+        requires = "like",
+        value_parser = clap::value_parser!(u32).range(..=i64::from(SimulationRequest::MAX_ADDED_MACHINES))
+    )]
+    add: u32,
+    /// Existing machine to copy capacity and metadata from
+    #[arg(
+        long,
+        value_name = "MACHINE",
+        default_value = "",
+        hide_default_value = true
+    )]
+    like: String,
+    /// Start these units (names or paths of unit files)
+    #[arg(long, value_name = "UNIT", num_args = 1..)]
+    submit: Vec<String>,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long, alias = "l")]
+    full: bool,
+}
+
+pub(super) const HELP: &str = "\
+Simulates the changes with the scheduler; the cluster does not change. The output shows which units
+would move, be pending, or stay assigned to a lost machine. The exit code is 1 if a scheduled unit
+would become pending.
+
+Examples:
+  fleetctl what-if --lose 113f16a7,8d8c2b1f
+  fleetctl what-if --drain rack=b
+  fleetctl what-if --add 3 --like 113f16a7 --submit units/*.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let live_machines = client.machines().await?;

@@ -4,15 +4,36 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::v2::{Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus};
 use fleet::{Activity, format_time_span};
 
 use super::handover::{how_to_keep, previous_machine};
-use crate::args::{OutputFormat, Why as Options};
+use crate::args::OutputFormat;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::{format, orphans, output, table};
+
+/// Options of `why`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit name
+    unit: String,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long, alias = "l")]
+    full: bool,
+}
+
+pub(super) const HELP: &str = "\
+For a pending unit, lists why each machine cannot run it, and what would have to change.
+
+Examples:
+  fleetctl why web@3
+  fleetctl why --output json web@3";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let name = find_argument(client, &options.unit).await.name;

@@ -1,15 +1,31 @@
 //! `fleetctl cluster backup FILE`: writes all records of the cluster to a file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use clap::Args;
 use client::Client;
 use identity::write_private_file;
 
-use crate::args::Backup;
 use crate::output;
 
-pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()> {
+/// Options of `cluster backup`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// File to write
+    file: PathBuf,
+    /// Replace an existing file
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) const HELP: &str = "\
+The file contains the cluster's private key: whoever has it can control every machine.
+
+Example:
+  fleetctl cluster backup /root/fleet-backup";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let path = options.file.display();
     ensure!(
         options.force || !options.file.exists(),

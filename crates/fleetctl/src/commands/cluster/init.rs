@@ -1,16 +1,43 @@
 //! `fleetctl cluster init`: creates a cluster with this machine as its first member.
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::Client;
-use identity::MachineIdentity;
+use identity::{JoinToken, MachineIdentity};
 
 use super::fleet_conf::FleetConf;
-use super::this_machine::ThisMachine;
+use super::this_machine::{LocalPaths, ThisMachine};
 use super::token;
-use crate::args::Init;
 use crate::{format, output};
 
-pub(super) async fn run(client: &Client, options: &Init) -> anyhow::Result<()> {
+/// Options of `cluster init`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Join token that the other machines have already, from `openssl rand -hex 32`
+    #[arg(long, value_parser = chosen_token)]
+    token: Option<JoinToken>,
+    /// Where fleetd keeps its files.
+    #[command(flatten)]
+    paths: LocalPaths,
+}
+
+fn chosen_token(text: &str) -> Result<JoinToken, &'static str> {
+    let token = text
+        .parse()
+        .ok()
+        .filter(|token: &JoinToken| token.ca.is_none());
+    token.ok_or("expected 64 random hexadecimal digits, as \"openssl rand -hex 32\" prints them")
+}
+
+pub(super) const HELP: &str = "\
+Creates the cluster's CA, starts fleetd, and prints the command with which other machines join.
+Needs root. The settings in /etc/fleet/fleet.conf stay in effect. If etcd_servers is set there, the
+records stay in that etcd.
+
+Example:
+  fleetctl cluster init";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let machine = ThisMachine::new(&options.paths)?;
     let conf = FleetConf::load(&options.paths.config)?;
     let chosen = options.token.as_ref();

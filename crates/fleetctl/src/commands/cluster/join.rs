@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
+use clap::Args;
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HttpError};
 use fleet::v2::{JoinRequest, JoinResponse};
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
@@ -14,11 +15,39 @@ use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
 use super::probe::Probe;
-use super::this_machine::ThisMachine;
-use crate::args::{GlobalOptions, Join};
+use super::this_machine::{LocalPaths, ThisMachine};
+use crate::args::{GlobalOptions, values};
 use crate::connect::{connect_to_this_machine, new_client};
 use crate::server_selection::Servers;
 use crate::{format, output};
+
+/// Options of `cluster join`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Address of any member, with a port if it is not 7443; several are separated by commas
+    address: String,
+    /// Join token, from `fleetctl cluster token` on a member; a machine that is a member needs none
+    token: Option<String>,
+    /// Time to wait for a member that does not answer yet, e.g. 10min
+    #[arg(long, value_name = "TIME", default_value = "0", value_parser = values::time_span)]
+    wait: Duration,
+    /// Where fleetd keeps its files.
+    #[command(flatten)]
+    paths: LocalPaths,
+}
+
+pub(super) const HELP: &str = "\
+Starts fleetd, and returns when the machine is a member. Needs root. An interrupted command can be
+repeated. The members must be able to connect to port 7443 of this machine (cluster_port in
+/etc/fleet/fleet.conf).
+
+A machine that is a member already connects to the others again. Use this without a token if they have
+new addresses and do not find each other by themselves.
+
+Examples:
+  fleetctl cluster join 10.0.0.1 TOKEN
+  fleetctl cluster join --wait 1h n1 TOKEN     while this machine is set up, perhaps before n1 is on
+  fleetctl cluster join 10.1.0.2,10.1.0.3      where the other members are now";
 
 /// Maximum number of addresses that are saved.
 const MAX_ADDRESSES: usize = 32;
@@ -27,11 +56,11 @@ const MAX_ADDRESSES: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether the machine can join: with a token, or with the certificate that it has.
-pub(super) fn has_token_or_identity(options: &Join) -> bool {
+pub(super) fn has_token_or_identity(options: &Options) -> bool {
     options.token.is_some() || options.paths.state_directory.join("identity").exists()
 }
 
-pub(super) async fn run(global: &GlobalOptions, options: &Join) -> anyhow::Result<()> {
+pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
     let token: Option<JoinToken> = options.token.as_deref().map(str::parse).transpose()?;
     let addresses = options.address.split(',').map(str::trim);
     let members: Vec<Endpoint> = addresses

@@ -1,14 +1,30 @@
 //! `fleetctl cluster recover`: continues with this machine alone after most voters were lost.
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::format_time_span;
 
 use super::new_records;
-use crate::args::Recover;
 use crate::{confirm, format, output};
 
-pub(super) async fn run(client: &Client, options: &Recover) -> anyhow::Result<()> {
+/// Options of `cluster recover`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+pub(super) const HELP: &str = "\
+Run it on the surviving member with the newest copy of the cluster's store. The other survivors rejoin by
+themselves. Running units are not stopped. If the missing members can be started again, start them
+instead.
+
+Example:
+  fleetctl cluster recover";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let response = client.recover_status().await;
     let status = response.context("Unable to recover the cluster")?;
     let missing: Vec<&str> = status

@@ -1,14 +1,30 @@
 //! `fleetctl cluster remove MACHINE`: removes a machine from the cluster.
 
 use anyhow::{Context, bail};
+use clap::Args;
 use client::Client;
 use fleet::v2::{MachineSummary, Member};
 
-use crate::args::RemoveMember;
 use crate::machines::{self, NotFound};
 use crate::{format, output};
 
-pub(super) async fn run(client: &Client, options: &RemoveMember) -> anyhow::Result<()> {
+/// Options of `cluster remove`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Machine: ID prefix or address
+    machine: String,
+    /// Also remove a machine that is online; its units may run twice until it is off
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) const HELP: &str = "\
+The machine may be off or destroyed. It can join again with a new token.
+
+Example:
+  fleetctl cluster remove 113f16a7";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let status = client.cluster_status().await;
     let members = status.context("Unable to list the members")?.members;
     let machine_id = find(&members, &options.machine)?;

@@ -1,13 +1,31 @@
 //! `fleetctl cluster restore FILE`: replaces all records of the cluster by those of a backup.
 
+use std::path::PathBuf;
+
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 
 use super::new_records;
-use crate::args::Restore;
 use crate::{confirm, output};
 
-pub(super) async fn run(client: &Client, options: &Restore) -> anyhow::Result<()> {
+/// Options of `cluster restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Backup to restore
+    file: PathBuf,
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+pub(super) const HELP: &str = "\
+Run it on a member. Running units are not stopped.
+
+Example:
+  fleetctl cluster restore /root/fleet-backup";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let path = options.file.display();
     let backup = std::fs::read(&options.file).with_context(|| format!("cannot read {path}"))?;
     let question = format!("Replace the cluster's store with {path}?");

@@ -1,12 +1,35 @@
 //! `fleetctl cluster status`: shows the members, and which of them may fail.
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::v2::{ClusterStatus, Member, StoreRole};
 
 use super::releases;
-use crate::args::{ClusterStatus as Options, OutputFormat};
+use crate::args::OutputFormat;
 use crate::{format, output, table};
+
+/// Options of `cluster status`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long, alias = "l")]
+    full: bool,
+}
+
+pub(super) const HELP: &str = "\
+Also works while the cluster has no leader.
+
+Roles:
+  leader, voter   their votes count: most of them must be online
+  standby         has a copy of the cluster's store, and replaces a voter that fails
+  joining         is receiving its copy
+
+Example:
+  fleetctl cluster status";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let response = client.cluster_status().await;

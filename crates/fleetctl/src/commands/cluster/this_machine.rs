@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use clap::Args;
 use client::{Client, ClientError};
 use fleet::MachineId;
 use identity::{MachineIdentity, Subject};
@@ -11,9 +12,37 @@ use nix::unistd::{AccessFlags, access};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
-use crate::args::LocalPaths;
 use crate::format::short_id;
 use crate::{format, output};
+
+/// Where fleetd keeps its files on this machine.
+#[derive(Debug, Args)]
+pub(crate) struct LocalPaths {
+    /// Directory of fleetd's state
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "/var/lib/fleet",
+        hide = true
+    )]
+    pub(super) state_directory: PathBuf,
+    /// Configuration of fleetd
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/fleet/fleet.conf",
+        hide = true
+    )]
+    pub(super) config: PathBuf,
+    /// File with the ID of the machine
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/machine-id",
+        hide = true
+    )]
+    pub(super) machine_id: PathBuf,
+}
 
 /// Interval between checks whether the machine is a member.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

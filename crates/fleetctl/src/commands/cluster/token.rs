@@ -1,18 +1,36 @@
 //! `fleetctl cluster token`: prints the command with which machines join.
 
 use anyhow::Context;
+use clap::Args;
 use client::Client;
 use fleet::format_time_span;
 use fleet::v2::TokenRequest;
 use identity::JoinToken;
 
-use crate::args::Token;
+use crate::args::values;
 use crate::output;
+
+/// Options of `cluster token`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Time for which machines can join with the token, e.g. 10min
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = values::time_span_seconds)]
+    valid: u64,
+    /// Revoke all tokens, and print none
+    #[arg(long, conflicts_with = "valid")]
+    revoke: bool,
+}
+
+pub(super) const HELP: &str = "\
+Any number of machines can join with a token until it expires.
+
+Example:
+  fleetctl cluster token --valid 1h";
 
 /// How long the token of `fleetctl cluster init` is valid, in seconds.
 pub(super) const DEFAULT_VALIDITY: u64 = 24 * 60 * 60;
 
-pub(super) async fn run(client: &Client, options: &Token) -> anyhow::Result<()> {
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     if options.revoke {
         let response = client.revoke_tokens().await;
         response.context("Unable to revoke the join tokens")?;

@@ -3,14 +3,92 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
+use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use fleet::v2::{Role, UserRequest};
 use identity::{KeyPair, UserFile, check_user_name};
 
-use crate::args::{OutputFormat, User, UserAdd, UserCommand};
+use crate::args::OutputFormat;
 use crate::{output, table};
 
-pub(super) async fn run(client: &Client, options: &User) -> anyhow::Result<()> {
+/// Options of `cluster user`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl lists the users.
+    #[command(subcommand)]
+    command: Option<UserCommand>,
+}
+
+/// The commands below `cluster user`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Add a user, and write the file with which the user connects
+    #[command(after_help = ADD_HELP)]
+    Add(UserAdd),
+    /// Remove a user and revoke the user's certificate
+    Remove {
+        /// Name of the user
+        name: String,
+    },
+    /// List the users
+    List {
+        /// Output format
+        #[arg(short = 'o', long, value_enum, default_value = "text")]
+        output: OutputFormat,
+    },
+}
+
+/// Options of `cluster user add`.
+#[derive(Debug, Args)]
+pub(crate) struct UserAdd {
+    /// Name of the user
+    name: String,
+    /// What the user may do
+    #[arg(long, value_enum)]
+    role: RoleName,
+    /// File to write [default: NAME.json]
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+/// The name of a role.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum RoleName {
+    /// Reads units, machines and events
+    Viewer,
+    /// Also changes units and machines
+    Operator,
+    /// Also manages members and users
+    Admin,
+}
+
+impl From<RoleName> for Role {
+    fn from(name: RoleName) -> Self {
+        match name {
+            RoleName::Viewer => Role::Viewer,
+            RoleName::Operator => Role::Operator,
+            RoleName::Admin => Role::Admin,
+        }
+    }
+}
+
+const ADD_HELP: &str = "\
+The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
+if it is the only file in ~/.config/fleetctl/. Adding a user again revokes the previous file.
+
+Units run as root, so an operator can take over the cluster: roles prevent mistakes, not attacks.
+
+Example:
+  fleetctl cluster user add alice --role operator
+  fleetctl --cluster alice.json list-units";
+
+pub(super) const HELP: &str = "\
+Examples:
+  fleetctl cluster user add alice --role operator
+  fleetctl cluster user list
+  fleetctl cluster user remove alice";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     match &options.command {
         Some(UserCommand::Add(options)) => add(client, options).await,
         Some(UserCommand::Remove { name }) => remove(client, name).await,

@@ -6,15 +6,15 @@ use anyhow::{Context, bail};
 use futures_util::future::try_join_all;
 use unitfile::UnitName;
 
-use super::last_lines;
-use crate::args::{Journal, PointInTime};
+use super::{Options, last_lines};
+use crate::args::PointInTime;
 use crate::connect::Connection;
 use crate::machines::{MachineRef, machines_of_unit};
 use crate::{output, remote};
 
 pub(super) async fn run(
     cluster: &Connection,
-    options: &Journal,
+    options: &Options,
     names: &[String],
     machine_ids: &[String],
 ) -> anyhow::Result<ExitCode> {
@@ -67,7 +67,7 @@ cursor=$("$@" --quiet --reverse --since="$since" --lines="$lines" --output=json 
     sed -n 's/.*"__CURSOR" *: *"\([^"]*\)".*/\1/p' | tail -n 1)
 [ -z "$cursor" ] || exec "$@" --cursor="$cursor""#;
 
-fn journalctl(unit: &str, options: &Journal) -> Vec<String> {
+fn journalctl(unit: &str, options: &Options) -> Vec<String> {
     let seconds = |time: PointInTime| format!("@{}", time.to_millis() / 1000);
     let lines = last_lines(options);
     if let (Some(since), Some(lines), false) = (options.since, lines, options.follow) {
@@ -82,7 +82,7 @@ fn journalctl(unit: &str, options: &Journal) -> Vec<String> {
 
 fn journalctl_with(
     unit: &str,
-    options: &Journal,
+    options: &Options,
     lines: &str,
     since: Option<String>,
 ) -> Vec<String> {
@@ -116,7 +116,8 @@ fn first_failure(exit_codes: Vec<u8>) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::journalctl;
-    use crate::args::{Cli, Command};
+    use crate::args::Cli;
+    use crate::commands::Command;
 
     fn command_line(words: &[&str]) -> Vec<String> {
         let words = ["fleetctl", "journal"].iter().chain(words).map(Into::into);

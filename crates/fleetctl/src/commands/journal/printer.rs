@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 
 use jiff::tz::TimeZone;
 
-use crate::args::Journal;
+use super::Options;
 use crate::journal_format::Formatter;
 use crate::{color, output};
 
@@ -25,7 +25,7 @@ pub(super) struct Printer {
 
 impl Printer {
     /// `lines` is the number of past entries to print; all if `None`.
-    pub(super) fn new(options: &Journal, lines: Option<u64>, several_units: bool) -> Self {
+    pub(super) fn new(options: &Options, lines: Option<u64>, several_units: bool) -> Self {
         let is_terminal = std::io::stdout().is_terminal();
         Printer {
             formatter: Formatter {

@@ -3,8 +3,8 @@
 use client::Client;
 use fleet::Activity;
 
+use super::Options;
 use super::row::Row;
-use crate::args::ListUnits;
 use crate::machines;
 use crate::unit_argument::{UnitArgument, is_selected, parse_arguments};
 
@@ -22,7 +22,7 @@ impl Filter {
     ///
     /// # Errors
     /// If there is no such machine, or a request fails.
-    pub(super) async fn new(client: &Client, options: &ListUnits) -> anyhow::Result<Self> {
+    pub(super) async fn new(client: &Client, options: &Options) -> anyhow::Result<Self> {
         let machine_id = match &options.machine {
             Some(machine) => Some(machines::find_known(client, machine).await?.id),
             None => None,

@@ -144,3 +144,14 @@ fn strip_sequences(text: &str) -> String {
     }
     stripped + rest
 }
+
+#[cfg(test)]
+mod tests {
+    use super::blob;
+
+    #[test]
+    fn sizes_of_blobs_are_rounded_down() {
+        assert_eq!(blob(2001), "[1.9K blob data]");
+        assert_eq!(blob(1_500_001), "[1.4M blob data]");
+    }
+}

@@ -310,9 +310,5 @@ mod tests {
         assert_eq!(format(JournalMode::Short, r#""PRIORITY":"3""#), "");
         let several = format(JournalMode::Export, r#""KEY":["a","b",[7]]"#);
         assert!(several.contains("KEY=a\nKEY=b\nKEY\n"), "{several}");
-        assert_eq!(
-            (blob(2001), blob(1_500_001)),
-            ("[1.9K blob data]".into(), "[1.4M blob data]".into())
-        );
     }
 }

@@ -180,9 +180,13 @@ impl Cache {
 
     fn update_unit(&mut self, cluster: &Cluster, unit: UnitKey, record: Option<&fleet::Unit>) {
         self.release_files_of(unit);
+        let had_failed_attempts = !self.snapshot.units[unit].failed_attempts.is_empty();
         let change = self.snapshot.update_unit(cluster, unit, record);
         if change.new_spec {
             self.apply_spec(unit, change);
+        } else if had_failed_attempts {
+            // they end with the version of the unit file, also if its requirements stay the same
+            self.look_for_machines(unit);
         }
         self.work.units.insert(unit);
     }

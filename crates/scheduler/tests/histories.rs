@@ -17,7 +17,7 @@ use support::TestCluster;
 use random::{cluster, config, incident, settled};
 
 /// Histories in which the two once disagreed. Each line is one round of changes.
-const HISTORIES: [&str; 7] = [
+const HISTORIES: [&str; 8] = [
     "machine md
      runs md c.service
      unit w@1.service loaded Conflicts=[a-c].service; unit c.service loaded MachineOf=w@*.service
@@ -46,6 +46,10 @@ const HISTORIES: [&str; 7] = [
      unit b.service loaded OnFailure=t@%n.service
      machine mb zone=1
      unit b.service inactive; removed ma b.service",
+    "machine ma; unit a.service launched UpdateSettleSec=1
+     skips ma a.service AssertPathExists=/missing
+     stopped ma a.service
+     unit a.service launched UpdateSettleSec=2",
 ];
 
 #[test]

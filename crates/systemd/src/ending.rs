@@ -106,6 +106,11 @@ impl DbusSystemd {
         }
     }
 
+    fn has_reference(&self, name: &UnitName) -> bool {
+        let connection = self.connection_name();
+        connection.is_some_and(|it| self.references.lock(it).units.contains(name))
+    }
+
     /// Lets systemd forget a unit when it is inactive.
     pub(crate) async fn remove_reference(&self, name: &UnitName) {
         let Some(connection) = self.connection_name() else {
@@ -135,6 +140,10 @@ impl DbusSystemd {
             "service" => Some(self.call(&path, PROPERTIES, "GetAll", &SERVICE).await?),
             _ => None,
         };
+        // a failed dependency has cancelled the start; without a reference, systemd may only have
+        // forgotten the run
+        let never_started = unit.condition_timestamp_monotonic == 0 && self.has_reference(name);
+        let service = service.filter(|_| !never_started);
         let by_itself = unit
             .unmet_condition()
             .or_else(|| service.and_then(|service| service.ending(&unit)));
@@ -263,7 +272,8 @@ pub(crate) fn describe_unmet(conditions: &[Condition]) -> String {
         });
     let texts: Vec<String> = texts.collect();
     if texts.is_empty() {
-        return "a condition".to_owned();
+        // systemd reports it like the others, but does not list it
+        return "ExecCondition=".to_owned();
     }
     texts.join(" or ")
 }

@@ -33,20 +33,22 @@ fn wait_for_runs(cluster: &Cluster, unit: &str, expected: &[&str]) -> Result<()>
     )
 }
 
-/// Waits until a job is finished on a machine. Returns whether it has run there.
-fn has_run_on(cluster: &Cluster, unit: &str, machine: &str) -> Result<bool> {
-    wait_for(
-        &format!("{unit} to finish on {machine}"),
-        Duration::from_secs(60),
-        || match cluster.fleetctl(&format!("list-units --state finished --machine {machine}")) {
+fn wait_for_activity(cluster: &Cluster, unit: &str, activity: &str, machine: &str) -> Result<()> {
+    let list = format!("list-units --no-legend --state {activity} --machine {machine} {unit}");
+    wait_for(&list, Duration::from_secs(60), || {
+        match cluster.fleetctl(&list) {
             Ok(table) if table.contains(unit) => Ok(()),
             other => Err(format!("{other:?}")),
-        },
-    )?;
-    Ok(cluster
-        .machine(machine)?
-        .read_file("/root/migrated")
-        .is_ok())
+        }
+    })
+}
+
+/// Waits until `migrate.service` is finished on a machine, and checks that it has not run there.
+fn ensure_not_migrated_on(cluster: &Cluster, machine: &str) -> Result<()> {
+    wait_for_activity(cluster, "migrate.service", "finished", machine)?;
+    let mark = cluster.machine(machine)?.read_file("/root/migrated");
+    ensure!(mark.is_err(), "migrate.service ran again on {machine}");
+    Ok(())
 }
 
 stories! {
@@ -56,12 +58,15 @@ stories! {
         cluster.start("migrate.service", &job("touch /root/migrated; echo first; echo on %H"))?;
         cluster.start("prepare.service", &(job("echo on %H") + "RemainAfterExit=yes\n"))?;
         cluster.write_unit("bad.service", &job("echo disk full; exit 3"))?;
-        ensure!(!cluster.try_fleetctl("start bad")?.status.success());
+        cluster.fleetctl("load bad")?;
+        let needs_bad = job("true") + "[Unit]\nRequires=bad.service\nAfter=bad.service\n";
+        ensure!(cluster.start("report.service", &needs_bad).is_err());
+        wait_for_activity(cluster, "report.service", "dependency-stopped", "m3")?;
         cluster.write_unit("long.service", &job("sleep infinity"))?;
         cluster.fleetctl("start --no-block long")?;
         let failure = "failed exit status 3: disk full";
         wait_for_runs(cluster, "", &[failure, "running -", "succeeded on m3", "succeeded on m3"])?;
-        cluster.fleetctl("destroy bad")?;
+        cluster.fleetctl("destroy bad report")?;
         ensure_failed_with(&cluster.try_fleetctl("runs bad")?, "does not exist")?;
         cluster.fleetctl("submit bad")?;
         wait_for_runs(cluster, "bad", &[])?;
@@ -84,14 +89,14 @@ stories! {
         wait_for_runs(cluster, "backup.timer", &["succeeded on m2"])?;
         wait_for_runs(cluster, "long", &["running -", "lost -"])?;
         wait_for_runs(cluster, "prepare", &["succeeded on m2", "succeeded on m3"])?;
-        ensure!(!has_run_on(cluster, "migrate.service", "m2")?);
+        ensure_not_migrated_on(cluster, "m2")?;
 
         cluster.fleetctl("stop long")?;
         wait_for_runs(cluster, "long", &["failed signal 15", "lost -"])?;
         cluster.fleetctl("uncordon m1")?;
         cluster.fleetctl("drain m2")?;
         wait_until_moved(cluster, "backup.timer", "m2")?;
-        ensure!(!has_run_on(cluster, "migrate.service", "m1")?);
+        ensure_not_migrated_on(cluster, "m1")?;
         cluster.fleetctl("restart migrate")?;
         wait_for_runs(cluster, "migrate", &["succeeded on m1", "succeeded on m3"])?;
         wait_for_runs(cluster, "backup", &["succeeded on m2"])

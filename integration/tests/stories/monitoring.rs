@@ -54,11 +54,9 @@ fn wait_for_sample(cluster: &Cluster, expression: &str) -> Result<()> {
 fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<()> {
     run_story("monitoring-s", 3, Backing::EmbeddedStore, |cluster| {
         deploy(cluster)?;
-        let usage = cluster.fleetctl("list-units --usage --no-legend --fields=unit nap shop@1")?;
-        ensure!(
-            usage.lines().count() == 2 && !usage.contains('-'),
-            "{usage}"
-        );
+        // such as "1.5M 12ms", from this machine and from another one
+        let usage = "fleetctl list-units --usage nap shop@1 | grep -c '[0-9][KM].*[0-9]m*s$'";
+        wait_for_output(cluster, &["sh", "-c", usage], "2")?;
         for expression in [
             r#"sum(up{job="fleet"}) == 3"#,
             r#"orders{unit="shop@1.service",hostname="m1"} == 7"#,

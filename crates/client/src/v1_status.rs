@@ -65,6 +65,7 @@ impl Lists {
             .iter()
             .find(|machine| machine.id == unit.machine_id);
         UnitStatus {
+            job: false,
             name: name.to_owned(),
             exists: true,
             hash: file

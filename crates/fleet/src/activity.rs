@@ -113,11 +113,12 @@ impl Observation<'_> {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
         match self.state {
+            // also if a timer or another unit has started it
+            ActiveState::Activating => Activity::Starting,
             _ if self.starting && !self.launched => Activity::Waiting,
             ActiveState::Restarting => Activity::Restarting,
             _ if self.starting => Activity::Starting,
             ActiveState::Active => Activity::Running,
-            ActiveState::Activating => Activity::Starting,
             ActiveState::Deactivating => Activity::Stopping,
             ActiveState::Failed => Activity::Failed,
             ActiveState::Inactive => self.activity_when_inactive(),
@@ -389,6 +390,10 @@ mod tests {
         assert_eq!(observe(ActiveState::Inactive, false, ""), Activity::Loaded);
         assert_eq!(observe(ActiveState::Inactive, false, "x"), Activity::Failed);
         assert_eq!(observe(ActiveState::Inactive, true, "x"), Activity::Waiting);
+        assert_eq!(
+            observe(ActiveState::Activating, true, ""),
+            Activity::Starting
+        );
         let activated_by_its_socket = observe(ActiveState::Active, false, "");
         assert_eq!(activated_by_its_socket, Activity::Running);
     }

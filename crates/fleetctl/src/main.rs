@@ -29,6 +29,7 @@ mod unit_argument;
 mod unit_directory;
 mod wait;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use args::{Cli, usage_error};
@@ -89,5 +90,15 @@ fn fail(error: &anyhow::Error) -> ExitCode {
         Some((cause, remedy)) => format!("{}; {remedy}", output::error_chain(cause)),
         None => format!("{error:#}"),
     });
+    // the message is that of fleet 1.0, which names etcd whatever the store is
+    let is_outage = error.chain().any(|cause| {
+        matches!(
+            cause.downcast_ref(),
+            Some(ClientError::Api { code: 503, .. } | ClientError::ApiV1 { code: 503, .. })
+        )
+    });
+    if is_outage && std::io::stderr().is_terminal() {
+        output::eprint("The cluster's store does not answer; \"fleetctl cluster status\" says why");
+    }
     ExitCode::FAILURE
 }

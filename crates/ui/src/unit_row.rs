@@ -69,6 +69,7 @@ impl<'a> UnitRow<'a> {
         let (health, name, reason) = match activity {
             _ if is_template(&unit.name) && reason.is_empty() => (Health::Idle, "template", ""),
             _ if activity.needs_attention(reason) => (Health::Bad, activity.as_str(), reason),
+            Activity::Starting if unit.job => (Health::Busy, "running", reason),
             _ if activity.is_transitional() => (Health::Busy, activity.as_str(), reason),
             Activity::Running if was_restarted => (Health::Warning, "restarted", &*state.crash),
             Activity::Running => (Health::Good, activity.as_str(), reason),

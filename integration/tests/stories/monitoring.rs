@@ -75,11 +75,6 @@ fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<
         ensure!(!cluster.try_fleetctl("start backup")?.status.success());
         let posted = ["jq", "-r", ".text", "/root/posted"];
         wait_for_output(cluster, &posted, "failed backup.service m3: ")?;
-        // a misspelt metric would be an alert that never fires
-        let words = ALERTS.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        for metric in words.filter(|word| word.starts_with("fleet_")) {
-            wait_for_sample(cluster, metric)?;
-        }
 
         // notify.service reports the loss of its own machine
         cluster.fleetctl("uncordon m2")?;
@@ -93,6 +88,11 @@ fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<
             r#""FleetNoFailureTolerated""#,
         ] {
             wait_for_sample(cluster, &format!("ALERTS{{alertname={labels}}}"))?;
+        }
+        // a misspelt metric would be an alert that never fires
+        let words = ALERTS.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        for metric in words.filter(|word| word.starts_with("fleet_")) {
+            wait_for_sample(cluster, metric)?;
         }
         let check = ["promtool", "check", "config", "/run/metrics/prometheus.yml"];
         cluster.machine("m1")?.read(check).map(drop)

@@ -80,11 +80,13 @@ impl ClusterMetrics {
     }
 }
 
-/// Whether a launched unit is on no machine, or is down on one.
+/// Whether a launched unit is on no machine, or is down on one. Failed jobs have metrics of their own.
 fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
+    let is_job = unit.requirements.as_ref().is_some_and(|it| it.is_job);
     let is_down = |state: &UnitState| {
         let activity = state.activity();
-        activity.is_down_unexpectedly()
+        let has_run = is_job && state.active_state() == fleet::ActiveState::Failed;
+        (activity.is_down_unexpectedly() && !has_run)
             || matches!(activity, Activity::Waiting | Activity::Restarting)
     };
     let states = cluster.unit_states.get(&unit.name);

@@ -42,6 +42,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         hash: unit.hash.to_string(),
         next_hash: next_hash(cluster, unit),
         global,
+        job: requirements.is_some_and(|requirements| requirements.is_job),
         desired_state: unit.desired.to_string(),
         current_state,
         machine_id: machine.map(ToString::to_string).unwrap_or_default(),

@@ -110,6 +110,9 @@ pub struct UnitStatus {
     pub next_hash: String,
     /// Whether the unit is global.
     pub global: bool,
+    /// Whether the unit ends by itself (`Type=oneshot`). systemd calls it activating while it runs.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub job: bool,
     /// `inactive`, `loaded` or `launched`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub desired_state: String,

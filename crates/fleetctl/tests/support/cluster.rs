@@ -328,6 +328,7 @@ impl SimulatedCluster {
         let machine_id = unit.machine_id.clone().unwrap_or_default();
         let machine = self.machines.get(&machine_id);
         UnitStatus {
+            job: false,
             name: name.to_owned(),
             exists: true,
             hash: unit.file.hash().to_string(),

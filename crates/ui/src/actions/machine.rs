@@ -47,6 +47,7 @@ pub(crate) async fn propose(
             let outcome = visit.client.simulate(&request).await?;
             html! {
                 p { "The machine gets no new units, and its units move to other machines one at a time. Global units stay." }
+                p { "A running job moves when it has ended, or after " code { "WaitForJobSec=" } "." }
                 (simulation::outcome(&outcome, &machines))
                 (reason)
             }

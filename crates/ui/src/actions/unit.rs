@@ -51,6 +51,19 @@ pub(crate) fn available(
         .collect()
 }
 
+/// Refuses an action whose address was typed, or whose button is out of date.
+fn check(unit: &UnitView, action: Action) -> Result<()> {
+    let problem = match action {
+        Action::Undo => return Ok(()),
+        _ if unit.unit.is_template() => "is a template. Select one of its instances",
+        Action::Start => return Ok(()),
+        _ if desired(unit) == DesiredState::Inactive => "is inactive. Start it first",
+        Action::Move if unit.status().global => "is global: it runs on every eligible machine",
+        _ => return Ok(()),
+    };
+    Err(Error::conflict(format!("{} {problem}.", unit.name())))
+}
+
 fn desired(unit: &UnitView) -> DesiredState {
     unit.status().desired_state.parse().unwrap_or_default()
 }
@@ -62,6 +75,7 @@ pub(crate) async fn propose(
 ) -> Result<Page> {
     check_role(&visit)?;
     let unit = UnitView::read(&visit.client, &name).await?;
+    check(&unit, action)?;
     let place = match unit.status() {
         status if status.global => {
             html! { " on " (count(status.scheduled_machines, "machine")) " at once" }
@@ -75,7 +89,7 @@ pub(crate) async fn propose(
             placement(&visit.client, &unit).await?
         }
         Action::Start => {
-            html! { p { "systemd starts the unit" (place) "." } p.reason { (unit.status().pending_reason) } }
+            html! { p { "systemd starts the unit" (place) ". Its desired state is then launched." } p.reason { (unit.status().pending_reason) } }
         }
         Action::Stop => {
             html! { p { "systemd stops the unit" (place) ", together with the units that require it. It stays down until it is started again." } }
@@ -146,6 +160,7 @@ fn destinations(unit: &UnitView) -> Page {
         h1 { (title) " to which machine?" }
         section.narrow {
             (table(["Machine", "Load", "Status"], rows, "No other machine is online."))
+            p.muted { "Units that " code { "MachineOf=" } " ties together move together: the machine need not run them yet." }
             p { a href=(path) { "Cancel" } }
         }
     };
@@ -189,13 +204,9 @@ pub(crate) async fn perform(
 ) -> Result<Redirect> {
     let (client, fields) = (&visit.client, Fields::parse(&body)?);
     let unit = UnitView::read(client, &name).await?;
+    check(&unit, action)?;
     let (name, path) = (unit.name().to_owned(), unit_path(unit.name()));
     match action {
-        Action::Stop | Action::Restart if desired(&unit) == DesiredState::Inactive => {
-            return Err(Error::conflict(format!(
-                "{name} is inactive. Start it first."
-            )));
-        }
         Action::Start => set_state(client, &name, DesiredState::Launched).await?,
         Action::Stop => set_state(client, &name, DesiredState::Loaded).await?,
         Action::Restart => {

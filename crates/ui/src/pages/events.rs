@@ -93,7 +93,9 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
     html! {
         (health(event).badge(&event.kind)) " "
         @if !event.unit.is_empty() { (unit_link(&event.unit)) }
-        @if event.count > 1 { " " (event.count) " times" }
+        @if event.count > 1 {
+            " " (event.count) @if !event.unit.is_empty() { " times" } @else if event.kind.starts_with("machine-") { " machines" } @else { " units" }
+        }
         @if !event.from_machine_id.is_empty() {
             " from " (machines.link(&event.from_machine_id))
             @if !event.machine_id.is_empty() { " to" }

@@ -1,5 +1,7 @@
 //! `/jobs`: the last run of each job, failures first.
 
+use std::collections::HashSet;
+
 use axum::Extension;
 use axum::extract::Query;
 use fleet::run::RunResult;
@@ -12,7 +14,7 @@ use crate::links::unit_link;
 use crate::machine_index::MachineIndex;
 use crate::page::{Page, Section};
 use crate::widgets::{Health, excerpt, table, time};
-use crate::{Visit, paging};
+use crate::{Visit, paging, unit_row};
 
 const PAGE_SIZE: usize = 100;
 
@@ -24,9 +26,22 @@ pub(crate) async fn get(
         tokio::try_join!(visit.client.runs(&[], 1), MachineIndex::read(&visit.client))?;
     latest.sort_by_key(|it| !it.run.result.is_failure());
     let (shown, pages) = paging::page(&latest, PAGE_SIZE, parameters.page, "/jobs");
+    let units = visit.client.unit_statuses().await?;
+    let has_run: HashSet<&str> = latest.iter().map(|it| it.unit.as_str()).collect();
+    let new = units
+        .iter()
+        .filter(|it| it.job && it.desired_state != "inactive" && !has_run.contains(&*it.name));
+    let new = unit_row::rows(new, visit.now);
     let body = html! {
         div.title { h1 { "Jobs" } p.muted { "The last run of each job" } }
         section { (runs(shown, &machines)) (pages) }
+        @if !new.is_empty() {
+            section {
+                h2 { "No run yet" }
+                (unit_row::table(&new[..new.len().min(PAGE_SIZE)], &machines, visit.now, ""))
+                (paging::more(new.len(), PAGE_SIZE, None))
+            }
+        }
     };
     Ok(Page::new(Section::Jobs, "Jobs", body))
 }

@@ -93,6 +93,7 @@ fn facts(machine: &MachineRow) -> Markup {
 fn describe_cordon(cordon: &Cordon) -> Markup {
     html! {
         "The machine gets no new units."
+        @if cordon.drain.is_some() { " Its units move to others; running jobs may end first." }
         @if cordon.grace > 0 { " Its units wait for " (format_time_span(cordon.grace)) " while it is down." }
         p.reason { (cordon.reason) }
     }

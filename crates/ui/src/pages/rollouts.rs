@@ -1,6 +1,7 @@
 //! `/rollouts`: the latest update of each service, those in progress first.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use axum::Extension;
 use axum::extract::Query;
@@ -32,12 +33,14 @@ pub(crate) async fn get(
     )?;
     rollouts.sort_by_key(|rollout| Reverse((is_active(rollout), rollout.time)));
     let (shown, pages) = paging::page(&rollouts, PAGE_SIZE, parameters.page, "/rollouts");
+    let units = visit.client.unit_summaries().await?;
+    let hashes: HashMap<&str, &str> = units.iter().map(|it| (&*it.name, &*it.hash)).collect();
     let body = html! {
         h1 { "Rollouts" }
         @if shown.is_empty() {
             section { p.muted { "No rollouts. " (command("apply", &["DIR"])) " starts one when the file of a running unit has changed." } }
         }
-        @for rollout in shown { section { (summary(rollout, &machines, visit.now)) (details(rollout, &machines)) } }
+        @for rollout in shown { section { (summary(rollout, &machines, visit.now)) (details(rollout, &hashes, &machines)) } }
         (pages)
     };
     Ok(Page::new(Section::Rollouts, "Rollouts", body))
@@ -92,14 +95,24 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
     }
 }
 
-fn details(rollout: &Rollout, machines: &MachineIndex) -> Markup {
+/// Lists the targets. `hashes` has the present version of each unit: one that is down is updated without a
+/// rollout.
+fn details(rollout: &Rollout, hashes: &HashMap<&str, &str>, machines: &MachineIndex) -> Markup {
     let mut targets = targets(rollout);
     targets.sort_by_key(|unit| (health(unit), natural_order(&unit.name)));
     let rows = targets.iter().take(LISTED).map(|unit| {
+        let state = match (unit.state.as_str(), hashes.get(&*unit.name)) {
+            (_, None) => Health::Idle.badge("destroyed"),
+            ("waiting", _) if rollout.failure.is_some() => Health::Idle.badge("untouched"),
+            ("updated", Some(hash)) if !is_active(rollout) && *hash != unit.to => {
+                html! { (Health::Idle.badge("replaced")) " with " (version(hash)) }
+            }
+            (state, _) => health(unit).badge(state),
+        };
         let versions = html! { (version(&unit.from)) " → " (version(&unit.to)) };
         [
             unit_link(&unit.name),
-            health(unit).badge(&unit.state),
+            state,
             machines.link(&unit.machine_id),
             versions,
         ]

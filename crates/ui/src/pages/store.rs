@@ -60,6 +60,7 @@ fn voters(status: &ClusterStatus) -> Markup {
     });
     html! {
         p { (status.describe(|id| machines.name(id).to_owned())) }
+        p.muted { "Run these commands on " (machines.name(&status.machine_id)) ", which serves this page." }
         (table(["Voter", "State", "Address"], rows, ""))
     }
 }

@@ -8,8 +8,8 @@ use axum::Extension;
 use axum::extract::{Path, Query};
 use client::Client;
 use fleet::resources::format_size;
-use fleet::run::MAX_RUNS;
-use fleet::text::duration;
+use fleet::run::{MAX_RUNS, RunResult};
+use fleet::text::{duration, shell_word};
 use fleet::v2::{UnitStatus, UnitVersion};
 use maud::{Markup, html};
 
@@ -65,6 +65,8 @@ pub(crate) async fn get(
         div {
             @if let Some(row) = rows.first().filter(|row| !row.reason.is_empty()) {
                 p #reason .notice.(row.health.class()) { (row.reason) }
+            } @else if let Some(last) = runs.first().filter(|last| last.run.result.is_failure()) {
+                p #reason .notice.bad { "Last run " (last.run.result.as_str()) ". " (last.run.message()) }
             }
             @if let Some(rollout) = rollout { section #rollout { (rollouts::summary(rollout, &unit.machines, *now)) } }
             @if !unit.unit.is_template() {
@@ -81,7 +83,16 @@ pub(crate) async fn get(
                 }
             }
             @if !runs.is_empty() {
-                section #runs { h2 { "Runs" } (jobs::runs(&runs[..runs.len().min(MAX_RUNS)], &unit.machines)) }
+                section #runs {
+                    h2 { "Runs" }
+                    (jobs::runs(&runs[..runs.len().min(MAX_RUNS)], &unit.machines))
+                    @if let Some(open) = runs.iter().find(|it| it.run.result == RunResult::Running) {
+                        p.muted {
+                            "To end the run, use " code.command { "systemctl stop -- " (shell_word(&open.unit)) }
+                            " on " (unit.machines.link(&open.machine_id)) "."
+                        }
+                    }
+                }
             }
         }
         section #journal {

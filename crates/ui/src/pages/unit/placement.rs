@@ -32,9 +32,9 @@ pub(super) fn explain(unit: &UnitView) -> Markup {
         .find(|fit| fit.machine_id == explanation.closest_machine_id);
     html! {
         dl {
-            (fact("Requirements", html! {
+            (fact("[X-Fleet]", html! {
                 @for line in &explanation.requirements { code { (line) } " " }
-                @if explanation.requirements.is_empty() { "none" }
+                @if explanation.requirements.is_empty() { "no options" }
             }))
             @if let Some(fit) = closest {
                 (fact("Remedy", html! { (unit.machines.link(&fit.machine_id)) ": " (fit.remedy()) }))

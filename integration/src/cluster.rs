@@ -178,7 +178,10 @@ impl Cluster {
     /// # Errors
     /// No machine runs.
     pub fn try_fleetctl(&self, line: &str) -> Result<Output> {
-        let script = format!("mkdir -p {UNIT_FILES} && cd {UNIT_FILES} && exec fleetctl {line}");
+        // a unit that never starts must fail its story, and not hang all tests
+        let script = format!(
+            "mkdir -p {UNIT_FILES} && cd {UNIT_FILES} && exec timeout --foreground 10m fleetctl {line}"
+        );
         self.fleetctl_machine()?.run(["sh", "-c", &script])
     }
 

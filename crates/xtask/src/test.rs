@@ -157,7 +157,7 @@ fn run_chaos(all: bool) -> Result<()> {
 const RELEASES: [&str; 3] = ["bullseye", "trixie", "forky"];
 
 /// The stories in which the version of systemd matters.
-const SYSTEMD_STORIES: &str = "activation:: readiness:: systemd_versions:: unit_lifecycle:: \
+const SYSTEMD_STORIES: &str = "activation:: jobs:: readiness:: systemd_versions:: unit_lifecycle:: \
                                fencing::a_fenced_unit_stops fencing::a_fenced_unit_cannot";
 
 /// Runs the stories: the tests on real machines.

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use integration::{CHROMIUM_OPTIONS, Cluster, Fleet, Machine};
+use integration::{CHROMIUM_OPTIONS, Cluster, Machine};
 
 use super::cpu::{cpu_time, resident_memory};
-use crate::build::{Profile, build_fleet};
 use crate::deps;
 
 /// Options of `cargo xtask bench idle`.
@@ -40,11 +39,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         return Ok(());
     }
     deps::ensure_browser()?;
-    let mut page = cluster.web_page(
-        &Fleet::from_folder(build_fleet(Profile::Release)?)?,
-        "alice",
-        "viewer",
-    )?;
+    let mut page = cluster.web_page(&super::programs()?, "alice", "viewer")?;
     for number in 0..options.browsers {
         let profile = cluster.lab.folder().join(format!("browser{number}"));
         let mut browser = cluster.lab.command("chromium");

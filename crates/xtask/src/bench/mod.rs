@@ -85,15 +85,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// Boots three machines with a release build of fleet. With `$FLOTILLA_PROFILE`, they get the programs
-/// that are already built in that profile.
+/// A release build of fleet, or the programs that are already built in `$FLOTILLA_PROFILE`.
+fn programs() -> Result<Fleet> {
+    match std::env::var_os("FLOTILLA_PROFILE") {
+        Some(_) => Fleet::built(),
+        None => Fleet::from_folder(build_fleet(Profile::Release)?),
+    }
+}
+
+/// Boots three machines.
 fn boot_cluster(options: &Options) -> Result<Cluster> {
     deps::ensure()?;
-    let fleet = match std::env::var_os("FLOTILLA_PROFILE") {
-        Some(_) => Fleet::built()?,
-        None => Fleet::from_folder(build_fleet(Profile::Release)?)?,
-    };
-    let fleet = options.conf.iter().fold(fleet, Fleet::conf);
+    let fleet = options.conf.iter().fold(programs()?, Fleet::conf);
     let backing = if options.etcd {
         Backing::Etcd
     } else {

@@ -1,11 +1,23 @@
 //! Events about this machine's units that have not been published yet.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fleet::UnitState;
 use fleet::event::{Event, EventKind, MAX_UNSUMMARIZED, UnitEventRecorder, summarize};
 use registry::{EventBatch, Membership};
 use unitfile::UnitName;
+
+/// Why the state of a unit has changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The state says all that is known.
+    InState,
+    /// The agent knows better than systemd.
+    Known(&'static str),
+    /// The unit has crashed, and the journal is being searched.
+    Pending,
+}
 
 /// Derives events from state changes, and keeps them until they are written.
 #[derive(Debug, Default)]
@@ -15,23 +27,34 @@ pub(crate) struct EventQueue {
     /// events.
     has_baseline: bool,
     events: Vec<Event>,
+    /// Failures whose cause is being read from the journal. The next state of the unit has it.
+    unexplained: BTreeMap<UnitName, Event>,
     /// A batch that may have been written: its outcome is unknown until [`EventQueue::written`].
     pending_batch: Option<EventBatch>,
 }
 
 impl EventQueue {
-    /// Records that the state of a unit has changed, with the reason if it is known.
-    pub(crate) fn record(
-        &mut self,
-        unit: &UnitName,
-        state: Option<&UnitState>,
-        reason: Option<&str>,
-    ) {
+    /// Records that the state of a unit has changed.
+    pub(crate) fn record(&mut self, unit: &UnitName, state: Option<&UnitState>, cause: Cause) {
         if !self.has_baseline {
             return self.recorder.set_baseline(unit, state);
         }
-        let events = self.recorder.record(unit, state, reason, time_of_day());
-        self.events.extend(events);
+        if let Some(mut failure) = self.unexplained.remove(unit) {
+            if let Some(state) = state.filter(|state| !state.crash.is_empty()) {
+                failure.reason = format!("{}: {}", failure.reason, state.crash);
+            }
+            self.events.push(failure);
+        }
+        let reason = match cause {
+            Cause::Known(reason) => Some(reason),
+            Cause::InState | Cause::Pending => None,
+        };
+        match self.recorder.record(unit, state, reason, time_of_day()) {
+            Some(event) if event.kind == EventKind::Failed && cause == Cause::Pending => {
+                self.unexplained.insert(unit.clone(), event);
+            }
+            event => self.events.extend(event),
+        }
         if self.events.len() > MAX_UNSUMMARIZED {
             // etcd has been unreachable for a while
             self.events = summarize(std::mem::take(&mut self.events));

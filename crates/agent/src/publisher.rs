@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 use unitfile::{UnitFile, UnitName};
 
-use crate::event_queue::EventQueue;
+use crate::event_queue::{Cause, EventQueue};
 use crate::failure::with_causes;
 use crate::runs::RunWriter;
 
@@ -86,19 +86,13 @@ impl Publisher {
         }
     }
 
-    /// Sets the state of a unit; none if the unit was removed. `reason` explains the change, if
-    /// that is known.
-    pub(crate) fn set_state(
-        &self,
-        name: &UnitName,
-        state: Option<UnitState>,
-        reason: Option<&str>,
-    ) {
+    /// Sets the state of a unit; none if the unit was removed.
+    pub(crate) fn set_state(&self, name: &UnitName, state: Option<UnitState>, cause: Cause) {
         let mut content = self.lock();
         if content.states.get(name) == state.as_ref() {
             return;
         }
-        content.events.record(name, state.as_ref(), reason);
+        content.events.record(name, state.as_ref(), cause);
         match state {
             Some(state) => content.states.insert(name.clone(), state),
             None => content.states.remove(name),

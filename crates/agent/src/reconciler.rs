@@ -119,9 +119,6 @@ impl<S: Systemd> Reconciler<S> {
         .await;
         reconciler.read_state_times(&status).await;
         reconciler.observe(status);
-        names
-            .iter()
-            .for_each(|name| reconciler.explain_failure(name));
         agent.publisher.end_baseline();
         reconciler.restart_dependents().await;
         reconciler.recover_fence();

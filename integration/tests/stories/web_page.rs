@@ -60,6 +60,7 @@ fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
     cluster.machine(&machine)?.write_file("/root/order", "")?;
     browser.sees("#journal", "sh: no table orders")?;
     browser.sees("h1", "failed")?;
+    browser.sees("#events", "failed (failed): crashed")?;
 
     browser.activate("Overview")?;
     browser.shows("#problems", &format!("failed web@1.service on {machine}"))?;

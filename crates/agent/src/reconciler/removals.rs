@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use registry::ScheduleWatch;
 use unitfile::UnitName;
 
+use crate::event_queue::Cause;
 use crate::failure::with_causes;
 use crate::lifecycle::Phase;
 use crate::publisher::Publisher;
@@ -69,7 +70,7 @@ pub(super) fn forget_removed_units(
         let is_needed =
             unit.operation.in_progress || unit.file.is_some() || assigned.contains_key(name);
         if !is_needed {
-            publisher.set_state(name, None, None);
+            publisher.set_state(name, None, Cause::InState);
         }
         is_needed
     });

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use unitfile::UnitName;
 
 use super::{Reconciler, crashes, endings};
+use crate::event_queue::Cause;
 use crate::failure::with_causes;
 use crate::unit::ManagedUnit;
 
@@ -50,9 +51,9 @@ impl<S: Systemd> Reconciler<S> {
         endings::read_endings(&mut self.units, systemd, files, &status).await;
         let mut any_changed = self.observe(status);
         for name in crashes::count_restarts(&mut self.units, self.agent.systemd(), &names).await {
+            self.explain_failure(&name);
             self.publish(&name);
         }
-        names.iter().for_each(|name| self.explain_failure(name));
         any_changed |= self.restart_dependents().await;
         self.next_status_check = Instant::now() + STATUS_INTERVAL;
         any_changed || may_find_missing_units
@@ -101,6 +102,7 @@ impl<S: Systemd> Reconciler<S> {
                 any_changed |= unit.observe(status);
             }
             self.count_failure(&name);
+            self.explain_failure(&name);
             let unit = self.units.get(&name);
             if !unit.is_some_and(ManagedUnit::is_down_during_operation) {
                 self.publish(&name);
@@ -175,8 +177,13 @@ impl<S: Systemd> Reconciler<S> {
             state.problem = self.agent.addresses.problem(name);
         }
         let is_down = !unit.is_some_and(ManagedUnit::is_up);
-        let reason = (is_down && self.agent.fence.is_stopped_by_timer(name))
-            .then_some("the machine's lease was not renewed in time (Fence=)");
-        self.agent.publisher.set_state(name, state, reason);
+        let cause = if is_down && self.agent.fence.is_stopped_by_timer(name) {
+            Cause::Known("the machine's lease was not renewed in time (Fence=)")
+        } else if unit.is_some_and(|unit| unit.crash_monitor.is_unexplained()) {
+            Cause::Pending
+        } else {
+            Cause::InState
+        };
+        self.agent.publisher.set_state(name, state, cause);
     }
 }

@@ -69,6 +69,11 @@ impl CrashMonitor {
         self.has_start_failed
     }
 
+    /// Whether the journal is being searched for the reason of a crash.
+    pub(crate) fn is_unexplained(&self) -> bool {
+        matches!(self.crash, Some(Crash::Unexplained))
+    }
+
     /// The reason of the crash is known. Ignored if the unit was started again meanwhile.
     pub(crate) fn explain(&mut self, reason: String) {
         if let Some(crash @ Crash::Unexplained) = &mut self.crash {

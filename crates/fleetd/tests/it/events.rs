@@ -137,7 +137,10 @@ async fn failure_event_has_the_reason() {
     a.systemd.crash(&UnitName::parse("bad.service").unwrap());
     wait_for_event(&a, "", "failed bad.service aaa").await;
     let last = parse(&a.get("/fleet/v2/events?lines=1").await.body);
-    assert_eq!(last.reason, "failed (failed)");
+    assert_eq!(
+        last.reason,
+        "failed (failed): crashed; the journal has no explanation"
+    );
 }
 
 /// A client that follows the events.

@@ -184,11 +184,17 @@ impl Overview<'_> {
     }
 
     fn unit(&self, unit: &UnitRow<'_>) -> Markup {
+        // only its run says why a job has failed that a timer has started
+        let mut runs = self.runs.iter().filter(|it| it.run.result.is_failure());
+        let reason = match runs.find(|it| it.unit == unit.name && it.machine_id == unit.machine) {
+            Some(last) if unit.reason.is_empty() => last.run.message(),
+            _ => unit.reason.to_owned(),
+        };
         html! {
             (unit.badge()) " " b { (unit_link(unit.name)) }
             @if !unit.machine.is_empty() { " on " (self.machines.link(unit.machine)) }
             " " (ago(unit.since, self.now))
-            p.reason { (excerpt(unit.reason)) }
+            p.reason { (excerpt(&reason)) }
         }
     }
 }

@@ -115,12 +115,13 @@ fn waiting_threads(per_processor: usize) -> usize {
 /// Lints all code, in a directory of its own: tests of systemd need cargo at the same time.
 fn check_lints() -> Result<()> {
     let directory = target_dir().join("lints");
-    let mut clippy = patient(cargo_program());
-    // a target with `test = false` is none of all targets
-    let targets = ["--all-targets", "--test", "machines"];
-    clippy.args(["clippy", "--workspace"]).args(targets);
-    clippy.arg("--target-dir");
-    run_in_workspace(clippy.arg(directory).args(["--", "-D", "warnings"]))
+    // a target with `test = false` is none of all targets, and cargo ignores `--test` beside them
+    for targets in ["--all-targets", "--test=machines"] {
+        let mut clippy = patient(cargo_program());
+        clippy.args(["clippy", "--workspace", targets, "--target-dir"]);
+        run_in_workspace(clippy.arg(&directory).args(["--", "-D", "warnings"]))?;
+    }
+    Ok(())
 }
 
 fn run_simulation(all: bool) -> Result<()> {

@@ -103,6 +103,8 @@ async fn request(
     };
     if let Some(previous) = &previous.rollout {
         rollout.continue_from(previous);
+        // updates that are under way continue, and would look like an excess of the new rollout
+        rollout.parallelism = rollout.parallelism.max(updates_in_progress(&rollout));
     }
     let files = BTreeMap::from([(hash, &file)]);
     registry
@@ -127,13 +129,16 @@ pub(crate) fn find_difference(cluster: &Cluster) -> Option<String> {
 /// Finds a rollout that changes more units at a time than it may.
 pub(crate) fn find_excess(cluster: &Cluster) -> Option<String> {
     let rollout = cluster.rollouts.get(SERVICE)?;
+    let is_excess = updates_in_progress(rollout) > rollout.parallelism;
+    is_excess.then(|| format!("too many units are updated at a time: {rollout:?}"))
+}
+
+fn updates_in_progress(rollout: &Rollout) -> u32 {
     let in_progress = [TargetState::Updating, TargetState::Restoring];
     let targets = rollout.targets.values();
-    let count = targets
-        .filter(|target| in_progress.contains(&target.state))
-        .count();
-    let is_excess = u64::try_from(count).unwrap_or(u64::MAX) > u64::from(rollout.parallelism);
-    is_excess.then(|| format!("too many units are updated at a time: {rollout:?}"))
+    targets
+        .map(|it| u32::from(in_progress.contains(&it.state)))
+        .sum()
 }
 
 fn unit_file(version: u64) -> UnitFile {

@@ -86,14 +86,6 @@ impl Fleet {
         &self.programs
     }
 
-    /// The same configuration with the programs in another directory.
-    pub(crate) fn with_programs(&self, programs: PathBuf) -> Fleet {
-        Fleet {
-            programs,
-            ..self.clone()
-        }
-    }
-
     pub(crate) fn program_files(&self) -> [PathBuf; 2] {
         ["fleetd", "fleetctl"].map(|program| self.programs.join(program))
     }

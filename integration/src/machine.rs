@@ -253,14 +253,21 @@ impl Machine {
     /// # Errors
     /// The programs are not built, or the script fails.
     pub fn install(&self, fleet: &Fleet) -> Result<()> {
+        // the script runs the programs on the host, so they are adapted to the machine afterwards
+        fleet.install(&self.root(), self.address())?;
         let programs = fleet.program_files();
         if self.release.can_run(&programs[0]) {
-            return fleet.install(&self.root(), self.address());
+            return Ok(());
         }
         let folder = self.folder.with_file_name("programs");
         release::bring_libraries(&programs, &folder, &self.root())?;
-        let fleet = fleet.with_programs(folder);
-        fleet.install(&self.root(), self.address())
+        for name in programs.iter().filter_map(|program| program.file_name()) {
+            let installed = self.root().join("usr/local/bin").join(name);
+            fs::remove_file(&installed)
+                .and_then(|()| fs::hard_link(folder.join(name), &installed))
+                .with_context(|| format!("replacing {}", installed.display()))?;
+        }
+        Ok(())
     }
 
     /// Replaces fleet on the running machine and restarts it. The cluster's units keep running.

@@ -109,8 +109,9 @@ async fn new_version_reaches_one_unit_after_the_other() {
         .collect();
     assert_eq!(commands, ["/bin/sleep 2d", "/bin/sleep 1d"]);
 
-    let returned = Instant::now();
     release(&a, "/bin/sleep 1d", ("UpdateSettleSec", "10")).await;
+    // not earlier: paused time leaps to the next timer while a request waits for its socket
+    let returned = Instant::now();
     cluster
         .wait_until("the units have the earlier version", |records| {
             let has_returned = records.units.values().all(|unit| unit.hash == first);

@@ -17,7 +17,12 @@ use support::TestCluster;
 use random::{cluster, config, incident, settled};
 
 /// Histories in which the two once disagreed. Each line is one round of changes.
-const HISTORIES: [&str; 8] = [
+const HISTORIES: [&str; 9] = [
+    "machine md; unit t@.service inactive OnFailure=w@5.service
+     unit b.service loaded OnFailure=t@%n.service
+     unit b.service loaded; lose-file b.service
+     metadata ma zone=1
+     unit w@.service inactive OnFailure=t@5.service",
     "machine md
      runs md c.service
      unit w@1.service loaded Conflicts=[a-c].service; unit c.service loaded MachineOf=w@*.service

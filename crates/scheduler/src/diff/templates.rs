@@ -54,6 +54,15 @@ impl Pass<'_> {
                 entry.name.template()
             });
         }
+        if !templates.is_empty() {
+            // `template_users` knows only the latest files, and machines have other ones of these units
+            let incomplete = cluster.units_missing_file.values().flatten();
+            let incomplete = incomplete.chain(&cluster.units_missing_record);
+            let others = incomplete.filter_map(|name| units.find(name.as_str()));
+            for unit in others.chain(self.snapshot.rollout_versions.keys().copied()) {
+                changed.extend(self.placements.machines_of(unit));
+            }
+        }
         let mut seen = BTreeSet::new();
         while let Some(template) = templates.pop() {
             let Some(users) = cluster.template_users.get(&template) else {

@@ -17,7 +17,10 @@ use support::TestCluster;
 use random::{cluster, config, incident, settled};
 
 /// Histories in which the two once disagreed. Each line is one round of changes.
-const HISTORIES: [&str; 9] = [
+const HISTORIES: [&str; 10] = [
+    "machine md; unit w@2.service launched
+     unit b.service launched; skips-if-exists md b.service
+     skips-if-exists md w@2.service",
     "machine md; unit t@.service inactive OnFailure=w@5.service
      unit b.service loaded OnFailure=t@%n.service
      unit b.service loaded; lose-file b.service

@@ -76,7 +76,11 @@ impl Pass<'_> {
                 _ => None,
             });
         let failed = self.rescheduled.iter().map(|&moved| (moved, ""));
-        for ((unit, machine), condition) in skipped.chain(failed) {
+        let mut attempts = Vec::from_iter(skipped.chain(failed));
+        // the order of keys depends on earlier plans
+        let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
+        attempts.sort_by_key(|&((unit, machine), _)| (&units[unit].name, &machines[machine].id));
+        for ((unit, machine), condition) in attempts {
             let unit = &self.snapshot.units[unit];
             if let Some(record) = &unit.record {
                 moved_units.insert(&unit.name);

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::cluster::UNIT_FILES;
 use crate::{Cluster, Fleet};
 
-/// Options for a Chromium in the lab. The lab needs root, as whom Chromium has no sandbox.
+/// Options for a Chromium in the lab. The lab runs as root, and the sandbox does not work for root.
 pub const CHROMIUM_OPTIONS: [&str; 8] = [
     "--headless",
     "--no-sandbox",

@@ -42,11 +42,10 @@ pub(crate) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::collections::BTreeMap;
     use std::time::Duration;
 
     use fleet::fence::Claim;
-    use fleet::{LostMachine, Machine, Protocols, Resources};
+    use fleet::{LostMachine, Machine};
     use unitfile::UnitName;
 
     use super::*;
@@ -60,19 +59,8 @@ mod tests {
         let (mut cluster, unit) = (Cluster::default(), UnitName::parse("db.service").unwrap());
         for name in registered.chars() {
             let machine = Machine {
-                id: id(name),
-                address: String::new(),
-                hostname: String::new(),
-                metadata: BTreeMap::new(),
-                version: String::new(),
-                boot_id: String::new(),
                 generation: 1,
-                leaving: false,
-                capacity: Resources::default(),
-                min_epoch: 0,
-                protocols: Protocols::SUPPORTED,
-                own_units: BTreeMap::new(),
-                networks: None,
+                ..Machine::new(id(name))
             };
             cluster.machines.insert(id(name), machine);
         }

@@ -26,6 +26,10 @@ use crate::fence::{Fence, claim_backoff, unaware_of_rollback};
 use crate::publisher::Publisher;
 use crate::task_result::TaskResult;
 
+mod problems;
+
+use problems::Problems;
+
 /// Pause between attempts to read the claims of an earlier agent.
 const READ_PAUSE: Duration = Duration::from_secs(5);
 /// Pause between two checks of a service that is about to add or remove its address.
@@ -42,6 +46,8 @@ pub(crate) struct NeededAddress {
     pub(crate) unit: UnitName,
     pub(crate) assignment: Option<Assignment>,
     pub(crate) start_first: bool,
+    /// Whether the unit is starting while its previous machine is expected to keep the address.
+    pub(crate) is_before_handover: bool,
 }
 
 pub(crate) type NeededAddresses = BTreeMap<IpAddr, NeededAddress>;
@@ -58,7 +64,7 @@ pub(crate) struct Addresses<S> {
     /// None until the agent has adopted the units.
     needed: watch::Sender<Option<NeededAddresses>>,
     granted: Mutex<BTreeMap<IpAddr, GrantedAddress>>,
-    problems: Mutex<BTreeMap<UnitName, String>>,
+    pub(crate) problems: Problems,
 }
 
 /// An address that this machine has claimed.
@@ -87,7 +93,7 @@ impl<S: Systemd> Addresses<S> {
             files: AddressFiles::new(directory),
             needed: watch::Sender::default(),
             granted: Mutex::default(),
-            problems: Mutex::default(),
+            problems: Problems::default(),
         }
     }
 
@@ -151,11 +157,6 @@ impl<S: Systemd> Addresses<S> {
             .collect()
     }
 
-    /// Returns why a unit does not have one of its addresses; empty if it has them.
-    pub(crate) fn problem(&self, unit: &UnitName) -> String {
-        self.problems().get(unit).cloned().unwrap_or_default()
-    }
-
     /// Gives this machine the addresses that its units need, and gives up all others. Never returns.
     pub(crate) async fn run(
         self: &Arc<Self>,
@@ -215,8 +216,14 @@ impl<S: Systemd> Addresses<S> {
             let membership = task.memberships.borrow_and_update().clone();
             self.write_need(&needed);
             let claimed = self.claim_address(&needed, &membership).await;
+            if matches!(claimed, Ok(Claimed::Held)) {
+                waiting_since = None;
+            }
             let event = async {
                 match claimed {
+                    Ok(Claimed::HeldBy(service, _)) if needed.is_before_handover => {
+                        membership.wait_until_unclaimed(&service).await;
+                    }
                     Ok(Claimed::Held) => self.serve_address(ip, &membership, &task.results).await,
                     Ok(Claimed::HeldBy(service, machine)) => {
                         let released = membership.wait_until_unclaimed(&service);
@@ -226,7 +233,8 @@ impl<S: Systemd> Addresses<S> {
                                 .await;
                             let problem =
                                 format!("machine {machine} may still have {ip} (Address=)");
-                            self.set_problem(&needed.unit, ip, problem, &task.results);
+                            self.problems
+                                .set(&needed, Failure::waiting(problem), &task.results);
                             std::future::pending::<()>().await;
                         };
                         tokio::select! {
@@ -235,7 +243,7 @@ impl<S: Systemd> Addresses<S> {
                         }
                     }
                     Err(failure) => {
-                        self.set_problem(&needed.unit, ip, failure.problem, &task.results);
+                        self.problems.set(&needed, failure, &task.results);
                         self.registry.back_off(&mut backoff).await;
                     }
                 }
@@ -246,6 +254,7 @@ impl<S: Systemd> Addresses<S> {
                 Ok(()) = task.memberships.changed() => {}
             }
         }
+        self.problems.clear(ip, &task.results);
         self.release_address(ip).await;
         ip
     }
@@ -337,7 +346,12 @@ impl<S: Systemd> Addresses<S> {
                 self.publisher.push_event(event.with_reason(address));
             }
             was_added = is_added;
-            self.set_problem(&granted.needed.unit, ip, problem, results);
+            if problem.is_empty() {
+                self.problems.clear(ip, results);
+            } else {
+                self.problems
+                    .set(&granted.needed, Failure::transient(problem), results);
+            }
             tokio::select! {
                 Ok(()) = renewals.changed() => {}
                 () = sleep(PROBLEM_CHECK_PAUSE), if !is_added => {}
@@ -410,43 +424,12 @@ impl<S: Systemd> Addresses<S> {
 
     /// Revokes the grant of an address and waits until the machine does not have the address.
     async fn revoke_address(&self, ip: IpAddr) {
-        let granted = self.granted().remove(&ip);
-        if let Some(granted) = granted {
-            self.problems().remove(&granted.needed.unit);
-        }
+        self.granted().remove(&ip);
         let files = &self.files;
         while !files.revoke(ip).unwrap_or(false) || !files.is_gone(ip) {
             sleep(CHECK_PAUSE).await;
         }
         files.forget(ip);
-    }
-
-    fn set_problem(
-        &self,
-        unit: &UnitName,
-        ip: IpAddr,
-        problem: String,
-        results: &mpsc::UnboundedSender<TaskResult>,
-    ) {
-        let mut problems = self.problems();
-        let known = problems.get(unit).map_or("", String::as_str);
-        if known == problem {
-            return;
-        }
-        if problem.is_empty() {
-            problems.remove(unit);
-        } else {
-            tracing::warn!(%unit, %ip, problem, "the unit does not have its address");
-            problems.insert(unit.clone(), problem);
-        }
-        drop(problems);
-        // the reconciler may have ended
-        let _ = results.send(TaskResult::AddressesChecked(unit.clone()));
-    }
-
-    fn problems(&self) -> MutexGuard<'_, BTreeMap<UnitName, String>> {
-        let problems = self.problems.lock();
-        problems.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -102,7 +102,8 @@ stories! {
         let active_on = cluster.wait_active("web.service")?;
         witness.wait_for_owner(&active_on)?;
         let machine = cluster.machine(&active_on)?;
-        machine.read(["ip", "address", "delete", "10.99.200.50/16", "dev", "host0"])?;
+        let delete = ["ip", "address", "delete", "10.99.200.50/16", "dev", "host0"];
+        wait_for("the address to be deleted", TTL * 4, || machine.read(delete))?;
         witness.wait_for_owner(&active_on)?;
 
         // fleetd is frozen
@@ -146,13 +147,13 @@ stories! {
     }
 }
 
-/// The new copy takes a second to start, and has no address until then.
+/// The new copy takes longer to start than a machine waits for an address without complaint.
 #[test]
 fn an_address_is_handed_over_when_the_new_copy_is_ready() -> Result<()> {
     run_story("address-handover-s", 3, Backing::EmbeddedStore, |cluster| {
         let witness = Witness::start(cluster, ADDRESS)?;
         let unit = "[Service]\nType=notify\nNotifyAccess=all\n\
-                    ExecStart=/bin/sh -c 'sleep 1; systemd-notify --ready; sleep infinity'\n\
+                    ExecStart=/bin/sh -c 'sleep 4; systemd-notify --ready; sleep infinity'\n\
                     [X-Fleet]\nMoveOrder=start-first\nAddress=10.99.200.50/16 host0\n";
         cluster.start("web.service", unit)?;
         let active_on = cluster.wait_active("web.service")?;

@@ -30,6 +30,7 @@ pub(super) fn needed(
                 unit: name.clone(),
                 assignment: schedule.assignments.get(name).cloned(),
                 start_first: unit_addresses.start_first,
+                is_before_handover: unit_addresses.start_first && unit.phase == Phase::Starting,
             });
         }
     }

@@ -174,7 +174,7 @@ impl<S: Systemd> Reconciler<S> {
         let state = unit.and_then(|unit| unit.report(assignment));
         let mut state = state.filter(is_reported);
         if let Some(state) = state.as_mut().filter(|state| state.problem.is_empty()) {
-            state.problem = self.agent.addresses.problem(name);
+            self.agent.addresses.problems.add_to(name, state);
         }
         let is_down = !unit.is_some_and(ManagedUnit::is_up);
         let cause = if is_down && self.agent.fence.is_stopped_by_timer(name) {

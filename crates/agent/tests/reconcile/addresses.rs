@@ -69,12 +69,31 @@ async fn address_is_granted_when_no_other_machine_has_it() {
         state.problem,
         "machine m2 may still have 192.0.2.50 (Address=)"
     );
+    assert!(state.starting, "a unit that waits has not failed");
     let asked = grant(&machine).unwrap();
     assert!(asked.until.is_zero());
     other.release(&service).await.unwrap();
     wait_for_grant(&machine).await;
     let solved = |state: &UnitState| state.problem.is_empty();
     machine.wait_for("web.service", solved).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn problem_of_an_address_ends_when_its_unit_is_stopped() {
+    let mut machine = machine().await;
+    let other = machine.join_other_machine().await;
+    let (service, web) = (unit(SERVICE), unit("web.service"));
+    let claim = other.claim_address(&service, &web, None, Duration::from_secs(1));
+    claim.await.unwrap();
+    machine.launch(&[("web.service", &with_address())]).await;
+    machine
+        .wait_for("web.service", |state| !state.problem.is_empty())
+        .await;
+    machine.load(&[("web.service", &with_address())]).await;
+    let state = machine
+        .wait_for("web.service", |state| state.problem.is_empty())
+        .await;
+    assert!(!state.starting);
 }
 
 #[tokio::test(start_paused = true)]

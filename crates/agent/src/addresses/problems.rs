@@ -1,0 +1,71 @@
+//! Why the units of this machine do not have their addresses.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use fleet::UnitState;
+use tokio::sync::mpsc::UnboundedSender;
+use unitfile::UnitName;
+
+use super::NeededAddress;
+use crate::failure::{Failure, FailureKind};
+use crate::task_result::TaskResult;
+
+/// The problem of each address that has one.
+#[derive(Debug, Default)]
+pub(crate) struct Problems(Mutex<BTreeMap<IpAddr, Problem>>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Problem {
+    unit: UnitName,
+    text: String,
+    /// Whether the unit counts as starting, and not as failed.
+    delays_start: bool,
+}
+
+impl Problems {
+    /// Adds the problem of a unit's first address that has one to the unit's state.
+    pub(crate) fn add_to(&self, unit: &UnitName, state: &mut UnitState) {
+        if let Some(problem) = self.lock().values().find(|it| it.unit == *unit) {
+            state.problem.clone_from(&problem.text);
+            state.starting |= problem.delays_start;
+        }
+    }
+
+    pub(super) fn set(
+        &self,
+        needed: &NeededAddress,
+        failure: Failure,
+        results: &UnboundedSender<TaskResult>,
+    ) {
+        let (unit, ip) = (&needed.unit, needed.address.ip());
+        let problem = Problem {
+            unit: unit.clone(),
+            text: failure.problem,
+            // with start-first, the previous machine keeps the address while the unit is starting
+            delays_start: failure.kind == FailureKind::Waiting && !needed.start_first,
+        };
+        let previous = self.lock().insert(ip, problem.clone());
+        if previous.as_ref() != Some(&problem) {
+            tracing::warn!(%unit, %ip, problem = problem.text, "the unit does not have its address");
+            publish(previous.into_iter().chain([problem]), results);
+        }
+    }
+
+    pub(super) fn clear(&self, ip: IpAddr, results: &UnboundedSender<TaskResult>) {
+        publish(self.lock().remove(&ip), results);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Problem>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Makes the reconciler publish the states of the units whose problems have changed.
+fn publish(changed: impl IntoIterator<Item = Problem>, results: &UnboundedSender<TaskResult>) {
+    for problem in changed {
+        // the reconciler may have ended
+        let _ = results.send(TaskResult::AddressesChecked(problem.unit));
+    }
+}

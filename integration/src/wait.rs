@@ -6,28 +6,34 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// The pause between two checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The limits of the pause between two checks.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(400);
 
 /// Calls `check` until it returns `Ok`, and returns that value.
 ///
 /// `check` returns `Err` with the current state while the condition is not met.
 ///
 /// # Errors
-/// The condition is not met in time; the message has `goal` and the last state.
+/// The condition is not met in time; the message has `what` and the last state.
 pub fn wait_for<T, Seen: Display>(
     what: &str,
     limit: Duration,
-    mut look: impl FnMut() -> Result<T, Seen>,
+    mut check: impl FnMut() -> Result<T, Seen>,
 ) -> Result<T> {
     let start = Instant::now();
     loop {
-        match look() {
+        let check_start = Instant::now();
+        match check() {
             Ok(found) => return Ok(found),
             Err(seen) if start.elapsed() >= limit => {
                 bail!("waited {limit:?} for {what}; seen last: {seen}")
             }
-            Err(_) => sleep(POLL_INTERVAL),
+            Err(_) => {
+                // checks that start programs would take the processors from the machines
+                let pause = (check_start.elapsed() * 10).min(start.elapsed() / 2);
+                sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE));
+            }
         }
     }
 }

@@ -118,7 +118,7 @@ fn check_lints() -> Result<()> {
     // a target with `test = false` is none of all targets, and cargo ignores `--test` beside them
     for targets in ["--all-targets", "--test=machines"] {
         let mut clippy = patient(cargo_program());
-        clippy.args(["clippy", "--workspace", targets, "--target-dir"]);
+        clippy.args(["clippy", "--quiet", "--workspace", targets, "--target-dir"]);
         run_in_workspace(clippy.arg(&directory).args(["--", "-D", "warnings"]))?;
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! What stories share: clusters, both kinds of store, and checks that units were not disturbed.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
@@ -55,8 +56,11 @@ pub(crate) fn run_story(
     story: fn(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     let mut cluster = cluster(&lab_name(name), machines, backing)?;
-    // the cause comes first: CI shows the beginning of a long error
-    story(&mut cluster).map_err(|error| anyhow!("on {backing}: {error:#}\n{}", cluster.logs()))
+    story(&mut cluster).map_err(|error| {
+        // the test harness would hold back `eprintln!` until all stories have ended
+        let _ = writeln!(std::io::stderr(), "{name}: {:.1000}", format!("{error:#}"));
+        anyhow!("on {backing}: {error:#}\n{}", cluster.logs())
+    })
 }
 
 /// Shortens the name of a story to a valid name of a lab: its beginning, a hash, and the letter of

@@ -30,8 +30,12 @@ def has_address(namespace):
 
 previous = None
 while True:
-    owners = [os.path.basename(it).rsplit(".", 1)[1] for it in namespaces if has_address(it)]
+    found = [it for it in namespaces if has_address(it)]
+    # the address may have moved while this process did not run: the first owner must still have it
+    if len(found) > 1 and not has_address(found[0]):
+        continue
+    owners = [os.path.basename(it).rsplit(".", 1)[1] for it in found]
     if owners != previous:
         print(f"{time.clock_gettime(time.CLOCK_BOOTTIME):.3f}", *owners, flush=True)
         previous = owners
-    time.sleep(0.0005)
+    time.sleep(0.002)

@@ -16,6 +16,9 @@ use unitfile::UnitName;
 
 use crate::end_reason::EndReason;
 
+/// After a restore, each fleetd must find the new store, restart and copy it, however short its lease is.
+pub(crate) const MIN_SETTLE_TIME: Duration = Duration::from_secs(9);
+
 /// The epoch that must begin; none if all machines follow their schedules.
 ///
 /// The epoch can be the current one: a machine also ignores its schedule if the record of the

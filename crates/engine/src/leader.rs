@@ -104,7 +104,7 @@ impl Leader<'_> {
     }
 
     async fn begin_epoch(&mut self, epoch: u64) -> Result<(), EndReason> {
-        let settle_time = self.membership.ttl;
+        let settle_time = self.membership.ttl.max(epoch::MIN_SETTLE_TIME);
         epoch::begin(
             self.registry,
             self.leadership,

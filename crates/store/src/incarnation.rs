@@ -43,7 +43,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before others are asked again by a member that waits to vote.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Maximum time for an answer about the other member itself.
+/// Maximum time for an answer. The next round of questions waits for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of members that are asked at the same time.
 const CONCURRENT_QUESTIONS: usize = 64;
@@ -299,11 +299,17 @@ impl Store {
                 let is_open = matches!(answer, Ok(Ok(_)));
                 return Answer::Left(NewCluster { address, is_open });
             }
-            Ordering::Equal if is_in_doubt => {}
+            // a member of this cluster without a leader would wait for one before it answers
+            Ordering::Equal
+                if is_in_doubt && (has_leader || other.cluster_id != own.cluster_id) => {}
             _ => return Answer::Known { has_leader },
         }
         let member_id = own.member_id;
-        match client.identify(IdentifyRequest { member_id }).await {
+        let question = client.identify(IdentifyRequest { member_id });
+        let Ok(answer) = timeout(ANSWER_TIMEOUT, question).await else {
+            return Answer::None;
+        };
+        match answer {
             Ok(answer) => {
                 let cluster = answer.into_inner();
                 let is_member = cluster.cluster_id == own.cluster_id && !cluster.is_removed;

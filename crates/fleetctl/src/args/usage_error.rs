@@ -124,11 +124,15 @@ fn similar_commands(error: &Error, parent: &Command) -> Option<String> {
         let mut commands = parent.get_subcommands();
         commands.any(|command| !command.is_hide_set() && command.get_name() == name)
     };
-    let names: Vec<&str> = suggested
+    let mut names: Vec<&str> = suggested
         .iter()
         .map(String::as_str)
         .filter(|name| is_visible(name))
         .collect();
+    let is_one_typo_away = |name: &&str| strsim::osa_distance(name, &unknown) == 1;
+    if names.iter().any(is_one_typo_away) {
+        names.retain(is_one_typo_away);
+    }
     (!names.is_empty()).then(|| names.join(" or "))
 }
 

@@ -32,7 +32,7 @@ pub(super) enum Health {
 pub(super) struct HealthMonitor {
     observations: BTreeMap<TargetId, Observation>,
     /// What was known about each updated target when it was healthy.
-    updated: BTreeMap<TargetId, UpdatedCopy>,
+    updated: BTreeMap<TargetId, UpdatedTarget>,
     /// The earliest time at which a target changes its health although no record changes.
     pub(super) check_at: Option<Duration>,
 }
@@ -45,7 +45,7 @@ struct Observation {
 }
 
 #[derive(Debug)]
-struct UpdatedCopy {
+struct UpdatedTarget {
     since: Duration,
     restarts: u32,
     crash: String,
@@ -113,7 +113,7 @@ impl HealthMonitor {
     ) -> Option<RolloutFailure> {
         let machine = machine_of(cluster, id)?;
         let state = cluster.unit_states.get(&id.unit)?.get(machine)?;
-        let known = self.updated.entry(id.clone()).or_insert(UpdatedCopy {
+        let known = self.updated.entry(id.clone()).or_insert(UpdatedTarget {
             since: now,
             restarts: state.restarts,
             crash: state.crash.clone(),

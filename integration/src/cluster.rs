@@ -64,7 +64,23 @@ impl Cluster {
             cluster.lab.start_etcd()?;
         }
         cluster.grow(count, fleet)?;
+        if backing == Backing::EmbeddedStore && count >= 3 {
+            cluster.wait_for_votes()?;
+        }
         Ok(cluster)
+    }
+
+    /// Waits until enough members of the embedded store vote for it to survive the loss of one.
+    ///
+    /// # Errors
+    /// The time limit is exceeded.
+    pub fn wait_for_votes(&self) -> Result<()> {
+        wait_for("the store to tolerate a failure", TIMEOUT, || {
+            match self.fleetctl("cluster status") {
+                Ok(status) if status.contains("may fail") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
     }
 
     /// Boots machines until there are `count`, and waits until all running ones have joined. Each

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: runs all checks in order and stops at the first that fails.
+//! `cargo xtask test`: runs all checks.
 
 use std::ffi::OsStr;
 use std::process::Command;
@@ -52,32 +52,50 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     step("format", || cargo("fmt --all -- --check"))?;
     // all steps build the whole workspace: for single packages, cargo would build the dependencies
     // again, with fewer features
-    step("tests", || run_tests(options.all))?;
+    step("build", || cargo("test --workspace --no-run --quiet"))?;
     let compute = || {
         step("lints", check_lints)?;
         step("simulation", || run_simulation(options.all))
     };
-    if options.no_lab {
-        compute()?;
-        println!("== tests on real machines: skipped (--no-lab)");
-    } else {
-        // machines mostly wait, which leaves the processors to others
-        std::thread::scope(|scope| {
-            let computed = scope.spawn(compute);
-            step("tests on real machines", || run_stories(options.all))?;
-            computed
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })?;
-        step("demo", demo::run_built)?;
-        step("chaos", || run_chaos(options.all))?;
-        if options.all {
-            step("packages", || package::run(&package::WITH_TESTS))?;
-        }
-    }
+    // tests mostly wait, which leaves the processors to others
+    both(compute, || run_all_tests(options))?;
     step("Vagrantfile", validate_vagrantfile)?;
     println!("== all checks passed after {:.0?}", start.elapsed());
     Ok(())
+}
+
+fn run_all_tests(&Options { all, no_lab }: &Options) -> Result<()> {
+    let tests = || step("tests", || run_tests(all));
+    if no_lab {
+        println!("== tests on real machines: skipped (--no-lab)");
+        return tests();
+    }
+    // machines use the host's /usr, which must not change while they run
+    step("programs for real machines", || prepare_labs(all))?;
+    let scripted = || {
+        step("demo", demo::run_built)?;
+        step("chaos", || run_chaos(all))
+    };
+    both(scripted, tests)?;
+    step("tests on real machines", || run_stories(all))?;
+    if all {
+        step("packages", || package::run(&package::WITH_TESTS))?;
+    }
+    Ok(())
+}
+
+/// Runs two checks at the same time.
+fn both(
+    first: impl FnOnce() -> Result<()> + Send,
+    second: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    std::thread::scope(|scope| {
+        let first = scope.spawn(first);
+        second()?;
+        first
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 fn step(name: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {
@@ -161,12 +179,7 @@ const RELEASES: [&str; 3] = ["bullseye", "trixie", "forky"];
 const SYSTEMD_STORIES: &str = "activation:: jobs:: readiness:: systemd_versions:: unit_lifecycle:: \
                                fencing::a_fenced_unit_stops fencing::a_fenced_unit_cannot";
 
-/// Runs the stories: the tests on real machines.
-///
-/// Most stories exist for both kinds of store. The short version runs them on the embedded store
-/// only; the tests of the registry always cover both. It also omits the stories that need a container
-/// engine or the previous release.
-fn run_stories(all: bool) -> Result<()> {
+fn prepare_labs(all: bool) -> Result<()> {
     let is_root = nix::unistd::geteuid().is_root();
     ensure!(
         is_root,
@@ -174,17 +187,28 @@ fn run_stories(all: bool) -> Result<()> {
     );
     deps::ensure_applications()?;
     deps::ensure_browser()?;
-    let skipped = if all {
+    if all {
         deps::ensure_container_engine()?;
         deps::ensure_releases()?;
         previous_release::build()?;
+    }
+    Ok(())
+}
+
+/// Runs the stories: the tests on real machines.
+///
+/// Most stories exist for both kinds of store. The short version runs them on the embedded store
+/// only; the tests of the registry always cover both. It also omits the stories that need a container
+/// engine or the previous release.
+fn run_stories(all: bool) -> Result<()> {
+    let skipped = if all {
         ""
     } else {
         "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster:: \
          --skip failover_examples::"
     };
-    // with more, leases of machines expire by mistake
-    let threads = waiting_threads(2);
+    // this many keep the processors busy
+    let threads = waiting_threads(4);
     let test = format!("test --workspace --test machines -- --test-threads {threads}");
     cargo(&format!("{test} {skipped}"))?;
     let releases = if all { &RELEASES[..] } else { &[] };

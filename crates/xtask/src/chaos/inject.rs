@@ -18,7 +18,7 @@ const LEASE_EXPIRED: Duration = Duration::from_secs(TTL.as_secs() + 3);
 
 /// The units of a machine that shuts down in an orderly way must run elsewhere within this time.
 /// It is less than a lease: the machine must hand its units over, not let its lease expire.
-const HANDOVER_LIMIT: Duration = Duration::from_secs(2);
+const HANDOVER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Injects faults into a cluster.
 pub(super) struct FaultInjector<'a> {

@@ -19,8 +19,10 @@ use crate::interfaces;
 const REPORT: &str = "report";
 /// Held while an address is added, and while its grant is revoked.
 const LOCK: &str = "lock";
-/// A lifetime ends this long before the grant: the kernel may delete an address a second late.
-const MARGIN: Duration = Duration::from_secs(1);
+/// A lifetime ends this long before the grant. The kernel may delete an address a second late, and
+/// other machines wait for a second after the grant. Lifetimes are whole seconds: with a margin of a
+/// full second, each would end two seconds early.
+const MARGIN: Duration = Duration::from_millis(800);
 
 /// The right of this machine to have an address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lifetime_ends_a_second_before_the_grant() {
+    fn lifetime_ends_before_the_grant() {
         let lifetime = |seconds: f64| {
             let grant = Grant {
                 address: "10.0.0.50/24".parse().unwrap(),
@@ -182,8 +184,8 @@ mod tests {
             };
             grant.lifetime()
         };
-        assert_eq!(lifetime(8.9), 7);
-        assert_eq!(lifetime(1.9), 0);
+        assert_eq!(lifetime(8.7), 7);
+        assert_eq!(lifetime(1.7), 0);
         assert_eq!(lifetime(0.0), 0);
     }
 

@@ -125,6 +125,9 @@ pub struct Machine {
     #[serde(deserialize_with = "valid_networks")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Option<Networks>,
+    /// Whether other members may end the lease early if the machine answers none of their probes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub early_expiry: bool,
 }
 
 impl Machine {
@@ -144,6 +147,7 @@ impl Machine {
             protocols: Protocols::SUPPORTED,
             own_units: BTreeMap::new(),
             networks: None,
+            early_expiry: false,
         }
     }
 }

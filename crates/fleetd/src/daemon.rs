@@ -19,8 +19,8 @@ use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
 use api::{Api, Credentials, EtcdProblems, Listener};
 use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
-use fleet::event::{Event, EventKind};
-use members::{ClusterHandle, ClusterPort, OwnAddress, follow_identity_records};
+use futures_util::FutureExt;
+use members::{ClusterHandle, ClusterPort, OwnAddress, detect_failures, follow_identity_records};
 use registry::{Membership, Registry};
 use systemd::{Systemd, Tools};
 use tokio::sync::{mpsc, watch};
@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
-use self::agent::run_agent;
+use self::agent::{release_stopped_units, run_agent};
 use self::engine::EngineRunner;
 use self::liveness::Liveness;
 use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
@@ -97,6 +97,7 @@ pub enum Shutdown {
 /// A running daemon.
 pub struct Daemon<S> {
     agent: Arc<Agent<S>>,
+    registry: Registry,
     registration: watch::Sender<Registration>,
     memberships: MembershipReceiver,
     engine_status: watch::Sender<::engine::Status>,
@@ -148,36 +149,39 @@ impl<S: Systemd> Daemon<S> {
         };
         let daemon = Daemon {
             agent,
-            registration: watch::Sender::new(Registration {
+            registration: watch::Sender::new(Registration::new(
                 machine,
-                ttl: config.agent_ttl,
-            }),
+                config.agent_ttl,
+                &registry,
+            )),
+            registry: registry.clone(),
             memberships: membership.subscribe(),
             engine_status: watch::Sender::default(),
             resign: CancellationToken::new(),
             components,
             liveness: Arc::new(liveness),
         };
-        let etcd_problems = daemon.start_etcd_monitor(&config, &registry);
-        let fence_agent = daemon.start_fencer(&config, &registry, cluster.as_ref());
+        let etcd_problems = daemon.start_etcd_monitor(&config);
+        let fence_agent = daemon.start_fencer(&config, cluster.as_ref());
         let api = daemon
-            .api(&config, &registry, tools, cluster.as_ref())
+            .api(&config, tools, cluster.as_ref())
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
         if let Some(cluster) = cluster {
+            daemon.start_failure_detector(cluster.cluster.clone());
             daemon.follow_identity_records(cluster);
         }
-        daemon.start_membership(&config, &registry, membership);
+        daemon.start_membership(&config, membership);
         daemon.start_agent();
-        daemon.start_engine(&config, &registry);
+        daemon.start_engine(&config);
         Ok(daemon)
     }
 
     /// Registers the machine again, with what has changed in the configuration.
-    pub fn reload(&self, machine: Machine, ttl: Duration) {
+    pub fn reload(&self, machine: Machine, agent_ttl: Option<Duration>) {
         self.registration
-            .send_replace(Registration { machine, ttl });
+            .send_replace(Registration::new(machine, agent_ttl, &self.registry));
     }
 
     /// Waits until this machine is a member of the cluster.
@@ -293,13 +297,7 @@ impl<S: Systemd> Daemon<S> {
         }
     }
 
-    fn api(
-        &self,
-        config: &Config,
-        registry: &Registry,
-        tools: Tools,
-        cluster: Option<&ClusterParts>,
-    ) -> Api {
+    fn api(&self, config: &Config, tools: Tools, cluster: Option<&ClusterParts>) -> Api {
         let machine_id = self.registration.borrow().machine.id.clone();
         let memberships = self.memberships.clone();
         let engine = self.engine_status.subscribe();
@@ -307,10 +305,10 @@ impl<S: Systemd> Daemon<S> {
             agent: self.agent.clone(),
             engine: self.engine_status.subscribe(),
             memberships: self.memberships.clone(),
-            registry: registry.clone(),
+            registry: self.registry.clone(),
         };
         Api::new(
-            registry.clone(),
+            self.registry.clone(),
             config.token_limit,
             move || memberships.borrow().is_some(),
             self.components.api.closing(),
@@ -334,16 +332,12 @@ impl<S: Systemd> Daemon<S> {
     }
 
     /// Watches over an external etcd. Returns what is wrong with it.
-    fn start_etcd_monitor(
-        &self,
-        config: &Config,
-        registry: &Registry,
-    ) -> watch::Receiver<EtcdProblems> {
+    fn start_etcd_monitor(&self, config: &Config) -> watch::Receiver<EtcdProblems> {
         let problems = Arc::new(watch::Sender::default());
         let receiver = problems.subscribe();
-        if registry.is_external() {
+        if self.registry.is_external() {
             let monitor = EtcdMonitor {
-                registry: registry.clone(),
+                registry: self.registry.clone(),
                 servers: config.etcd_servers.clone(),
                 retention: config.etcd_compaction_retention,
                 engine_status: self.engine_status.subscribe(),
@@ -377,12 +371,7 @@ impl<S: Systemd> Daemon<S> {
             });
     }
 
-    fn start_membership(
-        &self,
-        config: &Config,
-        registry: &Registry,
-        membership: watch::Sender<Option<Membership>>,
-    ) {
+    fn start_membership(&self, config: &Config, membership: watch::Sender<Option<Membership>>) {
         let (servers, remedy) = if config.embedded_store {
             (
                 "the embedded store".to_owned(),
@@ -395,7 +384,7 @@ impl<S: Systemd> Daemon<S> {
             )
         };
         let keeper = MembershipKeeper {
-            registry: registry.clone(),
+            registry: self.registry.clone(),
             servers,
             remedy,
             may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
@@ -406,6 +395,14 @@ impl<S: Systemd> Daemon<S> {
         self.components
             .membership
             .spawn_supervised("membership", move || keeper.clone().run());
+    }
+
+    fn start_failure_detector(&self, cluster: ClusterHandle) {
+        let registry = self.registry.clone();
+        let run = move || detect_failures(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("failure detector", run);
     }
 
     fn start_agent(&self) {
@@ -420,7 +417,6 @@ impl<S: Systemd> Daemon<S> {
     fn start_fencer(
         &self,
         config: &Config,
-        registry: &Registry,
         cluster: Option<&ClusterParts>,
     ) -> Option<Arc<FenceAgent>> {
         let (program, directory) = (
@@ -430,7 +426,7 @@ impl<S: Systemd> Daemon<S> {
         let cluster = cluster.map(|parts| parts.cluster.clone());
         let agent = Arc::new(FenceAgent::new(program, directory, cluster));
         let fencer = Fencer {
-            registry: registry.clone(),
+            registry: self.registry.clone(),
             memberships: self.memberships.clone(),
             agent: agent.clone(),
         };
@@ -439,14 +435,14 @@ impl<S: Systemd> Daemon<S> {
         Some(agent)
     }
 
-    fn start_engine(&self, config: &Config, registry: &Registry) {
+    fn start_engine(&self, config: &Config) {
         if config.disable_engine {
             // the text of fleet 1.0, which operators' alerts look for
             tracing::info!("Not starting engine; disable-engine is set");
             return;
         }
         let runner = EngineRunner {
-            registry: registry.clone(),
+            registry: self.registry.clone(),
             memberships: self.memberships.clone(),
             options: ::engine::Options {
                 reconcile_interval: config.engine_reconcile_interval,
@@ -458,39 +454,5 @@ impl<S: Systemd> Daemon<S> {
         self.components
             .engine
             .spawn_supervised("engine", move || runner.clone().run());
-    }
-}
-
-/// Deletes the states of units that have stopped, so that other machines may start them before the
-/// last one has stopped here.
-async fn release_stopped_units(
-    memberships: &MembershipReceiver,
-    mut stopped: mpsc::UnboundedReceiver<UnitName>,
-) {
-    while let Some(first) = stopped.recv().await {
-        let mut units = vec![first];
-        while let Ok(unit) = stopped.try_recv() {
-            units.push(unit);
-        }
-        // the machine may have joined again in the meantime
-        let Some(membership) = memberships.borrow().clone() else {
-            continue;
-        };
-        let events = units
-            .iter()
-            .map(|unit| {
-                Event::new(EventKind::Stopped)
-                    .for_unit(unit)
-                    .with_reason("its machine leaves the cluster")
-            })
-            .collect();
-        let event_batch = membership.event_batch(events);
-        let no_states: Vec<_> = units.into_iter().map(|unit| (unit, None)).collect();
-        let published = membership
-            .publish_with_events(&no_states, event_batch.as_ref())
-            .await;
-        if let Err(error) = published {
-            tracing::debug!(%error, "releasing units failed: they are released when the lease expires");
-        }
     }
 }

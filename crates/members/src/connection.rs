@@ -24,7 +24,7 @@ use tower::ServiceExt;
 
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_grpc_access, is_etcd_method};
-use super::{AddressBook, Caller, ClientLimits, CurrentAccessList, Denied, LimitReached};
+use super::{AddressBook, Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, probe};
 
 /// The HTTP versions that the port supports, as the TLS handshake names them.
 pub(super) const ALPN_PROTOCOLS: [&[u8]; 2] = [HTTP2, b"http/1.1"];
@@ -180,6 +180,11 @@ impl Connection {
             return exchange
                 .answer(machine, self.addresses.client, request)
                 .await;
+        }
+        if let Caller::Machine(_) = &caller
+            && let Some(machine) = request.uri().path().strip_prefix(probe::PATH)
+        {
+            return probe::answer(machine, &self.access_list, &self.known_addresses).await;
         }
         let Some(api) = self.services.api.get() else {
             return (StatusCode::SERVICE_UNAVAILABLE, "fleetd is starting\n").into_response();

@@ -20,6 +20,8 @@
 //! | `client_limits` | what one client may use at a time |
 //! | `memory` | returns unused memory to the operating system |
 //! | `member_request` | HTTP requests to other members |
+//! | `failure_detector` | notices a dead machine before its lease expires |
+//! | `probe` | whether a member's machine is on the network |
 //! | `pending` | limits connections without a certificate |
 //! | `publish` | writes this machine's part of the identity records |
 //! | `reissue` | gives this machine a certificate of the CA in restored records |
@@ -36,12 +38,14 @@ mod caller;
 mod client_limits;
 mod connection;
 mod connector;
+mod failure_detector;
 mod local_network;
 mod member_request;
 pub mod memory;
 mod own_address;
 mod pending;
 mod port;
+mod probe;
 mod publish;
 mod refresh;
 mod reissue;
@@ -58,6 +62,7 @@ pub use client_limits::{
 };
 pub use connection::{ConnectionAddresses, StoreServices};
 pub use connector::MemberConnector;
+pub use failure_detector::detect_failures;
 pub use local_network::first_address;
 pub use member_request::request_member;
 pub use own_address::{OwnAddress, is_local};

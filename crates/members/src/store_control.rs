@@ -9,6 +9,7 @@ use fleet::MachineId;
 use fleet::v2::StoreRole;
 use futures_util::future::BoxFuture;
 use store::NewCluster;
+use tokio::sync::watch;
 
 /// The replicated store, as the cluster API shows and controls it.
 ///
@@ -16,6 +17,9 @@ use store::NewCluster;
 pub trait StoreControl: Send + Sync {
     /// Describes the store. This works without a leader.
     fn status(&self) -> StoreStatus;
+
+    /// See [`store::Store::silent_members`]. The names are machine IDs.
+    fn silent_members(&self) -> watch::Receiver<Vec<String>>;
 
     /// Removes a member's copy from the store. Succeeds if there is none.
     fn remove_member<'a>(&'a self, id: &'a MachineId) -> BoxFuture<'a, anyhow::Result<()>>;

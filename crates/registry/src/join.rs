@@ -10,7 +10,7 @@
 //!   the configured lease time has changed, the registration moves to a new lease, and the old one
 //!   is revoked.
 //! - **Another boot**: either this machine was rebooted before its lease expired, or another
-//!   machine has the same id. A live owner renews its lease every third of its time. If less than a
+//!   machine has the same id. A live owner renews its lease every quarter of its time. If less than a
 //!   third remains, the owner is down: the registration moves to a new lease, and the old one is
 //!   revoked with everything attached to it. If the lease is renewed, or outlives its time, the
 //!   owner is alive: joining fails without having written anything. (Two renewals must be seen,

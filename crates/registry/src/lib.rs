@@ -26,6 +26,7 @@
 mod claims;
 mod commit;
 mod duplicates;
+mod early_expiry;
 mod epoch;
 mod error;
 mod events;

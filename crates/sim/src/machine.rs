@@ -102,7 +102,7 @@ impl SimMachine {
         let registry = Registry::from_channel(channel, KEY_PREFIX, REQUEST_TIMEOUT).await?;
         let parts = Parts {
             config: Config {
-                agent_ttl: self.ttl,
+                agent_ttl: Some(self.ttl),
                 ..Config::default()
             },
             machine: self.registration(),
@@ -179,7 +179,7 @@ impl SimMachine {
     /// Makes fleetd reload its configuration.
     pub(crate) fn reload_fleetd(&self) {
         if let Some(fleetd) = &self.fleetd {
-            fleetd.daemon.reload(self.registration(), self.ttl);
+            fleetd.daemon.reload(self.registration(), Some(self.ttl));
         }
     }
 

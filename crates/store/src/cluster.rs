@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::incarnation::latest_first;
@@ -132,6 +133,11 @@ impl Store {
             members: statuses,
             superseded_by: node.superseded_by.borrow().clone(),
         }
+    }
+
+    /// The names of the members that have missed several heartbeats. Empty unless this member leads.
+    pub fn silent_members(&self) -> watch::Receiver<Vec<String>> {
+        self.node.silent_members.subscribe()
     }
 
     /// Waits until the leader is another one than `previous`, and returns its name: `None` if there

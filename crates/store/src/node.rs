@@ -63,6 +63,8 @@ pub(crate) struct Node {
     pub(crate) roles: watch::Sender<ConfState>,
     /// What the leader has last told about the members.
     pub(crate) health: watch::Sender<Health>,
+    /// See [`Store::silent_members`](crate::Store::silent_members).
+    pub(crate) silent_members: watch::Sender<Vec<String>>,
     state: RwLock<State>,
     lease_queue: Mutex<LeaseQueue>,
     lease_calls: LeaseCalls,
@@ -238,6 +240,7 @@ impl Node {
             members: watch::Sender::new(Arc::new(crate::members::read(&state))),
             roles: watch::Sender::default(),
             health: watch::Sender::default(),
+            silent_members: watch::Sender::default(),
             state: RwLock::new(state),
             lease_queue: Mutex::new(lease_queue),
             lease_calls: LeaseCalls::default(),

@@ -35,7 +35,7 @@ fn busy_cluster(name: &str) -> Result<(Cluster, RunningUnits)> {
 }
 
 /// The machine that leads the store.
-fn leader(cluster: &Cluster) -> Result<&Machine> {
+pub(crate) fn leader(cluster: &Cluster) -> Result<&Machine> {
     wait_for("a leader", TIMEOUT, || {
         let status = cluster
             .fleetctl("cluster status --full")
@@ -70,13 +70,13 @@ fn short_interruptions_stop_no_unit_under_load() -> Result<()> {
     let (cluster, before) = busy_cluster("interrupted")?;
     for machine in cluster.lab.machines() {
         machine.cut()?;
-        sleep(Duration::from_secs(4));
+        sleep(Duration::from_secs(2));
         machine.heal()?;
         ensure_recovered(&cluster, machine, "cut", &before)?;
     }
     for machine in cluster.lab.machines() {
         machine.freeze("fleetd")?;
-        sleep(Duration::from_secs(3));
+        sleep(Duration::from_secs(2));
         machine.thaw("fleetd")?;
         ensure_recovered(&cluster, machine, "frozen", &before)?;
     }

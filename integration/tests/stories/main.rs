@@ -16,6 +16,7 @@ mod examples;
 mod external_etcd;
 mod failing_units;
 mod failover_examples;
+mod failure_detection;
 mod fencing;
 mod handover;
 mod isolated_machines;

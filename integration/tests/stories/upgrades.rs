@@ -26,7 +26,8 @@ fn machines_are_upgraded_one_after_the_other_on_etcd() -> Result<()> {
 }
 
 fn run(name: &str, backing: Backing) -> Result<()> {
-    let conf = |fleet: Fleet| fleet.conf("agent_ttl=5s").conf("verbosity=1");
+    // the releases have different defaults for `agent_ttl`
+    let conf = |fleet: Fleet| fleet.conf("verbosity=1");
     let previous = conf(Fleet::previous_release()?);
     let present = conf(Fleet::built()?);
     let cluster = Cluster::boot(Lab::unique(name)?, 3, backing, &previous)?;
@@ -40,6 +41,10 @@ fn upgrade_and_return(cluster: &Cluster, previous: &Fleet, present: &Fleet) -> R
         let name = machine.name();
         let pinned = format!("{SLEEP}[X-Fleet]\nMachineMetadata=name={name}\n");
         cluster.start(&format!("stays-{name}.service"), &pinned)?;
+        cluster.start(
+            &format!("fenced-{name}.service"),
+            &format!("{pinned}Fence=yes\n"),
+        )?;
     }
     let before = running_units(cluster)?;
     let mut first_upgraded = None;

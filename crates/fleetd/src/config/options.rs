@@ -122,8 +122,10 @@ options! {
     /// MachineMetadata=.
     metadata: BTreeMap<String, String> = metadata(""), RELOAD;
 
-    /// Time after which an unreachable machine is lost and its units move to other machines.
-    agent_ttl: Duration = ttl("9s"), RELOAD;
+    /// Time after which an unreachable machine is lost and its units move to other machines, for
+    /// example 30s. auto is 6s, or about 4s if two other members cannot reach the machine and it has
+    /// no addresses or fenced units. With an external etcd, auto is 9s.
+    agent_ttl: Option<Duration> = ttl("auto"), RELOAD;
 
     /// Fence agent that switches a lost machine off when a unit with Fence=yes waits for it, for
     /// example /usr/sbin/fence_ipmilan. Empty to wait until the machine must have stopped the unit.

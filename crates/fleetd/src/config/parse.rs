@@ -40,14 +40,18 @@ fn split_at_match(text: &str, matches: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(matches).unwrap_or(text.len()))
 }
 
-/// The time to live of a lease, which etcd counts in whole seconds.
-pub(super) fn ttl(text: &str) -> Result<Duration, String> {
-    let ttl = duration(text)
-        .ok_or_else(|| "expected a duration with a unit, such as 30s or 1m30s".to_owned())?;
+/// The time to live of a lease, which etcd counts in whole seconds; none for `auto`.
+pub(super) fn ttl(text: &str) -> Result<Option<Duration>, String> {
+    if text == "auto" {
+        return Ok(None);
+    }
+    let ttl = duration(text).ok_or_else(|| {
+        "expected a duration with a unit, such as 30s or 1m30s, or auto".to_owned()
+    })?;
     if ttl < Duration::from_secs(1) {
         return Err("must be at least 1s".into());
     }
-    Ok(ttl)
+    Ok(Some(ttl))
 }
 
 /// How long a history is kept; 0 for no limit.

@@ -1,4 +1,4 @@
-//! Runs the agent, from the machine's first membership on.
+//! Runs the agent, from the machine's first membership until it leaves.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use agent::{Agent, AgentError};
 use fleet::MachineId;
+use fleet::event::{Event, EventKind};
 use registry::Membership;
 use systemd::Systemd;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
+use unitfile::UnitName;
 
 use super::membership::{MembershipReceiver, membership_changed, next_membership};
 
@@ -59,5 +61,39 @@ async fn forward_memberships(
     loop {
         membership_changed(&mut memberships).await;
         latest.send_replace(next_membership(&mut memberships).await);
+    }
+}
+
+/// Deletes the states of units that have stopped, so that other machines may start them before the
+/// last one has stopped here.
+pub(super) async fn release_stopped_units(
+    memberships: &MembershipReceiver,
+    mut stopped: mpsc::UnboundedReceiver<UnitName>,
+) {
+    while let Some(first) = stopped.recv().await {
+        let mut units = vec![first];
+        while let Ok(unit) = stopped.try_recv() {
+            units.push(unit);
+        }
+        // the machine may have joined again in the meantime
+        let Some(membership) = memberships.borrow().clone() else {
+            continue;
+        };
+        let events = units
+            .iter()
+            .map(|unit| {
+                Event::new(EventKind::Stopped)
+                    .for_unit(unit)
+                    .with_reason("its machine leaves the cluster")
+            })
+            .collect();
+        let event_batch = membership.event_batch(events);
+        let no_states: Vec<_> = units.into_iter().map(|unit| (unit, None)).collect();
+        let published = membership
+            .publish_with_events(&no_states, event_batch.as_ref())
+            .await;
+        if let Err(error) = published {
+            tracing::debug!(%error, "releasing units failed: they are released when the lease expires");
+        }
     }
 }

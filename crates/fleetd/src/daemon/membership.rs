@@ -14,6 +14,12 @@ use tokio::time::sleep_until;
 
 use crate::notify;
 
+/// The lease for `agent_ttl=auto`. Addresses and fenced units must outlast the time between two
+/// renewals and two rounds of an election in the store.
+const TTL: Duration = Duration::from_secs(6);
+/// etcd takes longer to elect a leader, and a renewal may have to try several servers.
+const TTL_WITH_ETCD: Duration = Duration::from_secs(9);
+
 /// Delay before the second attempt to join. It grows with every further one.
 const MIN_JOIN_DELAY: Duration = Duration::from_millis(200);
 const MAX_JOIN_DELAY: Duration = Duration::from_secs(15);
@@ -31,6 +37,23 @@ pub(crate) struct Registration {
     pub(crate) machine: Machine,
     /// Time to live of the machine's lease.
     pub(crate) ttl: Duration,
+}
+
+impl Registration {
+    /// `agent_ttl` is none for `auto`. An operator who sets a time relies on all of it.
+    pub(crate) fn new(
+        mut machine: Machine,
+        agent_ttl: Option<Duration>,
+        registry: &Registry,
+    ) -> Self {
+        machine.early_expiry = agent_ttl.is_none();
+        let ttl = match agent_ttl {
+            Some(ttl) => ttl,
+            None if registry.is_external() => TTL_WITH_ETCD,
+            None => TTL,
+        };
+        Registration { machine, ttl }
+    }
 }
 
 /// Keeps the machine registered. When it stops, the lease stays until it expires.

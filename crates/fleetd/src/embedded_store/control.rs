@@ -13,6 +13,7 @@ use members::{StoreControl, StoreMember, StoreStatus};
 use store::{MemberStatus, NewCluster, Role, Store};
 use tokio::fs::File;
 use tokio::io::{AsyncWriteExt, BufWriter};
+use tokio::sync::watch;
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 
@@ -52,6 +53,10 @@ impl StoreControl for Control {
             removed_by: status.superseded_by,
             previous_records: self.previous_records.clone(),
         }
+    }
+
+    fn silent_members(&self) -> watch::Receiver<Vec<String>> {
+        self.store.silent_members()
     }
 
     fn remove_member<'a>(&'a self, id: &'a MachineId) -> BoxFuture<'a, anyhow::Result<()>> {

@@ -421,6 +421,23 @@ async fn members_tell_each_other_their_addresses() {
     assert_eq!(exchange(Some(&alice), "{}").await.status, 404);
 }
 
+#[tokio::test]
+async fn only_members_ask_for_probes_and_only_of_members() {
+    let member = TestMember::init().await;
+    let m2 = member.add_machine("m2").await;
+    let alice = member.add_user("alice", Role::Admin).await;
+    let probe = async |credentials: Option<&Credentials>| {
+        let stream = member
+            .connect(member.config(credentials, &[]))
+            .await
+            .unwrap();
+        http::send_on(stream, "POST /fleet/v2/cluster/probes/localhost", &[], b"").await
+    };
+    assert_eq!(probe(Some(&m2)).await.body, r#""unknown""#);
+    assert_eq!(probe(None).await.status, 401);
+    assert_eq!(probe(Some(&alice)).await.status, 404);
+}
+
 /// Streams end, too, when their certificate is revoked.
 #[tokio::test]
 async fn watch_of_a_removed_user_ends() {

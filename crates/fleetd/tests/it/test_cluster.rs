@@ -120,7 +120,7 @@ impl TestMachine {
         let member = self.member.as_ref();
         let parts = Parts {
             config: Config {
-                agent_ttl: TTL,
+                agent_ttl: Some(TTL),
                 brake_percent: self.brake_percent,
                 ..Config::default()
             },
@@ -150,7 +150,7 @@ impl TestMachine {
     /// Reloads fleetd with other metadata.
     pub(crate) fn reload(&self, metadata: &[(&str, &str)]) {
         let daemon = self.daemon.as_ref().unwrap();
-        daemon.reload(self.registration(metadata), TTL);
+        daemon.reload(self.registration(metadata), Some(TTL));
     }
 
     fn registration(&self, metadata: &[(&str, &str)]) -> Machine {

@@ -25,7 +25,42 @@ on_both!(
     machine_that_returns_keeps_its_claim,
     malformed_claim_excludes_other_machines,
     only_a_lost_machine_is_fenced_and_cannot_join_meanwhile,
+    lease_ends_early_only_without_claims,
 );
+
+async fn lease_ends_early_only_without_claims(server: Server) {
+    let registry = server.registry().await;
+    let m1 = fleet::Machine {
+        early_expiry: true,
+        ..join(&registry, "m1").await.machine
+    };
+    let read = async || {
+        registry
+            .snapshot(&[RecordKind::Machines, RecordKind::Claims])
+            .await
+            .unwrap()
+    };
+    let expire = async |cluster| registry.expire_early(&m1.id, &cluster).await.unwrap();
+    assert!(!expire(read().await).await, "it has not agreed");
+
+    registry.join(&m1, TTL).await.unwrap();
+    let before_restart = read().await;
+    let member = registry.join(&m1, TTL).await.unwrap();
+    assert!(!expire(before_restart).await);
+
+    let (_leader, db, hash) = assigned_to("m1", &member).await;
+    let before_claim = read().await;
+    claim_db(&member, hash, false).await;
+    assert!(!expire(before_claim).await && !expire(read().await).await);
+
+    member.release(&db).await.unwrap();
+    assert!(expire(read().await).await);
+    let left = registry
+        .snapshot(&[RecordKind::Machines, RecordKind::Leader])
+        .await
+        .unwrap();
+    assert!(left.machines.is_empty() && left.leader.is_none());
+}
 
 async fn one_machine_holds_a_claim(server: Server) {
     let registry = server.registry().await;

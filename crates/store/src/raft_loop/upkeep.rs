@@ -22,6 +22,8 @@ const OFFLINE_AFTER: Duration = Duration::from_secs(5);
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
 /// A leader is lost if nothing was heard from it for this time, which is ten heartbeats.
 const LEADER_SILENT: Duration = Duration::from_secs(2);
+/// A member is silent if the leader has not heard from it for this time, which is five heartbeats.
+const MEMBER_SILENT: Duration = Duration::from_secs(1);
 
 /// The clock, and when each member was heard from.
 pub(super) struct Upkeep {
@@ -101,6 +103,7 @@ impl RaftLoop {
         self.upkeep.next_tick = has_others.then(|| Instant::now() + TICK);
         self.upkeep.ticks += 1;
         self.drive(Input::Tick)?;
+        self.report_silent_members();
         if self.raft_node.leader().is_some() {
             let waiting = std::mem::take(&mut self.unproposed);
             self.propose(waiting)?;
@@ -126,6 +129,24 @@ impl RaftLoop {
             online.max_by_key(|id| self.raft_node.matched(*id))
         } else {
             None
+        }
+    }
+
+    /// A new leader reports all members that have not answered yet: its predecessor is among them.
+    fn report_silent_members(&self) {
+        let (own_id, now) = (self.node.member.identity.member_id, Instant::now());
+        let is_silent = |id: u64| {
+            let last = self.upkeep.last_heard.get(&id);
+            id != own_id && last.is_none_or(|last| now > *last + MEMBER_SILENT)
+        };
+        let mut names = Vec::new();
+        if self.raft_node.leads() {
+            let members = self.node.members.borrow();
+            let silent = members.values().filter(|member| is_silent(member.id));
+            names.extend(silent.map(|member| member.name.clone()));
+        }
+        if *self.node.silent_members.borrow() != names {
+            self.node.silent_members.send_replace(names);
         }
     }
 

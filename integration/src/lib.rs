@@ -23,6 +23,7 @@
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
+mod cargo;
 mod cgroup;
 mod cluster;
 pub mod conformance;
@@ -46,6 +47,7 @@ mod ssh;
 mod wait;
 mod web_page;
 
+pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use etcd::Etcd;
 pub use fleet::Fleet;

@@ -1,6 +1,6 @@
 //! Runs cargo and other programs in the workspace, with their output on this terminal.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -42,7 +42,7 @@ pub(crate) fn build_fleet(profile: Profile) -> Result<PathBuf> {
 /// # Errors
 /// cargo fails.
 pub(crate) fn cargo(arguments: &str) -> Result<()> {
-    run_in_workspace(&mut cargo_command(arguments))
+    cargo_with_env(arguments, &[])
 }
 
 /// Runs cargo with space-separated arguments and more environment variables.
@@ -50,18 +50,9 @@ pub(crate) fn cargo(arguments: &str) -> Result<()> {
 /// # Errors
 /// cargo fails.
 pub(crate) fn cargo_with_env(arguments: &str, variables: &[(&str, &OsStr)]) -> Result<()> {
-    run_in_workspace(cargo_command(arguments).envs(variables.iter().copied()))
-}
-
-fn cargo_command(arguments: &str) -> Command {
-    let mut command = Command::new(cargo_program());
+    let mut command = integration::cargo_command(&[]);
     command.args(arguments.split_ascii_whitespace());
-    command
-}
-
-/// The cargo that runs this program, else the one in the search path.
-pub(crate) fn cargo_program() -> OsString {
-    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+    run_in_workspace(command.envs(variables.iter().copied()))
 }
 
 /// Runs a program in the root directory of the workspace.
@@ -69,12 +60,14 @@ pub(crate) fn cargo_program() -> OsString {
 /// # Errors
 /// The program cannot be started or fails.
 pub(crate) fn run_in_workspace(command: &mut Command) -> Result<()> {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let line = Vec::from_iter(words.map(OsStr::to_string_lossy)).join(" ");
     let status = command
         .current_dir(workspace())
         .status()
-        .with_context(|| format!("running {command:?}"))?;
+        .with_context(|| format!("running {line}"))?;
     if !status.success() {
-        bail!("{command:?} failed ({status})");
+        bail!("{line} failed ({status})");
     }
     Ok(())
 }

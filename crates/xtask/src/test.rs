@@ -1,13 +1,12 @@
 //! `cargo xtask test`: runs all checks.
 
-use std::ffi::OsStr;
 use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::build::{cargo, cargo_program, cargo_with_env, run_in_workspace, target_dir};
+use crate::build::{cargo, cargo_with_env, run_in_workspace, target_dir};
 use crate::chaos::random_seed;
 use crate::{chaos, demo, deps, package, previous_release};
 
@@ -135,7 +134,7 @@ fn check_lints() -> Result<()> {
     let directory = target_dir().join("lints");
     // a target with `test = false` is none of all targets, and cargo ignores `--test` beside them
     for targets in ["--all-targets", "--test=machines"] {
-        let mut clippy = patient(cargo_program());
+        let mut clippy = integration::cargo_command(&["nice"]);
         clippy.args(["clippy", "--quiet", "--workspace", targets, "--target-dir"]);
         run_in_workspace(clippy.arg(&directory).args(["--", "-D", "warnings"]))?;
     }
@@ -145,15 +144,9 @@ fn check_lints() -> Result<()> {
 fn run_simulation(all: bool) -> Result<()> {
     let seeds = if all { SEEDS_WITH_ALL } else { SEEDS };
     let arguments = format!("seeds --seeds {seeds} --minutes 10");
-    let mut simulation = patient(target_dir().join("debug/sim"));
+    let mut simulation = Command::new("nice");
+    simulation.arg(target_dir().join("debug/sim"));
     run_in_workspace(simulation.args(arguments.split(' ')))
-}
-
-/// A program that leaves the processors to others.
-fn patient(program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new("nice");
-    command.args(["-n", "19"]).arg(program);
-    command
 }
 
 fn run_chaos(all: bool) -> Result<()> {

@@ -2,16 +2,13 @@
 //!
 //! The fake systemd that other tests use passes the same tests in every test run.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
-use integration::{Lab, Machine};
+use integration::{Lab, Machine, cargo_command};
 
 /// The test program that cargo builds from `tests/NAME.rs`. The arguments are those of `cargo xtask
 /// test`, which has built it already.
 fn test_program(name: &str) -> Result<Vec<u8>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut build = Command::new(cargo);
+    let mut build = cargo_command(&[]);
     build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     build.args(["test", "--workspace", "--no-run", "--message-format=json"]);
     let output = build.output().context("running cargo")?;

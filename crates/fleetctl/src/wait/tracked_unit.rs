@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fleet::Activity;
 use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::{ActiveState, Activity};
 use tokio::time::Instant;
 
 use super::goal::Goal;
@@ -215,6 +215,12 @@ impl TrackedUnit {
         match self.phase {
             Phase::Reached | Phase::ProbablyReached => true,
             Phase::Failed(_) => self.phase_since.elapsed() < POLLED_SETTLE_TIME,
+            // the machine checks that the service does not fail at once
+            Phase::InProgress(_) => current_state(&self.status).is_some_and(|state| {
+                state.starting
+                    && state.problem.is_empty()
+                    && state.active_state() == ActiveState::Active
+            }),
             _ => false,
         }
     }

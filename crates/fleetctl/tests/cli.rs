@@ -7,6 +7,7 @@
 
 mod support;
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -44,16 +45,23 @@ fn transcripts() {
 fn the_wait_ends_when_the_server_stays_unreachable() {
     let environment = TestEnvironment::new(ApiVersion::V2);
     environment.execute("machine 1f8dd9641d1b4f9d8c0b3b6a5e4f3a2b 10.99.0.11");
-    environment.write_file("never.service", "[Service]\nExecStart=/bin/never\n");
-    let fleetctl = environment
+    environment.write_file(
+        "never.service",
+        "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n",
+    );
+    let mut fleetctl = environment
         .command("fleetctl start never")
-        .stdout(Stdio::null())
+        .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    while !environment.take_requests().contains("PUT") {
-        std::thread::yield_now();
-    }
+    // the first output says that the unit was submitted
+    fleetctl
+        .stdout
+        .as_mut()
+        .unwrap()
+        .read_exact(&mut [0])
+        .unwrap();
     environment.stop_server();
     let output = fleetctl.wait_with_output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();

@@ -7,6 +7,7 @@
 //! other-cluster machine 1f8d... 10.99.0.11     adds a machine to a second cluster: API v1 at other.sock
 //! lost-machine {"machineID":"...", ...}        adds a lost machine, as API v2 returns it
 //! cordon aaaa {"reason":"...", ...}            cordons a machine, which need not exist
+//! crashing web.service                         makes a unit crash each second
 //! event {"kind":"leader-elected", ...}         adds an event
 //! journal {"machineID":"...", ...}             adds a line to the journals
 //! response simulate {...}                      sets the response of API v2 for a path
@@ -14,7 +15,7 @@
 //!                                              values: silent, short-streams, normal
 //! file hello.service                           writes a file; its lines follow, indented
 //!     [Service]
-//!     ExecStart=/bin/true
+//!     ExecStart=/bin/sleep 1d
 //! $ fleetctl start hello.service               runs a command in sh
 //! O| Unit hello.service inactive               its stdout
 //! E| ...                                       its stderr
@@ -28,10 +29,11 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use fleet::v1::Machine;
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
+use tokio::runtime::Handle;
+use tokio_util::sync::DropGuard;
 
+use super::cluster::start_runtime;
 use super::server::{ApiVersion, Behavior, ServerState, serve};
 
 /// The lines of a transcript, without the output of the commands.
@@ -95,19 +97,16 @@ pub(crate) struct TestEnvironment {
     server: Arc<ServerState>,
     /// A second cluster, with a server of fleet 1.0.
     other_server: Arc<ServerState>,
-    runtime: Runtime,
+    runtime: Handle,
+    running: DropGuard,
 }
 
 impl TestEnvironment {
     pub(crate) fn new(version: ApiVersion) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .unwrap();
-        let server = ServerState::new(version);
-        let other_server = ServerState::new(ApiVersion::V1);
+        let (runtime, running) = start_runtime();
+        let server = runtime.block_on(ServerState::new(version));
+        let other_server = runtime.block_on(ServerState::new(ApiVersion::V1));
         for (socket, state) in [("fleet.sock", &server), ("other.sock", &other_server)] {
             runtime.block_on(serve(&directory.path().join(socket), Arc::clone(state)));
         }
@@ -116,6 +115,7 @@ impl TestEnvironment {
             server,
             other_server,
             runtime,
+            running,
         }
     }
 
@@ -129,20 +129,20 @@ impl TestEnvironment {
     pub(crate) fn execute(&self, line: &str) -> String {
         let (directive, arguments) = line.split_once(' ').unwrap_or((line, ""));
         match directive {
-            "machine" => add_machine(&self.server, arguments),
+            "machine" => self
+                .runtime
+                .block_on(self.server.cluster.add_machine(arguments)),
             "other-cluster" => {
                 let machine = arguments.strip_prefix("machine ").unwrap();
-                add_machine(&self.other_server, machine);
+                self.runtime
+                    .block_on(self.other_server.cluster.add_machine(machine));
             }
             "lost-machine" => {
                 let machine = serde_json::from_str(arguments).unwrap();
                 self.server.lost_machines.lock().unwrap().push(machine);
             }
-            "cordon" => {
-                let (id, json) = arguments.split_once(' ').unwrap();
-                let cordon = serde_json::from_str(json).unwrap();
-                self.server.cluster.lock().unwrap().cordon(id, cordon);
-            }
+            "cordon" => self.runtime.block_on(self.server.cluster.cordon(arguments)),
+            "crashing" => self.server.cluster.keep_crashing(arguments, &self.runtime),
             "event" => {
                 let event = serde_json::from_str(arguments).unwrap();
                 self.server.events.lock().unwrap().push(event);
@@ -166,7 +166,7 @@ impl TestEnvironment {
     }
 
     /// The requests since the last call, one per line.
-    pub(crate) fn take_requests(&self) -> String {
+    fn take_requests(&self) -> String {
         let mut requests = self.server.requests.lock().unwrap();
         let lines = requests.drain(..).map(|request| format!("O| {request}\n"));
         lines.collect()
@@ -203,7 +203,7 @@ impl TestEnvironment {
 
     /// Stops the server.
     pub(crate) fn stop_server(self) {
-        self.runtime.shutdown_background();
+        drop(self.running);
     }
 
     /// Puts a mark before each line, and replaces the path of the directory by `HERE` and the version by
@@ -217,7 +217,13 @@ impl TestEnvironment {
             "" => format!("{mark}\n"),
             _ => format!("{mark} {line}\n"),
         };
-        text.lines().map(format_line).collect()
+        // machines finish in any order
+        let results = [" launched on ", " loaded on "];
+        let mut lines: Vec<&str> = text.lines().collect();
+        lines
+            .chunk_by_mut(|a, b| results.iter().any(|it| a.contains(it) && b.contains(it)))
+            .for_each(<[_]>::sort_unstable);
+        lines.into_iter().map(format_line).collect()
     }
 }
 
@@ -232,21 +238,4 @@ fn parse_behavior(text: &str) -> Behavior {
         "short-streams" => Behavior::ShortStreams,
         _ => panic!("unknown behavior in a transcript: {text}"),
     }
-}
-
-/// Adds a machine, given as `ID [ADDRESS [KEY=VALUE...]]`.
-fn add_machine(server: &ServerState, description: &str) {
-    let mut words = description.split(' ').map(str::to_owned);
-    let id = words.next().unwrap();
-    let primary_ip = words.next().unwrap_or_default();
-    let pairs: Vec<String> = words.collect();
-    let metadata = pairs.iter().filter_map(|pair| pair.split_once('='));
-    let machine = Machine {
-        id: id.clone(),
-        primary_ip,
-        metadata: metadata
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect(),
-    };
-    server.cluster.lock().unwrap().machines.insert(id, machine);
 }

@@ -70,11 +70,15 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Whether a machine may have an address or run a fenced unit.
+    pub fn has_claims(&self, machine: &MachineId) -> bool {
+        self.claims.values().any(|claim| claim.machine == *machine)
+    }
+
     /// Whether a machine's lease may end before its time. That of a machine with claims may not: it
     /// keeps its addresses and fenced units for as long as it believes in the lease.
     pub fn may_expire_early(&self, machine: &MachineId) -> bool {
-        let has_claims = self.claims.values().any(|claim| claim.machine == *machine);
-        !has_claims && self.machines.get(machine).is_some_and(|it| it.early_expiry)
+        !self.has_claims(machine) && self.machines.get(machine).is_some_and(|it| it.early_expiry)
     }
 
     /// Applies a record change to the snapshot.

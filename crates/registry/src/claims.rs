@@ -10,7 +10,7 @@ use fleet::{Assignment, MachineId};
 use unitfile::UnitName;
 
 use crate::records::{self, Claim};
-use crate::{Leadership, MemberError, Membership};
+use crate::{Leadership, MemberError, Membership, Registry};
 
 const CLAIMING: &str = "claiming a fenced unit";
 const RELEASING: &str = "releasing a fenced unit";
@@ -26,6 +26,14 @@ pub enum ClaimOutcome {
     NotAssigned,
     /// The claim with this key is malformed: any machine may be running the unit.
     Malformed(String),
+}
+
+impl Registry {
+    /// Returns the comparison that no existing claim was written after `revision`.
+    pub(crate) fn no_claim_since(&self, revision: i64) -> Compare {
+        let claims = self.keyspace.range::<Claim>();
+        Compare::mod_revision(claims.start, CompareOp::Less, revision + 1).with_range(claims.end)
+    }
 }
 
 impl Membership {

@@ -5,7 +5,6 @@ use etcd_client::{Compare, CompareOp, Txn};
 use fleet::{Cluster, Machine, MachineId};
 
 use crate::Registry;
-use crate::records::Claim;
 
 impl Registry {
     /// Deletes a machine's registration and revokes its lease. `cluster` has the machines and the
@@ -24,15 +23,13 @@ impl Registry {
         if !cluster.may_expire_early(machine) {
             return Ok(false);
         }
-        let is_unchanged =
-            |key: Vec<u8>| Compare::mod_revision(key, CompareOp::Less, cluster.revision + 1);
-        let claims = self.keyspace.range::<Claim>();
+        let key = self.machine_key(machine);
         // A revocation cannot have conditions. Without its registration, the machine can claim
         // nothing under this lease any more.
         let txn = Txn::new()
             .when([
-                is_unchanged(self.machine_key(machine).into()),
-                is_unchanged(claims.start).with_range(claims.end),
+                Compare::mod_revision(key, CompareOp::Less, cluster.revision + 1),
+                self.no_claim_since(cluster.revision),
             ])
             .and_then([
                 self.keyspace.get::<Machine>(machine),

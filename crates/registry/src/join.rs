@@ -8,7 +8,8 @@
 //!   while it runs. The new process continues with its *lease*, and thus with the unit states and
 //!   the leadership that are attached to it: the cluster does not notice a restart of fleetd. If
 //!   the configured lease time has changed, the registration moves to a new lease, and the old one
-//!   is revoked.
+//!   is revoked. A machine with claims keeps a longer lease: if it were cut off during the change,
+//!   its addresses and fenced units would outlast the shorter one.
 //! - **Another boot**: either this machine was rebooted before its lease expired, or another
 //!   machine has the same id. A live owner renews its lease every quarter of its time. If less than a
 //!   third remains, the owner is down: the registration moves to a new lease, and the old one is
@@ -91,7 +92,7 @@ impl Registry {
                             record: Box::new(owner.machine),
                         });
                     }
-                    OwnerStatus::Down => self.take_over(machine, ttl_seconds, &owner).await?,
+                    OwnerStatus::Down => self.take_over(machine, ttl_seconds, &owner, None).await?,
                     OwnerStatus::Changed => None,
                 },
             };
@@ -138,7 +139,7 @@ impl Registry {
     ) -> Result<Option<Membership>, Error> {
         let is_absent = self.is_unregistered(&machine.id);
         let membership = self
-            .write_on_new_lease(machine, ttl_seconds, is_absent)
+            .write_on_new_lease(machine, ttl_seconds, vec![is_absent])
             .await?;
         if membership.is_none() {
             self.wait_until_unlocked(&machine.id).await;
@@ -154,8 +155,22 @@ impl Registry {
         owner: &Owner,
     ) -> Result<Option<Membership>, Error> {
         let info = self.owner_lease_info(owner).await?;
-        if info.is_expired() || info.granted != ttl_seconds {
-            return self.take_over(machine, ttl_seconds, owner).await;
+        if info.is_expired() || info.granted < ttl_seconds {
+            return self.take_over(machine, ttl_seconds, owner, None).await;
+        }
+        if info.granted > ttl_seconds {
+            let claims = self.snapshot(&[RecordKind::Claims]).await?;
+            if !claims.has_claims(&machine.id) {
+                let guard = self.no_claim_since(claims.revision);
+                return self
+                    .take_over(machine, ttl_seconds, owner, Some(guard))
+                    .await;
+            }
+            tracing::warn!(
+                seconds = info.granted,
+                "addresses or fenced units depend on the longer lease: to apply agent_ttl, drain this \
+                 machine and reload fleetd, or reboot it"
+            );
         }
         let lease = Lease {
             id: owner.lease,
@@ -166,7 +181,7 @@ impl Registry {
             return Ok(None);
         }
         let written = self
-            .write_registration(machine, lease.id, self.is_unchanged(owner))
+            .write_registration(machine, lease.id, vec![self.is_unchanged(owner)])
             .await;
         let response = match written {
             // the lease has expired in the meantime
@@ -187,9 +202,11 @@ impl Registry {
         machine: &Machine,
         ttl_seconds: i64,
         owner: &Owner,
+        guard: Option<Compare>,
     ) -> Result<Option<Membership>, Error> {
+        let guards = guard.into_iter().chain([self.is_unchanged(owner)]);
         let membership = self
-            .write_on_new_lease(machine, ttl_seconds, self.is_unchanged(owner))
+            .write_on_new_lease(machine, ttl_seconds, guards.collect())
             .await?;
         if membership.is_some() && owner.lease != 0 {
             self.etcd.revoke_lease(owner.lease).await?;
@@ -234,11 +251,11 @@ impl Registry {
         &self,
         machine: &Machine,
         ttl_seconds: i64,
-        guard: Compare,
+        guards: Vec<Compare>,
     ) -> Result<Option<Membership>, Error> {
         let requested = Instant::now();
         let (id, ttl_seconds) = self.etcd.grant_lease(ttl_seconds).await?;
-        let response = self.write_registration(machine, id, guard).await?;
+        let response = self.write_registration(machine, id, guards).await?;
         let lease = Lease {
             id,
             ttl_seconds,
@@ -251,17 +268,17 @@ impl Registry {
         Ok(membership)
     }
 
-    /// Writes the registration if `guard` holds. Reads it in either case.
+    /// Writes the registration if all `guards` hold. Reads it in either case.
     async fn write_registration(
         &self,
         machine: &Machine,
         lease: i64,
-        guard: Compare,
+        guards: Vec<Compare>,
     ) -> Result<TxnResponse, Error> {
         let put = self.keyspace.put_on_lease(&machine.id, machine, lease);
         let read = self.keyspace.get::<Machine>(&machine.id);
         let txn = Txn::new()
-            .when([guard, self.is_unlocked(&machine.id)])
+            .when([guards, vec![self.is_unlocked(&machine.id)]].concat())
             .and_then([put, read.clone()])
             .or_else([read]);
         self.etcd.txn(JOINING, txn).await

@@ -26,7 +26,20 @@ on_both!(
     malformed_claim_excludes_other_machines,
     only_a_lost_machine_is_fenced_and_cannot_join_meanwhile,
     lease_ends_early_only_without_claims,
+    lease_is_shortened_only_without_claims,
 );
+
+async fn lease_is_shortened_only_without_claims(server: Server) {
+    let registry = server.registry().await;
+    let m1 = machine("m1", "boot-1");
+    let long = registry.join(&m1, TTL * 2).await.unwrap();
+    let (_leader, db, hash) = assigned_to("m1", &long).await;
+    claim_db(&long, hash, false).await;
+    let kept = registry.join(&m1, TTL).await.unwrap();
+    assert_eq!((kept.lease, kept.ttl), (long.lease, TTL * 2));
+    kept.release(&db).await.unwrap();
+    assert_eq!(registry.join(&m1, TTL).await.unwrap().ttl, TTL);
+}
 
 async fn lease_ends_early_only_without_claims(server: Server) {
     let registry = server.registry().await;

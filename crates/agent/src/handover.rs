@@ -21,8 +21,8 @@ pub(crate) async fn handover_states(
     machine: &MachineId,
     units: Vec<UnitName>,
 ) -> BTreeMap<UnitName, HandoverState> {
-    let cluster = match registry.placements(&units).await {
-        Ok(cluster) => cluster,
+    let cluster = match registry.unit_snapshot(&units).await {
+        Ok(snapshot) => snapshot.cluster,
         Err(error) => {
             tracing::debug!(error = %with_causes(&error), "cannot check handovers");
             return BTreeMap::new();

@@ -29,6 +29,14 @@ pub fn handover_state(cluster: &Cluster, unit: &str, old_machine: &MachineId) ->
     if target == old_machine {
         return HandoverState::NotReassigned;
     }
+    if record
+        .requirements
+        .as_ref()
+        .is_some_and(|it| !it.start_first)
+    {
+        // a new version without the option waits until the old machine has stopped the unit
+        return HandoverState::Complete;
+    }
     let states = cluster.unit_states.get(unit);
     match states.and_then(|states| states.get(target)) {
         Some(state) if state.hash == record.hash && has_started(state) => HandoverState::Complete,

@@ -51,6 +51,16 @@ async fn unit_without_start_first_is_stopped_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unit_is_stopped_if_its_new_version_does_not_start_first() {
+    let (mut machine, _other) = moving(&start_first()).await;
+    machine
+        .set_desired_state("web.service", SLEEP, DesiredState::Launched)
+        .await;
+    machine.wait_until_withdrawn("web.service").await;
+    assert!(!is_running(&machine));
+}
+
+#[tokio::test(start_paused = true)]
 async fn unit_runs_on_while_the_other_machine_fails_to_start_it() {
     let (mut machine, other) = moving(&start_first()).await;
     machine.publish_from(&other, "web.service", "failed").await;

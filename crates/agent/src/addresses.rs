@@ -222,6 +222,7 @@ impl<S: Systemd> Addresses<S> {
             let event = async {
                 match claimed {
                     Ok(Claimed::HeldBy(service, _)) if needed.is_before_handover => {
+                        self.problems.clear(ip, &task.results);
                         membership.wait_until_unclaimed(&service).await;
                     }
                     Ok(Claimed::Held) => self.serve_address(ip, &membership, &task.results).await,

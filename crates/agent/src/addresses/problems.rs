@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use fleet::UnitState;
+use fleet::{DesiredState, UnitState};
 use tokio::sync::mpsc::UnboundedSender;
 use unitfile::UnitName;
 
@@ -30,6 +30,10 @@ impl Problems {
         if let Some(problem) = self.lock().values().find(|it| it.unit == *unit) {
             state.problem.clone_from(&problem.text);
             state.starting |= problem.delays_start;
+            if problem.delays_start && !state.active_state().is_up() {
+                // as for every start that waits for another machine
+                state.current_state = DesiredState::Loaded;
+            }
         }
     }
 

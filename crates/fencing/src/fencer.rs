@@ -20,8 +20,8 @@ use crate::{FenceAgent, FenceError};
 
 /// Interval between two reads of the records while a lost machine has claims.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// `RestartSec=` of `fleet.service`.
-const RESTART_TIME: Duration = Duration::from_secs(1);
+/// Pause before each check whether a lost machine answers.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a lost machine has to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after the agent has failed for a machine.
@@ -97,10 +97,9 @@ impl Fencer {
     }
 
     async fn may_be_alive(&self, machine: &MachineId) -> bool {
-        // a fleetd that restarts refuses connections for a moment
-        sleep(RESTART_TIME).await;
+        sleep(PROBE_PAUSE).await;
         let responds = match &self.agent.cluster {
-            Some(cluster) => cluster.responds(machine, CONNECT_TIMEOUT).await,
+            Some(cluster) => cluster.is_powered_on(machine, CONNECT_TIMEOUT).await,
             None => false,
         };
         responds

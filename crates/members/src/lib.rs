@@ -99,6 +99,12 @@ pub struct ClusterHandle {
 }
 
 impl ClusterHandle {
+    /// Whether the kernel of another member answers within `limit`. Its fleetd need not work.
+    pub async fn is_powered_on(&self, id: &MachineId, limit: Duration) -> bool {
+        let probe = probe::probe(id, &self.access_list, self.connector.addresses());
+        tokio::time::timeout(limit, probe).await == Ok(probe::Reachability::Reachable)
+    }
+
     /// Whether the fleetd of another member accepts a connection within `limit`, at its published
     /// address or where it was found.
     pub async fn responds(&self, id: &MachineId, limit: Duration) -> bool {

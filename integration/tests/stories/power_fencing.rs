@@ -61,6 +61,10 @@ stories! {
         let forget = format!("forget --powered-off {}", first.id());
         ensure_failed_with(&cluster.try_fleetctl(&forget)?, "is not lost")?;
         ensure_failed_with(&cluster.try_fleetctl("fence test m2")?, "set fence_command")?;
+        if !cluster.lab.etcd().is_running() {
+            first.freeze("fleetd")?;
+            wait_for_output(cluster, &forget, "is not off")?;
+        }
         first.kill()?;
         wait_for_output(cluster, "why db.service", "forget --powered-off")?;
         wait_for_output(cluster, &forget, "forgotten")?;

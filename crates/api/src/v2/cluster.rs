@@ -18,7 +18,7 @@ use crate::error::ApiError;
 use crate::worker;
 
 /// Maximum time for a member to accept a connection. Clients wait for three seconds by default.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Api {
     /// Returns the cluster, or an error if this machine has no identity.

@@ -17,7 +17,7 @@ use http_body_util::Full;
 use members::{Caller, ClusterHandle, request_member};
 use registry::RecordKind;
 
-use super::cluster::responds;
+use super::cluster::CONNECT_TIMEOUT;
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::{Api, json};
@@ -55,9 +55,9 @@ pub(crate) async fn powered_off(
         return Err(ApiError::no_such_machine());
     }
     if let Some(cluster) = &api.cluster
-        && responds(cluster, &id).await
+        && cluster.is_powered_on(&id, CONNECT_TIMEOUT).await
     {
-        return Err(refusal("is not off: its fleetd accepts connections"));
+        return Err(refusal("is not off: it answers on the network"));
     }
     let author = if author.is_empty() {
         "an operator"
@@ -98,7 +98,10 @@ pub(crate) async fn test(
             None => test_here(api, id, is_live).await,
             Some(cluster) => match ask_member(cluster, &machine, id).await {
                 Ok(test) => (test.outcome, test.message),
-                Err(error) => (FenceOutcome::Failed, error.to_string()),
+                Err(error) => (
+                    FenceOutcome::Failed,
+                    format!("cannot ask its fleetd: {error}"),
+                ),
             },
         };
         FenceTest {

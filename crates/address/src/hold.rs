@@ -100,7 +100,7 @@ impl Holder {
                 None if self.started_at.elapsed() < UNWANTED_TIMEOUT => {}
                 None => {
                     return Err(io::Error::other(
-                        "fleetd does not run a unit with this address",
+                        "fleetd does not run a unit with this address; use \"fleetctl start\"",
                     ));
                 }
             }
@@ -132,7 +132,7 @@ impl Holder {
         let (ip, address) = (self.ip, &grant.address);
         let interface = interfaces::select(address)?;
         if interfaces::have(ip) && !self.report.added {
-            let problem = format!("{ip} is an address of this machine without a unit, too");
+            let problem = format!("{ip} is this machine's own address; choose an unused one");
             return Err(io::Error::other(problem));
         }
         if let Some(mac) = neighbours::find_user(ip, &interface).await? {

@@ -81,6 +81,7 @@ pub(crate) fn select(address: &UnitAddress) -> io::Result<Interface> {
                 address.network
             )),
         })?;
+    check_prefix(address, networks.get(name).map_or(&[], Vec::as_slice))?;
     let mut entries = usable_entries();
     let link = entries.find_map(|entry| {
         let link = entry.address.as_ref()?.as_link_addr().copied()?;
@@ -88,6 +89,22 @@ pub(crate) fn select(address: &UnitAddress) -> io::Result<Interface> {
     });
     let link = link.ok_or_else(|| io::Error::other(format!("{name} has no link-layer address")))?;
     Ok(Interface { link })
+}
+
+/// The kernel routes the whole network of an address to its interface. With too short a prefix, the
+/// machine would no longer reach the networks behind its router.
+fn check_prefix(address: &UnitAddress, of_interface: &[IpNetwork]) -> io::Result<()> {
+    let (ip, network) = (address.ip(), address.network);
+    let prefixes = of_interface
+        .iter()
+        .filter(|it| it.contains(ip))
+        .map(|it| it.prefix);
+    match prefixes.min() {
+        Some(prefix) if network.prefix < prefix => Err(io::Error::other(format!(
+            "{network} is larger than the network of this machine; use Address={ip}/{prefix}"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn networks_without(ip: IpAddr) -> Networks {
@@ -128,5 +145,22 @@ fn is_link_local(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::check_prefix;
+
+    #[test]
+    fn an_address_does_not_enlarge_the_network_of_its_interface() {
+        let check =
+            |text: &str| check_prefix(&text.parse().unwrap(), &["10.9.0.1/16".parse().unwrap()]);
+        for text in ["10.9.0.5/16", "10.9.0.5/32", "172.16.0.5/12 eth0"] {
+            assert!(check(text).is_ok(), "{text}");
+        }
+        let error = check("10.9.0.5/8").unwrap_err().to_string();
+        assert!(error.ends_with("use Address=10.9.0.5/16"), "{error}");
     }
 }

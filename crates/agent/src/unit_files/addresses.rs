@@ -92,7 +92,7 @@ impl UnitFiles {
         let service = format!(
             "# written by fleetd; gives this machine an address while a unit with Address= needs it\n\
              [Unit]\nDescription=Address %i of a fleet unit\nAfter=network.target\n\
-             StopWhenUnneeded=yes\nStartLimitIntervalSec=0\n\
+             StopWhenUnneeded=yes\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
              [Service]\nType=notify\nExecStart={program} hold-address {addresses} %i\n\
              TimeoutStartSec=infinity\nTimeoutStopSec=5\nOOMScoreAdjust=-900\n\
              CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n\

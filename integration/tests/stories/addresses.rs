@@ -226,6 +226,7 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
             "v6.service",
             "in use by the machine with the MAC address 02:99:00:00:00:01",
         )?;
+        why("v4.service", "This machine has reserved its address")?;
         address("delete")?;
         for (unit, address) in [("v4.service", ADDRESS), ("v6.service", "fd99::50")] {
             let active_on = cluster.wait_active(unit)?;
@@ -238,7 +239,14 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
             events.contains("10.99.200.50/16") && events.contains("fd99::50/64"),
             "{events}"
         );
-        Ok(())
+        let status = stderr_of(&cluster.try_fleetctl("status v4.service")?);
+        ensure!(
+            status.contains("This machine has its address 10.99.200.50/16"),
+            "{status}"
+        );
+        cluster.write_unit("twin.service", &format!("{unit}10.99.200.50/16\n"))?;
+        cluster.fleetctl("start --no-block twin.service")?;
+        why("twin.service", "v4.service also has Address=")
     })
 }
 

@@ -69,7 +69,20 @@ fn unit_addresses(cluster: &Cluster, unit: &Unit) -> Vec<UnitAddress> {
         .map(|address| {
             let service = address_service(address.ip());
             let claim = service.and_then(|service| cluster.claims.get(&service));
+            let has_address = |other: &&Unit| {
+                let mut addresses = other.requirements.iter().flat_map(|it| &it.addresses);
+                other.name != unit.name
+                    && other.desired == DesiredState::Launched
+                    && addresses.any(|it| it.ip() == address.ip())
+            };
+            let schedule = claim.and_then(|claim| cluster.schedule.get(&claim.machine));
+            let other = schedule
+                .into_iter()
+                .flatten()
+                .filter_map(|(name, _)| cluster.units.get(name))
+                .find(has_address);
             UnitAddress {
+                other_unit: other.map_or_else(String::new, |other| other.name.to_string()),
                 address: address.to_string(),
                 machine_id: claim.map_or_else(String::new, |claim| claim.machine.to_string()),
             }

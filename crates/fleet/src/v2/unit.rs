@@ -151,6 +151,9 @@ pub struct UnitAddress {
     /// The machine that may have the address; empty if none has.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
+    /// Another unit on that machine with the same address; empty if none is known.
+    #[serde(rename = "otherUnit", skip_serializing_if = "String::is_empty")]
+    pub other_unit: String,
 }
 
 /// The state of a unit on one machine.

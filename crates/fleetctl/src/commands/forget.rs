@@ -84,7 +84,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn find<'a>(lost: &'a [MachineSummary], text: &str) -> anyhow::Result<&'a str> {
     match machines::select(lost, text) {
         Err(error) if error.is::<NotFound>() => bail!(
-            "No lost machine matches {text:?}; \"fleetctl list-machines --fields=machine,state\" shows them"
+            "No lost machine matches {text:?}; \"fleetctl events --kind machine-lost\" shows them"
         ),
         found => Ok(&found?.machine_id),
     }

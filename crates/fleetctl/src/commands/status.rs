@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, ClientError, unit_file};
+use fleet::requirements::ADDRESS;
 use fleet::v2::UnitReport;
 use fleet::{glob, v1};
 
@@ -110,7 +111,19 @@ async fn show(
             first_failure = exit_code;
         }
     }
+    show_addresses(&cluster.client, unit).await;
     Ok(first_failure)
+}
+
+/// Says which machine has the addresses of a unit, which systemctl does not know.
+async fn show_addresses(client: &Client, unit: &v1::Unit) {
+    if unit.options.iter().any(|option| option.name == ADDRESS)
+        && let Ok(Some(explanation)) = client.explain(&unit.name).await
+    {
+        for address in &explanation.status.addresses {
+            output::eprint(&why::describe_address(address, &explanation.status, false));
+        }
+    }
 }
 
 /// Shows a unit on one machine: with the API, or over SSH if the server cannot ask the machine.

@@ -138,11 +138,15 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
 }
 
 /// Which machine has an address of the unit, if any.
-fn describe_address(address: &UnitAddress, status: &UnitStatus, full: bool) -> String {
+pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full: bool) -> String {
     let UnitAddress {
         address,
         machine_id,
+        other_unit,
     } = address;
+    if !other_unit.is_empty() {
+        return format!("{other_unit} also has Address={address}; stop one of the two units.\n");
+    }
     if machine_id.is_empty() {
         return format!("No machine has its address {address}.\n");
     }
@@ -151,7 +155,12 @@ fn describe_address(address: &UnitAddress, status: &UnitStatus, full: bool) -> S
     } else {
         format!("Machine {}", format::machine_id(machine_id, full))
     };
-    format!("{machine} has its address {address}.\n")
+    let state = status.states.iter().find(|it| it.machine_id == *machine_id);
+    if state.is_some_and(|it| it.problem.is_empty() && it.active_state().is_up()) {
+        format!("{machine} has its address {address}.\n")
+    } else {
+        format!("{machine} has reserved its address {address}.\n")
+    }
 }
 
 /// The states of systemd, and why the unit has failed or was restarted.

@@ -34,6 +34,7 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
                 "" => or_dash(""),
                 id => machine_id(id, full),
             },
+            row.addresses.join(","),
             usage::memory(&row),
             usage::cpu(&row),
             row.reason,
@@ -41,7 +42,7 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
     });
     terminal_table::print(
         &[
-            "UNIT", "STATE", "SINCE", "MACHINE", "MEMORY", "CPU", "REASON",
+            "UNIT", "STATE", "SINCE", "MACHINE", "ADDRESS", "MEMORY", "CPU", "REASON",
         ],
         rows.collect(),
     );

@@ -17,6 +17,8 @@ pub(super) struct Row {
     pub(super) since: u64,
     /// Why the unit is pending or has failed; empty if it is not known.
     pub(super) reason: String,
+    /// Its values of `Address=`, while it runs without a problem.
+    pub(super) addresses: Vec<String>,
     /// What the unit uses, if that was requested and it has processes.
     pub(super) usage: Option<UnitUsage>,
 }
@@ -28,6 +30,7 @@ impl From<v1::UnitState> for Row {
             activity: None,
             since: 0,
             reason: String::new(),
+            addresses: Vec::new(),
             usage: None,
         }
     }
@@ -51,6 +54,8 @@ impl Row {
     }
 
     fn on_machine(status: &UnitStatus, state: &MachineUnitState) -> Row {
+        let runs = state.problem.is_empty() && state.activity() == Activity::Running;
+        let addresses = status.addresses.iter().filter(|_| runs);
         Row {
             state: v1::UnitState {
                 hash: state.hash.clone(),
@@ -63,6 +68,7 @@ impl Row {
             activity: Some(state.activity()),
             since: state.since,
             reason: state.reason().to_owned(),
+            addresses: addresses.map(|it| it.address.clone()).collect(),
             usage: None,
         }
     }
@@ -80,6 +86,7 @@ impl Row {
             activity: None,
             since: 0,
             reason: status.pending_reason.clone(),
+            addresses: Vec::new(),
             usage: None,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fleet::MachineId;
 use fleet::handover::{HandoverState, handover_state};
-use registry::Registry;
+use registry::{RecordKind, Registry};
 use unitfile::UnitName;
 
 use crate::failure::with_causes;
@@ -33,4 +33,14 @@ pub(crate) async fn handover_states(
         (unit, state)
     };
     units.into_iter().map(state).collect()
+}
+
+/// Whether another machine leads, and has not recorded that `machine` leaves. It may be dead, and then
+/// leads until its lease ends.
+pub(crate) async fn is_leader_unaware(registry: &Registry, machine: &MachineId) -> bool {
+    let kinds = [RecordKind::Leader, RecordKind::LostMachines];
+    registry.snapshot(&kinds).await.is_ok_and(|cluster| {
+        !cluster.lost_machines.contains_key(machine)
+            && cluster.leader.is_some_and(|leader| leader != *machine)
+    })
 }

@@ -16,7 +16,7 @@ use unitfile::UnitName;
 use crate::agent::{Agent, AgentError};
 use crate::failure::Failure;
 use crate::file_batch::{FileBatch, FileChange};
-use crate::handover::{CHECK_INTERVAL, handover_states};
+use crate::handover::{CHECK_INTERVAL, handover_states, is_leader_unaware};
 use crate::jobs;
 
 /// Time for releasing the claim on a fenced unit that is down. If it is not released, it ends some
@@ -250,8 +250,8 @@ impl<S: Systemd> Agent<S> {
         results: UnboundedSender<StopResult>,
     ) {
         let started = Instant::now();
-        // counts only while etcd answers: otherwise the leader cannot decide anything
-        let mut etcd_answers_since = None;
+        // counts only while etcd answers and no dead leader keeps others from deciding
+        let mut decidable_since = None;
         let mut stops = FuturesUnordered::new();
         while !waiting.is_empty() || !stops.is_empty() {
             let units: Vec<UnitName> = waiting.iter().cloned().collect();
@@ -259,20 +259,22 @@ impl<S: Systemd> Agent<S> {
                 sleep(CHECK_INTERVAL).await;
                 let status = self.systemd.status(&units).await.unwrap_or_default();
                 let states = handover_states(&self.registry, machine, units.clone());
-                let states = timeout(HANDOVER_CHECK_TIMEOUT, states).await;
-                (states.unwrap_or_default(), status)
+                let answers =
+                    async { tokio::join!(states, is_leader_unaware(&self.registry, machine)) };
+                let answers = timeout(HANDOVER_CHECK_TIMEOUT, answers).await;
+                (answers.unwrap_or_default(), status)
             };
-            let (handover_states, status) = tokio::select! {
+            let ((handover_states, is_leader_unaware), status) = tokio::select! {
                 checked = check, if !waiting.is_empty() => checked,
                 Some(()) = stops.next() => continue,
             };
-            etcd_answers_since = if handover_states.is_empty() {
+            decidable_since = if handover_states.is_empty() || is_leader_unaware {
                 None
             } else {
-                etcd_answers_since.or_else(|| Some(Instant::now()))
+                decidable_since.or_else(|| Some(Instant::now()))
             };
             let is_timed_out = started.elapsed() > handover_timeout;
-            let is_not_reassigned = etcd_answers_since
+            let is_not_reassigned = decidable_since
                 .is_some_and(|since: Instant| since.elapsed() > REASSIGNMENT_TIMEOUT);
             // systemd stops the units itself if the machine shuts down
             let is_down = |unit: &UnitName| status.get(unit).is_some_and(|status| !status.is_up());

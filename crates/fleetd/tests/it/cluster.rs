@@ -143,3 +143,29 @@ async fn state_dump_is_one_line_of_json() {
     );
     assert!(state["Engine"]["LeadsForSeconds"].is_u64(), "{line}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leaving_machine_keeps_a_start_first_unit_until_a_dead_leader_is_replaced() {
+    let mut cluster = TestCluster::new().await;
+    let mut leader = cluster.add_machine("a").await;
+    cluster
+        .wait_until("a leads", |records| records.leader.is_some())
+        .await;
+    let (mut leaving, next) = (
+        cluster.add_machine("b").await,
+        cluster.add_machine("c").await,
+    );
+    leaving.reload(&[("disk", "ssd")]);
+    leaving
+        .launch(
+            "web.service",
+            "MachineMetadata=disk=ssd\nMoveOrder=start-first",
+        )
+        .await;
+    cluster.wait_until_active("web.service", &leaving.id).await;
+    next.reload(&[("disk", "ssd")]);
+
+    leader.stop(Shutdown::KeepUnits).await;
+    leaving.stop(Shutdown::HandOver).await;
+    assert!(next.runs("web.service") && !leaving.runs("web.service"));
+}

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Child;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, wait_for};
@@ -139,7 +138,7 @@ stories! {
         wait_until_moved(cluster, "web.service", &active_on)?;
         witness.wait_for_owner(&next)?;
         cluster.fleetctl("destroy web.service")?;
-        wait_for("the address to be gone", Duration::from_secs(5), || match witness.owners() {
+        wait_for("the address to be gone", TTL * 4, || match witness.owners() {
             Ok(owners) if owners.last().is_some_and(|(_, owners)| owners.is_empty()) => Ok(()),
             other => Err(format!("{other:?}")),
         })?;

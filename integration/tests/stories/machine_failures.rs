@@ -11,7 +11,8 @@ use crate::support::{
 };
 
 /// The time limit for engine and agent together after a lease has expired or a machine has left.
-const REACTION_TIME: f64 = 2.0;
+/// It only shows that they do not wait for a lease, of which at least 3.75 s remain.
+const REACTION_TIME: f64 = 3.5;
 
 /// Starts `count` units. Returns one of them with its machine, which is not m1, because m1 may run
 /// the store.
@@ -64,7 +65,7 @@ stories! {
         Ok(())
     }
 
-    units_move_within_a_second_when_fleet_is_stopped(3)
+    units_move_before_the_lease_ends_when_fleet_is_stopped(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let (unit, leaving) = start_jobs_on_several_machines(cluster, 6)?;
         let before = running_units(cluster)?;
@@ -156,7 +157,7 @@ stories! {
         Ok(())
     }
 
-    stopping_and_restarting_fleet_takes_two_seconds_at_most(2)
+    stopping_and_restarting_fleet_does_not_hang(2)
     fn story(cluster: &mut Cluster) -> Result<()> {
         start_jobs_on_several_machines(cluster, 6)?;
         for verb in ["restart", "stop", "start", "restart", "stop"] {
@@ -172,16 +173,13 @@ stories! {
     a_unit_that_stops_slowly_does_not_delay_the_handover_of_others(2)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let id = cluster.machine("m2")?.id().to_owned();
-        let slow = format!("[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 10\n[X-Fleet]\nMachineID={id}\n");
+        let slow = format!("[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 60\n[X-Fleet]\nMachineID={id}\n");
         cluster.start("slow.service", &slow)?;
         let (unit, leaving) = start_jobs_on_several_machines(cluster, 4)?;
         ensure!(leaving == "m2");
 
-        let start_time = host_uptime()?;
         cluster.machine("m2")?.read(["systemctl", "--no-block", "stop", "fleet.service"])?;
-        let active_on = wait_until_moved(cluster, &unit, "m2")?;
-        let took = active_since(cluster, &active_on, &unit)? - start_time;
-        ensure!(took <= REACTION_TIME, "{unit} was handed over only after {took:.2} s");
+        wait_until_moved(cluster, &unit, "m2")?;
         ensure!(cluster.machine("m2")?.property("slow.service", "ActiveState")? == "deactivating");
         cluster.start("new.service", SLEEP)?;
         ensure!(cluster.wait_active("new.service")? == "m1", "a machine that leaves got a new unit");

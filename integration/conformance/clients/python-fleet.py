@@ -35,7 +35,7 @@ def states():
 
 unit.set_desired_state("launched")
 wait_for("the unit runs", lambda: [s["systemdActiveState"] for s in states()] == ["active"])
-assert client.get_unit("python.service").currentState == "launched"
+wait_for("the unit is launched", lambda: client.get_unit("python.service").currentState == "launched")
 assert not list(client.list_unit_states(machine_id="nosuch"))
 
 client.set_unit_desired_state("python.service", "loaded")

@@ -11,7 +11,7 @@
 //! A machine that has not noticed yet that the records were restored counts as absent: what the records
 //! say about its units is as old as they are.
 //!
-//! Units without a record are left alone: see [`Cluster::orphans`].
+//! Units without a record keep running: see [`Cluster::orphans`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +47,16 @@ pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
             && Some(target) != machine
             && !keeps_target(unit, machine, returned.contains(target))
         {
+            recovery
+                .changes
+                .push(delete_placement(cluster, &unit.name, target));
+        }
+    }
+    // a backup may have the placement of a unit that was just destroyed, and runs elsewhere by now
+    for (unit, target) in &cluster.targets {
+        let states = cluster.unit_states.get(unit);
+        let is_there = states.is_some_and(|states| states.contains_key(target));
+        if !cluster.units.contains_key(unit) && returned.contains(target) && !is_there {
             recovery
                 .changes
                 .push(delete_placement(cluster, unit, target));
@@ -117,21 +127,19 @@ fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRe
     record
 }
 
-fn delete_placement(cluster: &Cluster, unit: &Unit, target: &MachineId) -> Change {
+fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> Change {
     let assignments = cluster.schedule.get(target);
-    let is_assigned = assignments.is_some_and(|units| units.contains_key(&unit.name));
+    let is_assigned = assignments.is_some_and(|units| units.contains_key(unit));
     if is_assigned && !cluster.machines.contains_key(target) {
         Change::Unassign {
-            unit: unit.name.clone(),
+            unit: unit.clone(),
             machine: target.clone(),
             reason: EvictionReason::NotDesired,
             clear_target: true,
             order_removal: true,
         }
     } else {
-        Change::ClearTarget {
-            unit: unit.name.clone(),
-        }
+        Change::ClearTarget { unit: unit.clone() }
     }
 }
 

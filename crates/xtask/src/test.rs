@@ -200,8 +200,8 @@ fn run_stories(all: bool) -> Result<()> {
         "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster:: \
          --skip failover_examples::"
     };
-    // this many keep the processors busy
-    let threads = waiting_threads(4);
+    // more would saturate the processors, and save little time
+    let threads = waiting_threads(3);
     let test = format!("test --workspace --test machines -- --test-threads {threads}");
     cargo(&format!("{test} {skipped}"))?;
     let releases = if all { &RELEASES[..] } else { &[] };

@@ -7,7 +7,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use integration::{Backing, Cluster, Fleet, Lab};
+use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 
 /// A service that runs until it is stopped.
 pub(crate) const SLEEP: &str = "[Service]\nExecStart=/bin/sleep infinity\n";
@@ -126,10 +126,18 @@ pub(crate) type RunningUnits = BTreeMap<String, (String, String)>;
 
 /// The units that fleet lists, with their main processes as systemd reports them.
 pub(crate) fn running_units(cluster: &Cluster) -> Result<RunningUnits> {
+    // after a power cut, fleet lists the states of the previous boot until its lease ends
+    wait_for("fleet and systemd to agree", TTL * 12, || {
+        listed_units(cluster).map_err(|error| format!("{error:#}"))
+    })
+}
+
+fn listed_units(cluster: &Cluster) -> Result<RunningUnits> {
     let rows = cluster.units()?;
     rows.into_iter()
         .map(|row| {
             let pid = cluster.machine(&row.machine)?.main_pid(&row.unit)?;
+            ensure!(row.sub != "running" || pid != "0", "no process: {row:?}");
             Ok((row.unit, (row.machine, pid)))
         })
         .collect()

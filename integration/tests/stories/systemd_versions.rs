@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Cluster, wait_for};
+use integration::{Backing, Cluster, wait_for};
 
-use crate::support::{SLEEP, stories};
+use crate::support::{SLEEP, run_story, stories};
 
 /// Fails to start without the right value of its credential.
 const READER: &str = "[Service]\nLoadCredential=api.key\nExecStart=/bin/sh -c \
     'test \"$(cat $CREDENTIALS_DIRECTORY/api.key)\" = secret && exec sleep infinity'\n";
 
-stories! {
-    credentials_reach_their_units_and_do_not_disturb_others(1)
-    fn story(cluster: &mut Cluster) -> Result<()> {
+#[test]
+fn credentials_reach_their_units_and_do_not_disturb_others() -> Result<()> {
+    run_story("credstore-s", 1, Backing::EmbeddedStore, |cluster| {
         let machine = cluster.machine("m1")?;
         machine.write_file("/root/api.key", "secret")?;
         cluster.fleetctl("credential set api.key /root/api.key")?;
@@ -24,9 +24,13 @@ stories! {
         // since version 254, a directory in a credential store prevents this start
         let import = "[Service]\nType=oneshot\nImportCredential=*\nExecStart=/bin/true\n";
         machine.write_file("/etc/systemd/system/import.service", import)?;
-        machine.read(["systemctl", "start", "import.service"]).map(drop)
-    }
+        machine
+            .read(["systemctl", "start", "import.service"])
+            .map(drop)
+    })
+}
 
+stories! {
     an_install_section_makes_no_other_unit_outdated(1)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.start("web.service", &format!("{SLEEP}[Install]\nWantedBy=multi-user.target\n"))?;

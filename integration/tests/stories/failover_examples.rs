@@ -157,6 +157,8 @@ fn the_examples_answer_at_their_addresses_after_each_fault() -> Result<()> {
                 .spawn()?;
             deploy(cluster)?;
             fail_over(cluster, "power", Machine::kill, Machine::boot)?;
+            // as if kv-primary.service had been killed there: the next write must reach this copy, too
+            expect(cluster, "redis-cli -h 10.99.0.11 replicaof no one", "OK")?;
             fail_over(cluster, "cable", Machine::cut, Machine::heal)?;
             fail_over(
                 cluster,

@@ -4,6 +4,12 @@ export REDISCLI_AUTH
 
 case $1 in
 serve)
+    # kv-primary.service may be killed before it has made this copy a replica again
+    while sleep 2; do
+        if redis-cli role | grep -qx master && [ ! -e /run/kv-primary ]; then
+            redis-cli replicaof $PRIMARY
+        fi
+    done &
     # on standard input, because every user can read the arguments of a process
     exec redis-server - <<END
 supervised systemd

@@ -13,7 +13,7 @@ use crate::{chaos, demo, deps, package, previous_release};
 /// Options of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Also run the long checks, about an hour: both stores, docker, more simulation and chaos
+    /// Also run the long checks, about two hours: both stores, docker, more simulation and chaos
     #[arg(long)]
     all: bool,
     /// Skip the tests on real machines, which need root

@@ -160,6 +160,15 @@ fn lose_power(progress: &Progress, cluster: &Cluster) -> Result<()> {
         }
     })?;
     progress.fleetctl(cluster, "list-units")?;
+    // the store reports a member as offline some seconds after its units have moved
+    wait_for(
+        "the store to miss the machine",
+        Duration::from_secs(60),
+        || match cluster.fleetctl("cluster status") {
+            Ok(status) if status.contains("No failure tolerated") => Ok(()),
+            other => Err(format!("{other:?}")),
+        },
+    )?;
     progress.fleetctl(cluster, "cluster status")
 }
 

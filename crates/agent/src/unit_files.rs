@@ -51,6 +51,20 @@ pub struct Directories {
     pub addresses: PathBuf,
 }
 
+impl Directories {
+    /// Puts all of them into one directory, for a machine that is simulated.
+    pub fn in_directory(root: &Path) -> Self {
+        Directories {
+            units: root.join("units"),
+            records: root.join("records"),
+            marks: root.join("marks"),
+            runtime_units: root.join("runtime"),
+            credentials: root.join("credentials"),
+            addresses: root.join("addresses"),
+        }
+    }
+}
+
 impl Default for Directories {
     fn default() -> Self {
         Directories {

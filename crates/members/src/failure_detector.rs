@@ -1,8 +1,8 @@
 //! Notices a dead machine before its lease expires.
 //!
 //! The store's leader suspects a member that misses its heartbeats. It [probes](super::probe) the
-//! machine, and asks other members to do the same. If nobody gets an answer, it ends the machine's
-//! lease. In every doubtful case it does nothing, and the lease decides.
+//! machine, and asks other members to do the same. If all probes fail, the leader ends the
+//! machine's lease. Otherwise the lease lasts its full time.
 
 use std::convert::Infallible;
 

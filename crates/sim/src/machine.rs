@@ -212,14 +212,7 @@ impl SimMachine {
     }
 
     fn directories(&self) -> Directories {
-        Directories {
-            units: self.disk.join("units"),
-            records: self.disk.join("records"),
-            marks: self.disk.join("marks"),
-            runtime_units: self.disk.join("runtime"),
-            credentials: self.disk.join("credentials"),
-            addresses: self.disk.join("addresses"),
-        }
+        Directories::in_directory(&self.disk)
     }
 
     fn registration(&self) -> Machine {

@@ -9,14 +9,7 @@ struct TestFiles {
 
 fn test_files() -> TestFiles {
     let directory = tempfile::tempdir().unwrap();
-    let directories = Directories {
-        units: directory.path().join("units"),
-        records: directory.path().join("records"),
-        marks: directory.path().join("marks"),
-        runtime_units: directory.path().join("runtime"),
-        credentials: directory.path().join("credentials"),
-        addresses: directory.path().join("addresses"),
-    };
+    let directories = Directories::in_directory(directory.path());
     TestFiles {
         files: UnitFiles::open(directories, true).unwrap(),
         _directory: directory,

@@ -20,6 +20,17 @@ async fn machine() -> TestMachine {
     machine
 }
 
+/// Launches `web.service` while another machine has claimed its address.
+async fn launch_with_claimed_address() -> (TestMachine, registry::Membership) {
+    let mut machine = machine().await;
+    let other = machine.join_other_machine().await;
+    let (service, web) = (unit(SERVICE), unit("web.service"));
+    let claim = other.claim_address(&service, &web, None, Duration::from_secs(1));
+    claim.await.unwrap();
+    machine.launch(&[("web.service", &with_address())]).await;
+    (machine, other)
+}
+
 fn grant(machine: &TestMachine) -> Option<Grant> {
     let files = AddressFiles::new(&machine.directories.addresses);
     files.read_grant("192.0.2.50".parse().unwrap())
@@ -57,12 +68,7 @@ async fn address_is_claimed_and_granted_while_its_unit_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn address_is_granted_when_no_other_machine_has_it() {
-    let mut machine = machine().await;
-    let other = machine.join_other_machine().await;
-    let (service, web) = (unit(SERVICE), unit("web.service"));
-    let claim = other.claim_address(&service, &web, None, Duration::from_secs(1));
-    claim.await.unwrap();
-    machine.launch(&[("web.service", &with_address())]).await;
+    let (mut machine, other) = launch_with_claimed_address().await;
     let problem = |state: &UnitState| !state.problem.is_empty();
     let state = machine.wait_for("web.service", problem).await;
     assert_eq!(
@@ -72,7 +78,7 @@ async fn address_is_granted_when_no_other_machine_has_it() {
     assert!(state.starting, "a unit that waits has not failed");
     let asked = grant(&machine).unwrap();
     assert!(asked.until.is_zero());
-    other.release(&service).await.unwrap();
+    other.release(&unit(SERVICE)).await.unwrap();
     wait_for_grant(&machine).await;
     let solved = |state: &UnitState| state.problem.is_empty();
     machine.wait_for("web.service", solved).await;
@@ -80,12 +86,7 @@ async fn address_is_granted_when_no_other_machine_has_it() {
 
 #[tokio::test(start_paused = true)]
 async fn problem_of_an_address_ends_when_its_unit_is_stopped() {
-    let mut machine = machine().await;
-    let other = machine.join_other_machine().await;
-    let (service, web) = (unit(SERVICE), unit("web.service"));
-    let claim = other.claim_address(&service, &web, None, Duration::from_secs(1));
-    claim.await.unwrap();
-    machine.launch(&[("web.service", &with_address())]).await;
+    let (mut machine, _other) = launch_with_claimed_address().await;
     machine
         .wait_for("web.service", |state| !state.problem.is_empty())
         .await;

@@ -107,14 +107,7 @@ impl TestCluster {
             registry: connect(&self.store).await,
             systemd: FakeSystemd::boot(&root.join("units")),
             tools: Tools::in_directory(&root),
-            directories: Directories {
-                units: root.join("units"),
-                records: root.join("records"),
-                marks: root.join("marks"),
-                runtime_units: root.join("runtime"),
-                credentials: root.join("credentials"),
-                addresses: root.join("addresses"),
-            },
+            directories: Directories::in_directory(&root),
             listeners: Vec::new(),
         };
         let daemon = Daemon::start(parts).await.unwrap();

@@ -152,14 +152,7 @@ impl Member {
             ..Machine::new(MachineId::parse(&format!("{number:032x}")).expect("a machine id"))
         };
         let membership = registry.join(&machine, TTL).await.expect("a membership");
-        let directories = Directories {
-            units: root.join("units"),
-            records: root.join("records"),
-            marks: root.join("marks"),
-            runtime_units: root.join("runtime"),
-            credentials: root.join("credentials"),
-            addresses: root.join("addresses"),
-        };
+        let directories = Directories::in_directory(&root);
         let systemd = FakeSystemd::boot(&directories.units);
         let agent = Agent::new(registry, systemd, directories, None)
             .await

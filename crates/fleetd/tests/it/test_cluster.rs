@@ -129,14 +129,7 @@ impl TestMachine {
             registry,
             systemd: self.systemd.clone(),
             tools: Tools::in_directory(root),
-            directories: Directories {
-                units: root.join("units"),
-                records: root.join("records"),
-                marks: root.join("marks"),
-                runtime_units: root.join("runtime"),
-                credentials: root.join("credentials"),
-                addresses: root.join("addresses"),
-            },
+            directories: Directories::in_directory(root),
             listeners: sockets::listeners(&self.socket()).await.unwrap(),
         };
         self.daemon = Some(Daemon::start(parts).await.unwrap());

@@ -57,8 +57,11 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
             }
         })?;
         let text = cluster.fleetctl("journal --lines=60 -o short-unix 'count@*'")?;
+        // Entries are ordered by their arrival in the journal. Like journalctl, fleetctl shows
+        // systemd's own messages with the earlier time at which systemd sent them.
         let times: Vec<f64> = text
             .lines()
+            .filter(|line| !line.contains(" systemd[1]: "))
             .map(|line| Ok(line.split(' ').next().context("no time")?.parse()?))
             .collect::<Result<_>>()?;
         ensure!(times.is_sorted(), "{text}");

@@ -1,6 +1,11 @@
 //! Finds out which addresses the units of this machine need (`Address=`).
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use fleet::address::address_of_service;
 use registry::ScheduleWatch;
+use unitfile::UnitName;
 
 use crate::addresses::{NeededAddress, NeededAddresses};
 use crate::lifecycle::Phase;
@@ -35,4 +40,18 @@ pub(super) fn needed(
         }
     }
     needed
+}
+
+/// Returns the units that use the address services among `changed`.
+///
+/// A unit that `systemctl`, a timer or a socket starts does not change while its job waits for the
+/// address. Only the service of the address does.
+pub(super) fn users(changed: &BTreeSet<UnitName>, files: &UnitFiles) -> Vec<UnitName> {
+    let changed: BTreeSet<IpAddr> = changed.iter().filter_map(address_of_service).collect();
+    files
+        .addresses()
+        .iter()
+        .filter(|(_, unit)| unit.addresses.iter().any(|it| changed.contains(&it.ip())))
+        .map(|(name, _)| name.clone())
+        .collect()
 }

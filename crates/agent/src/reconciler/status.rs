@@ -8,7 +8,7 @@ use systemd::{ChangedUnits, Status, Systemd};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::{Reconciler, crashes, endings};
+use super::{Reconciler, addresses, crashes, endings};
 use crate::event_queue::Cause;
 use crate::failure::with_causes;
 use crate::unit::ManagedUnit;
@@ -18,7 +18,9 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(15);
 
 impl<S: Systemd> Reconciler<S> {
     /// Reads the status of changed units. Returns whether one of them came up or went down.
-    pub(super) async fn check_status(&mut self, changed: ChangedUnits) -> bool {
+    pub(super) async fn check_status(&mut self, mut changed: ChangedUnits) -> bool {
+        let address_users = addresses::users(&changed.names, &self.agent.files);
+        changed.names.extend(address_users);
         // systemd was reloaded, as after the installation of a package
         let may_find_missing_units = changed.all && self.end_pauses_for_missing_units();
         let has_file = |name: &UnitName| {

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use fleet::event::EventKind;
 use fleet::rollout::{RolloutPhase, TargetState, TargetUpdate};
 use fleet::v2::{self, Explanation, FenceClaim, MachineFit};
 use fleet::{Cluster, MachineId, Refusal, Rollout, requirements};
+use registry::Registry;
 use unitfile::UnitName;
 
 use super::machines::address;
@@ -32,7 +34,11 @@ pub(crate) async fn get(
         }
         Some(explanation)
     });
-    let explanation = explanation.await?.ok_or_else(ApiError::no_such_unit)?;
+    let mut explanation = explanation.await?.ok_or_else(ApiError::no_such_unit)?;
+    if let Some(claim) = explanation.claim.as_mut().filter(|claim| !claim.live) {
+        let failure = fence_failure(&api.registry, &claim.machine_id).await;
+        claim.fence_failure = failure.unwrap_or_default();
+    }
     Ok(json::response(&explanation))
 }
 
@@ -152,5 +158,24 @@ fn foreign_claim(cluster: &Cluster, name: &UnitName) -> Option<FenceClaim> {
         machine_id: claim.machine.to_string(),
         live,
         expiry_seconds: time_left.as_secs(),
+        fence_failure: String::new(),
     })
+}
+
+/// The latest failure of `fence_command` since a machine was lost; none if the events cannot be read.
+async fn fence_failure(registry: &Registry, machine: &str) -> Option<String> {
+    let mut list = registry.list_events().await.ok()?;
+    while let Some(records) = list.next_page().await.ok()? {
+        let events = records.iter().flat_map(|record| &record.events).rev();
+        for event in
+            events.filter(|it| it.machine.as_ref().is_some_and(|id| id.as_str() == machine))
+        {
+            match event.kind {
+                EventKind::FenceFailed => return Some(event.reason.clone()),
+                EventKind::MachineLost | EventKind::MachineLeaving => return None,
+                _ => {}
+            }
+        }
+    }
+    None
 }

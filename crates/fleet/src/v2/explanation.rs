@@ -50,6 +50,10 @@ pub struct FenceClaim {
     /// The number of seconds until the claim expires: from now if the machine is lost, otherwise
     /// from the expiry of its lease.
     pub expiry_seconds: u64,
+    /// Where and why `fence_command` last failed to switch the machine off; empty if it has not
+    /// since the machine was lost.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub fence_failure: String,
 }
 
 /// Whether a machine may run the unit.

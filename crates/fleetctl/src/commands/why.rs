@@ -73,6 +73,9 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     text += &previous_copy(explanation, full);
     if let Some(claim) = &explanation.claim {
         text += &format_claim(&status.name, claim, full);
+        if !claim.fence_failure.is_empty() {
+            text += &format!("fence_command has failed {}\n", claim.fence_failure);
+        }
     }
     if !explanation.fence_problem.is_empty() {
         text += &format!("WARNING: {}\n", explanation.fence_problem);

@@ -43,6 +43,7 @@ pub(super) fn explain(unit: &UnitView) -> Markup {
             @if let Some(claim) = &explanation.claim {
                 (fact("Fence", html! {
                     (unit.machines.link(&claim.machine_id)) " may still run the unit, for at most " (format_time_span(claim.expiry_seconds))
+                    @if !claim.fence_failure.is_empty() { "; fence_command has failed " (claim.fence_failure) }
                 }))
             }
             (fact("Warning", &explanation.fence_problem))

@@ -63,15 +63,7 @@ impl TestMachine {
         );
         let registry = registry.await.unwrap();
         let membership = registry.join(&machine(), ttl).await.unwrap();
-        let path = |name: &str| directory.path().join(name);
-        let directories = Directories {
-            units: path("units"),
-            records: path("records"),
-            marks: path("marks"),
-            runtime_units: path("runtime"),
-            credentials: path("credentials"),
-            addresses: path("addresses"),
-        };
+        let directories = Directories::in_directory(directory.path());
         let systemd = FakeSystemd::boot(&directories.units);
         let credentials = TestCredentials::default();
         TestMachine {

@@ -108,6 +108,13 @@ impl AddressFiles {
         self.read(&format!("{ip}.{REPORT}")).unwrap_or_default()
     }
 
+    /// Whether the machine does not have an address because its grant has run out.
+    pub fn has_expired(&self, ip: IpAddr) -> bool {
+        self.read_grant(ip)
+            .is_some_and(|grant| grant.lifetime() == 0)
+            && self.is_gone(ip)
+    }
+
     /// Whether the machine does not have an address whose grant was revoked.
     pub fn is_gone(&self, ip: IpAddr) -> bool {
         !self.report(ip).added || !interfaces::have(ip)

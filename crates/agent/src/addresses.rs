@@ -10,10 +10,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use address::{AddressFiles, Grant, boot_time};
+use address::{AddressFiles, Grant};
 use fleet::Assignment;
 use fleet::address::{UnitAddress, address_of_service, address_service, gone_after};
-use fleet::event::{Event, EventKind};
 use registry::{ClaimOutcome, Membership, Registry};
 use systemd::{Status, Systemd};
 use tokio::sync::{mpsc, watch};
@@ -26,8 +25,10 @@ use crate::fence::{Fence, claim_backoff, unaware_of_rollback};
 use crate::publisher::Publisher;
 use crate::task_result::TaskResult;
 
+mod granted;
 mod problems;
 
+use granted::GrantedAddress;
 use problems::Problems;
 
 /// Pause between attempts to read the claims of an earlier agent.
@@ -65,16 +66,6 @@ pub(crate) struct Addresses<S> {
     needed: watch::Sender<Option<NeededAddresses>>,
     granted: Mutex<BTreeMap<IpAddr, GrantedAddress>>,
     pub(crate) problems: Problems,
-}
-
-/// An address that this machine has claimed.
-#[derive(Debug, Clone)]
-struct GrantedAddress {
-    needed: NeededAddress,
-    /// Under which the address was claimed. The grant ends with its lease.
-    membership: Membership,
-    /// The latest rollback of etcd at that time.
-    rollback: Option<Instant>,
 }
 
 impl<S: Systemd> Addresses<S> {
@@ -129,22 +120,9 @@ impl<S: Systemd> Addresses<S> {
     fn write_grant(&self, ip: IpAddr) -> Result<(), Failure> {
         // the lock keeps a grant that is being revoked from being written again
         let granted = self.granted();
-        let Some(GrantedAddress {
-            needed, membership, ..
-        }) = granted.get(&ip)
-        else {
-            return Ok(());
-        };
-        // If this process is suspended between these lines, the grant ends too early, not too late.
-        let now = boot_time();
-        let lease_end = *membership.renewals().borrow() + membership.ttl;
-        let remaining = lease_end.saturating_duration_since(Instant::now());
-        let grant = Grant {
-            address: needed.address.clone(),
-            start_first: needed.start_first,
-            until: now + remaining,
-        };
-        let written = self.files.grant(&grant);
+        let written = granted
+            .get(&ip)
+            .map_or(Ok(()), |it| self.files.grant(&it.grant()));
         written.map_err(|error| Failure::transient(format!("cannot grant {ip}: {error}")))
     }
 
@@ -292,10 +270,12 @@ impl<S: Systemd> Addresses<S> {
                 let grant = self.files.read_grant(ip);
                 let was_granted = grant.is_some_and(|grant| !grant.until.is_zero());
                 if !may_be_elsewhere || was_granted {
+                    let is_reported = self.granted().get(&ip).map(|it| it.is_reported);
                     let granted = GrantedAddress {
                         needed: needed.clone(),
                         membership: membership.clone(),
                         rollback,
+                        is_reported: is_reported.unwrap_or_else(|| self.files.report(ip).added),
                     };
                     self.granted().insert(ip, granted);
                     return Ok(Claimed::Held);
@@ -325,7 +305,6 @@ impl<S: Systemd> Addresses<S> {
         results: &mpsc::UnboundedSender<TaskResult>,
     ) {
         let mut renewals = membership.renewals();
-        let mut was_added = self.files.report(ip).added;
         loop {
             renewals.borrow_and_update();
             let Some(granted) = self.granted().get(&ip).cloned() else {
@@ -334,19 +313,17 @@ impl<S: Systemd> Addresses<S> {
             if granted.rollback != self.registry.last_rollback() {
                 return;
             }
-            let written = self.write_grant(ip);
-            let problem = match written {
+            if self.files.has_expired(ip) {
+                self.report(ip, false);
+            }
+            let problem = match self.write_grant(ip) {
                 Ok(()) => self.check_address_service(ip).await,
                 Err(failure) => failure.problem,
             };
             let is_added = problem.is_empty() && self.files.report(ip).added;
-            if is_added && !was_added {
-                let event = Event::new(EventKind::AddressAdded).for_unit(&granted.needed.unit);
-                let event = event.on_machine(&membership.machine.id);
-                let address = granted.needed.address.to_string();
-                self.publisher.push_event(event.with_reason(address));
+            if is_added {
+                self.report(ip, true);
             }
-            was_added = is_added;
             if problem.is_empty() {
                 self.problems.clear(ip, results);
             } else {
@@ -357,6 +334,17 @@ impl<S: Systemd> Addresses<S> {
                 Ok(()) = renewals.changed() => {}
                 () = sleep(PROBLEM_CHECK_PAUSE), if !is_added => {}
             }
+        }
+    }
+
+    /// Records an event if the machine has got or lost an address since the previous one.
+    fn report(&self, ip: IpAddr, is_added: bool) {
+        let event = self
+            .granted()
+            .get_mut(&ip)
+            .and_then(|it| it.event(is_added));
+        if let Some(event) = event {
+            self.publisher.push_event(event);
         }
     }
 

@@ -58,6 +58,8 @@ pub enum EventKind {
     Pending,
     /// A machine has got an address of a unit (`Address=`).
     AddressAdded,
+    /// A machine was without an address of a unit, because its lease was not renewed in time.
+    AddressLost,
     /// fleetd started on a machine whose units were already running.
     Adopted,
     /// A lost machine is off: `fence_command` has succeeded, or an operator has said so.
@@ -80,7 +82,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 31] = [
+    pub const ALL: [EventKind; 32] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -106,6 +108,7 @@ impl EventKind {
         EventKind::Failed,
         EventKind::Pending,
         EventKind::AddressAdded,
+        EventKind::AddressLost,
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
@@ -142,6 +145,7 @@ impl EventKind {
             EventKind::Failed => "failed",
             EventKind::Pending => "pending",
             EventKind::AddressAdded => "address-added",
+            EventKind::AddressLost => "address-lost",
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",

@@ -1,0 +1,50 @@
+//! An address that this machine has claimed: its grant and its events.
+
+use address::{Grant, boot_time};
+use fleet::event::{Event, EventKind};
+use registry::Membership;
+use tokio::time::Instant;
+
+use super::NeededAddress;
+
+/// An address that this machine has claimed.
+#[derive(Debug, Clone)]
+pub(super) struct GrantedAddress {
+    pub(super) needed: NeededAddress,
+    /// Under which the address was claimed.
+    pub(super) membership: Membership,
+    /// The latest rollback of etcd at that time.
+    pub(super) rollback: Option<Instant>,
+    /// Whether the machine has the address according to the latest event.
+    pub(super) is_reported: bool,
+}
+
+impl GrantedAddress {
+    /// Returns a grant that ends with the machine's lease.
+    pub(super) fn grant(&self) -> Grant {
+        // If this process is suspended between these lines, the grant ends too early, not too late.
+        let now = boot_time();
+        let lease_end = *self.membership.renewals().borrow() + self.membership.ttl;
+        let remaining = lease_end.saturating_duration_since(Instant::now());
+        Grant {
+            address: self.needed.address.clone(),
+            start_first: self.needed.start_first,
+            until: now + remaining,
+        }
+    }
+
+    /// Returns the event for an address that was added or has expired, once for each change.
+    pub(super) fn event(&mut self, is_added: bool) -> Option<Event> {
+        if std::mem::replace(&mut self.is_reported, is_added) == is_added {
+            return None;
+        }
+        let NeededAddress { address, unit, .. } = &self.needed;
+        let event = if is_added {
+            Event::new(EventKind::AddressAdded).with_reason(address.to_string())
+        } else {
+            let reason = format!("{address}: the machine's lease was not renewed in time");
+            Event::new(EventKind::AddressLost).with_reason(reason)
+        };
+        Some(event.for_unit(unit).on_machine(&self.membership.machine.id))
+    }
+}

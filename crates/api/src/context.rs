@@ -227,18 +227,8 @@ impl Api {
         Ok(build(&self.read_records(kinds).await?))
     }
 
-    /// Evaluates `query` on the shared mirror's snapshot of the cluster.
+    /// Evaluates `query` on the shared mirror, when it has the changes from before the request.
     pub(super) async fn query<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&mut Snapshot) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        self.check_registry().await?;
-        let result = self.mirror.get().query(query).await;
-        result.map_err(|MirrorClosed| ApiError::not_connected())
-    }
-
-    /// As [`query`](Self::query), on a snapshot with all changes that were made before the request.
-    pub(super) async fn query_latest<T: Send + 'static>(
         &self,
         query: impl FnOnce(&mut Snapshot) -> T + Send + 'static,
     ) -> Result<T, ApiError> {

@@ -29,7 +29,7 @@ pub(crate) async fn histories(
 ) -> Result<Vec<JobHistory>, ApiError> {
     let units = selection.clone();
     let jobs = api
-        .query_latest(move |it| selected_jobs(it.cluster(), &units))
+        .query(move |it| selected_jobs(it.cluster(), &units))
         .await?;
     let logs = api.registry.run_logs(&Vec::from_iter(jobs)).await;
     let mut logs = logs.map_err(|error| ApiError::registry("reading runs", &error))?;

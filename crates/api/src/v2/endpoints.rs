@@ -21,7 +21,7 @@ pub(crate) async fn list(
     let selection = Selection::parse(&query)?;
     let is_for_prometheus = target_groups::are_requested(&query)?;
     let mut endpoints = api
-        .query_latest(move |it| endpoints(it.cluster(), &selection))
+        .query(move |it| endpoints(it.cluster(), &selection))
         .await?;
     if let Some(port) = query.first("port") {
         endpoints.retain(|it| it.port_name == port || port.parse() == Ok(it.port));

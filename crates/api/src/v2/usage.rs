@@ -40,7 +40,7 @@ pub(crate) async fn get(
         BTreeSet::from([machine.clone()])
     } else {
         let units = selection.clone();
-        api.query_latest(move |it| machines_of(it.cluster(), &units))
+        api.query(move |it| machines_of(it.cluster(), &units))
             .await?
     };
     let (api, selection, query) = (&api, &selection, uri.query().unwrap_or_default());

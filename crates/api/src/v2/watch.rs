@@ -36,7 +36,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
             .map(|unit| unit_status(snapshot, unit.as_str()));
         statuses.collect::<Vec<_>>()
     };
-    Ok(json::response(&api.query_latest(statuses).await?))
+    Ok(json::response(&api.query(statuses).await?))
 }
 
 pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {

@@ -1,7 +1,9 @@
 //! Records that cannot be decoded stop no unit, and fleetd logs each of them once.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
-use integration::{Cluster, Machine};
+use integration::{Cluster, Machine, wait_for};
 
 use crate::support::{
     KEY_PREFIX, RunningUnits, ensure_undisturbed, etcdctl, start_jobs, start_test_unit, stories,
@@ -95,12 +97,15 @@ stories! {
         }
         start_test_unit(cluster, "first.service")?;
         ensure_undisturbed(cluster, &before)?;
+        wait_for("the journals to name all records", Duration::from_secs(30), || {
+            let logs = cluster.logs();
+            match UNKNOWN_RECORDS.into_iter().find(|key| !logs.contains(*key)) {
+                Some(key) => Err(format!("{key} is named nowhere")),
+                None => Ok(()),
+            }
+        })?;
         for machine in cluster.lab.machines() {
             ensure_logged_once(machine, &UNKNOWN_RECORDS, 1)?;
-        }
-        let logs = cluster.machine("m1")?.journal("fleet.service")? + &cluster.machine("m2")?.journal("fleet.service")?;
-        for key in UNKNOWN_RECORDS {
-            ensure!(logs.contains(key), "{key} is named nowhere");
         }
 
         // a restarted fleetd has never seen the valid records

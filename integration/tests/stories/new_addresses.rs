@@ -72,13 +72,21 @@ fn machines_find_each_other_after_all_addresses_have_changed() -> Result<()> {
         machines[2].change_address(address(3), LAN)?;
         machines.iter().try_for_each(|machine| machine.boot())?;
         cluster.wait_for_members(3)?;
+        wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
+        // "active" may be a state of the previous boot, which "inactive" follows
+        let before = wait_for("a process of each unit", TIMEOUT, || {
+            match running_units(cluster) {
+                Ok(now) if now.len() == units.len() && now.values().all(|(_, pid)| pid != "0") => {
+                    Ok(now)
+                }
+                other => Err(format!("{other:?}")),
+            }
+        })?;
         for unit in units.keys() {
             cluster.wait_active(unit)?;
         }
-        wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
 
         // two of three while they run
-        let before = running_units(cluster)?;
         let pids = |cluster: &Cluster| -> Result<Vec<String>> {
             let machines = cluster.lab.machines().iter();
             machines

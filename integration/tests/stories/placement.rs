@@ -44,7 +44,7 @@ stories! {
         let (one, two) = (cluster.wait_active("web@1.service")?, cluster.wait_active("web@2.service")?);
         ensure!(one != two, "both are on {one}");
 
-        let output = cluster.try_fleetctl("start --block-attempts=1 web@3")?;
+        let output = cluster.try_fleetctl("start web@3")?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(!output.status.success() && stderr.contains("conflicting unit web@"), "{stderr}");
 

@@ -41,6 +41,8 @@ fn any_one_of_three_machines_may_lose_its_power() -> Result<()> {
             wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
             let before = running_units(cluster)?;
             cluster.machine(victim)?.kill()?;
+            // an election may take longer than a request waits
+            wait_for("the store to answer", TIMEOUT, || cluster.units())?;
             start_test_unit(cluster, &format!("without-{victim}.service"))?;
             for unit in units_of(&before, |machine| machine == victim).keys() {
                 wait_until_moved(cluster, unit, victim)?;

@@ -97,7 +97,8 @@ fn a_release_repairs_a_service_that_keeps_crashing() -> Result<()> {
         };
         let broken = version("/bin/sh -c \"echo the port is in use; sleep 1; exit 1\"");
         cluster.write_unit("web@.service", &broken)?;
-        cluster.fleetctl("start web@1 web@2")?;
+        // a busy machine may report the first crash as a failed start
+        cluster.fleetctl("start --no-block web@1 web@2")?;
         for unit in ["web@1.service", "web@2.service"] {
             let machine = cluster.machine("m1")?;
             wait_for("systemd to restart the unit", TIMEOUT, || {

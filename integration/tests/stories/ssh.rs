@@ -245,6 +245,17 @@ fn status_and_journal_use_ssh_if_the_machines_have_no_certificates() -> Result<(
     check_status_and_journal(&cluster("statuse", 2, Backing::Etcd)?)
 }
 
+/// Waits until journald has stored the greetings of so many starts of a unit.
+fn wait_for_greetings(machine: &Machine, unit: &str, starts: usize) -> Result<()> {
+    let what = format!("{starts} greetings of {unit}");
+    wait_for(&what, Duration::from_secs(30), || {
+        match machine.journal(unit) {
+            Ok(journal) if journal.matches("hello from").count() >= starts => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+}
+
 fn check_status_and_journal(cluster: &Cluster) -> Result<()> {
     let fleet = Fleet::built()?;
     let operator = cluster.lab.operator(fleet.programs())?;
@@ -283,6 +294,7 @@ fn check_status_and_journal(cluster: &Cluster) -> Result<()> {
         everywhere.err
     );
     for machine in cluster.lab.machines() {
+        wait_for_greetings(machine, "all.service", 1)?;
         let journal = format!("fleetctl journal --output=cat -m {} all", machine.id());
         let journal = run_as_operator(&operator, &journal)?;
         ensure!(
@@ -308,6 +320,7 @@ fn check_status_and_journal(cluster: &Cluster) -> Result<()> {
         stopped.err
     );
     cluster.fleetctl("start talk")?;
+    wait_for_greetings(cluster.machine(&active_on)?, "talk.service", 2)?;
 
     // systemd's own message may come before or after that of the unit
     let journal = run_as_operator(&operator, "fleetctl journal --output=cat -lines=2 talk")?;

@@ -107,8 +107,10 @@ fn killing_fleetctl_ends_its_remote_commands() -> Result<()> {
         .stdout(Stdio::piped());
     fs::set_permissions(operator.home(), fs::Permissions::from_mode(0o700))?;
     let mut reader = reader.spawn()?;
-    let lines = BufReader::new(reader.stdout.take().context("no stdout")?).lines();
+    // the pipe must stay open: fleetctl ends by itself when its output is closed
+    let mut lines = BufReader::new(reader.stdout.take().context("no stdout")?).lines();
     let ticks = lines
+        .by_ref()
         .take(20)
         .filter(|line| line.as_ref().is_ok_and(|line| line == "tick"));
     ensure!(ticks.count() > 15, "the journal is not followed");

@@ -7,8 +7,8 @@ use integration::{Backing, Cluster, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::support::{
-    KEY_PREFIX, SLEEP, TTL, ensure_undisturbed, etcdctl, host_uptime, run_story, running_units,
-    start_jobs, start_test_unit,
+    KEY_PREFIX, SLEEP, TTL, ensure_undisturbed, etcdctl, run_story, running_units, start_jobs,
+    start_test_unit,
 };
 /// The store stops, and fleetd with it. systemd restarts fleetd until the disk has space again.
 #[test]
@@ -106,9 +106,9 @@ fn the_api_answers_503_while_etcd_hangs() -> Result<()> {
         let before = start_jobs(cluster, 2)?;
         cluster.lab.etcd().freeze()?;
         for path in ["units", "units/job@1.service", "machines", "state"] {
-            let start_time = host_uptime()?;
             let answer = get_from_api(cluster, &format!("fleet/v1/{path}"))?;
-            let took = host_uptime()? - start_time;
+            // curl's own measurement excludes the start of the program
+            let took: f64 = answer.lines().nth_back(1).unwrap_or_default().parse()?;
             ensure!(
                 took < REQUEST_TIMEOUT + 1.0,
                 "{path} took {took:.1} s: {answer}"
@@ -148,7 +148,7 @@ fn the_api_answers_503_while_etcd_hangs() -> Result<()> {
 /// The default `etcd_request_timeout=`, in seconds.
 const REQUEST_TIMEOUT: f64 = 1.0;
 
-/// The response of the API on m1: the body, then the status on a line of its own.
+/// The response of the API on m1: the body, a line with the seconds taken, one with the status.
 fn get_from_api(cluster: &Cluster, path: &str) -> Result<String> {
     let url = format!("http://fleet/{path}");
     let curl = [
@@ -157,7 +157,7 @@ fn get_from_api(cluster: &Cluster, path: &str) -> Result<String> {
         "--max-time",
         "10",
         "--write-out",
-        "\n%{http_code}",
+        "\n%{time_total}\n%{http_code}",
     ];
     let line = curl
         .into_iter()

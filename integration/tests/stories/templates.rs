@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
-use crate::support::{run_story, stories};
+use crate::support::{run_story, stories, wait_for_state};
 
 const ALERT: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo ALERT: %i has failed >>/root/alerts; echo ALERT: %i has failed'\n";
 const WORK: &str = "[Unit]\nOnFailure=alert@%n.service note.service\n[Service]\nExecStart=/bin/sh -c 'sleep 1; exit 1'\n";
@@ -46,7 +46,8 @@ fn the_journal_of_a_failed_unit_has_the_instances_that_it_has_started() -> Resul
         cluster.write_unit("alert@.service", ALERT)?;
         cluster.write_unit("work.service", WORK)?;
         cluster.fleetctl("submit alert@.service")?;
-        cluster.fleetctl("start work.service")?;
+        // a busy machine may report the crash as a failed start
+        cluster.fleetctl("start --no-block work.service")?;
         for line in ["journal work", "journal alert@", "journal 'alert@*'"] {
             wait_for(line, Duration::from_secs(20), || {
                 let printed = cluster
@@ -83,14 +84,18 @@ stories! {
         // the running unit gets the new version of the template
         let changed = ALERT.replace("ALERT", "SECOND");
         cluster.write_unit("app/alert@.service", &changed)?;
-        cluster.write_unit("app/work.service", &WORK.replace("sleep 1", "sleep 4"))?;
+        cluster.write_unit("app/work.service", &WORK.replace("sleep 1", "until [ -e /root/fail ]; do sleep 0.2; done"))?;
         cluster.fleetctl("start --replace app/work.service")?;
         cluster.fleetctl("submit --replace app/alert@.service")?;
-        let home = cluster.wait_where("work.service", "has failed again", |rows| match rows {
-            [row] if row.active == "failed" => Some(row.machine.clone()),
-            _ => None,
+        let machine = cluster.machine(&cluster.wait_active("work.service")?)?;
+        wait_for("systemd to load the new template", Duration::from_secs(20), || {
+            match machine.property("alert@work.service.service", "ExecStart") {
+                Ok(command) if command.contains("SECOND") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
         })?;
-        let machine = cluster.machine(&home)?;
+        machine.write_file("/root/fail", "")?;
+        wait_for_state(cluster, "work.service", "failed")?;
         wait_for_text(machine, "/root/alerts", "SECOND: work.service has failed")?;
 
         cluster.fleetctl("destroy work.service")?;

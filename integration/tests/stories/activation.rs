@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
+use crate::eventually::{wait_until_destroyed, wait_until_elapsed};
 use crate::support::stories;
 
 const MARK: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo ran >>/root/mark'\n";
@@ -66,14 +67,16 @@ stories! {
 
         cluster.fleetctl("start mark.timer mark.service")?;
         let machine = cluster.machine("m1")?;
-        machine.read(["rm", "/root/mark"])?;
         ensure!(machine.property("mark.timer", "ActiveState")? == "active");
+        wait_until_elapsed(machine, "mark.timer")?;
         wait_for_mark(cluster, "m1")?;
 
         cluster.fleetctl("destroy mark.timer mark.service")?;
-        cluster.wait_where("mark.timer", "is destroyed", |rows| rows.is_empty().then_some(()))?;
-        cluster.fleetctl("start mark.timer mark.service")?;
+        wait_until_destroyed(cluster, "mark.timer")?;
+        wait_until_destroyed(cluster, "mark.service")?;
         machine.read(["rm", "/root/mark"])?;
+        cluster.fleetctl("start mark.timer mark.service")?;
+        wait_until_elapsed(machine, "mark.timer")?;
         wait_for_mark(cluster, "m1")
     }
 

@@ -7,6 +7,7 @@ use std::process::Child;
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{TTL, active_since, run_story, stderr_of, stories, wait_until_moved};
 
 const ADDRESS: &str = "10.99.200.50";
@@ -162,7 +163,11 @@ fn an_address_is_handed_over_when_the_new_copy_is_ready() -> Result<()> {
         let next = wait_until_moved(cluster, "web.service", &active_on)?;
         witness.wait_for_owner(&next)?;
         let owners = witness.owners()?;
-        let lost = owners.iter().rev().find(|(_, owners)| owners.is_empty());
+        // the witness may miss the short time in which no machine has the address
+        let lost = owners
+            .iter()
+            .skip_while(|(_, owners)| !owners.contains(&active_on))
+            .find(|(_, owners)| !owners.contains(&active_on));
         let lost = lost.context("the old machine has not lost the address")?.0;
         let ready = active_since(cluster, &next, "web.service")?;
         ensure!(ready < lost, "ready at {ready}, and lost at {lost}");
@@ -233,16 +238,12 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
             let listed = cluster.fleetctl("list-units --no-legend --fields=unit,address")?;
             ensure!(listed.contains(address), "{listed}");
         }
-        let events = cluster.fleetctl("events --kind address-added")?;
-        ensure!(
-            events.contains("10.99.200.50/16") && events.contains("fd99::50/64"),
-            "{events}"
-        );
-        let status = stderr_of(&cluster.try_fleetctl("status v4.service")?);
-        ensure!(
-            status.contains("This machine has its address 10.99.200.50/16"),
-            "{status}"
-        );
+        wait_for_text(&["10.99.200.50/16", "fd99::50/64"], || {
+            cluster.fleetctl("events --kind address-added")
+        })?;
+        wait_for_text(&["This machine has its address 10.99.200.50/16"], || {
+            Ok(stderr_of(&cluster.try_fleetctl("status v4.service")?))
+        })?;
         cluster.write_unit("twin.service", &format!("{unit}10.99.200.50/16\n"))?;
         cluster.fleetctl("start --no-block twin.service")?;
         why("twin.service", "v4.service also has Address=")
@@ -273,7 +274,7 @@ fn redis_is_reached_at_one_address_wherever_it_runs() -> Result<()> {
         ping()?;
         let active_on = cluster.wait_active("cache.service")?;
         cluster.machine(&active_on)?.kill()?;
-        ping()?;
-        wait_until_moved(cluster, "cache.service", &active_on).map(drop)
+        wait_until_moved(cluster, "cache.service", &active_on)?;
+        ping()
     })
 }

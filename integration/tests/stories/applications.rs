@@ -2,12 +2,11 @@
 
 mod clients;
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, wait_for};
+use integration::{Backing, Cluster};
 
 use self::clients::{WebClients, page_of};
+use crate::eventually::{wait_for_text, wait_until_elapsed};
 use crate::support::{
     copy_unit_files, edit, ensure_failed_with, ensure_undisturbed, run_story, running_units,
     stderr_of, wait_until_moved,
@@ -159,14 +158,10 @@ fn a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine() -> Result<()
 /// Waits until the timer has elapsed and its service has ended, and counts the runs.
 fn ensure_backed_up_once(cluster: &Cluster, machine: &str) -> Result<()> {
     let machine = cluster.machine(machine)?;
-    wait_for("the timer to elapse", Duration::from_secs(30), || {
-        let state = machine.property("backup.timer", "SubState");
-        match state {
-            Ok(state) if state == "elapsed" => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
+    wait_until_elapsed(machine, "backup.timer")?;
+    let journal = wait_for_text(&["Backed up the shop"], || {
+        machine.journal("backup.service")
     })?;
-    let journal = machine.journal("backup.service")?;
     let runs = journal.matches("Backed up the shop").count();
     ensure!(runs == 1, "{runs} runs:\n{journal}");
     Ok(())

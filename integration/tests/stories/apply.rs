@@ -16,7 +16,7 @@ fn write_app(cluster: &Cluster, port: u16, command: &str) -> Result<()> {
     let unit = |options: &str| {
         format!(
             "[Service]\nLoadCredential=port\nExecStart=/bin/sh -c \"{command}\"\n\
-             [X-Fleet]\nUpdateSettleSec=2\n{options}"
+             [X-Fleet]\nUpdateSettleSec=4\n{options}"
         )
     };
     cluster.write_unit("app/web@.service", &unit("Instances=1\n"))?;

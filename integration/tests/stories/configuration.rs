@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::SLEEP;
 
 /// The sample configuration of fleet 1.0 with typical values.
@@ -52,11 +53,8 @@ fn a_fleet_conf_of_fleet_1_0_works_unchanged() -> Result<()> {
         m1,
         "/run/systemd/system/multi-user.target.wants/a.service"
     )?);
-    let log = m1.journal("fleet.service")?;
-    ensure!(
-        log.contains("Config option authorized_keys_file is no longer supported - ignoring"),
-        "{log}"
-    );
+    let warning = "Config option authorized_keys_file is no longer supported - ignoring";
+    wait_for_text(&[warning], || m1.journal("fleet.service"))?;
 
     let pid = m1.main_pid("a.service")?;
     m1.read(["systemctl", "restart", "fleet.service"])?;
@@ -98,6 +96,8 @@ fn a_fleet_conf_of_fleet_1_0_works_unchanged() -> Result<()> {
     cluster.start("b.service", SLEEP)?;
     cluster.machine("m1")?.kill()?;
     cluster.machine("m1")?.boot()?;
+    // fleet lists the state of the previous boot until its lease ends
+    wait_for_text(&["running"], || m1.property("b.service", "SubState"))?;
     cluster.wait_for_members(1)?;
     ensure!(
         cluster.wait_active("b.service")? == "m1",
@@ -135,8 +135,9 @@ fn a_reload_applies_the_configuration_without_restarting_units() -> Result<()> {
         })
     };
     metadata("disk=ssd,name=m1")?;
-    let log = m1.journal("fleet.service")?;
-    ensure!(log.contains(": Reloading configuration"), "{log}");
+    wait_for_text(&[": Reloading configuration"], || {
+        m1.journal("fleet.service")
+    })?;
     // an invalid file changes nothing, and the log names the option
     m1.write_file("/etc/fleet/fleet.conf", format!("{conf}token_limit=many\n"))?;
     m1.read(["systemctl", "reload", "fleet.service"])?;

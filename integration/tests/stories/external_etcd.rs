@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use integration::{Backing, Cluster, Etcd, wait_for};
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{
     RunningUnits, SLEEP, TTL, ensure_failed_with, ensure_undisturbed, run_story, running_units,
     start_jobs, start_test_unit, stderr_of,
@@ -37,6 +38,7 @@ fn change_records(cluster: &Cluster, edit: &str) -> Result<()> {
     cluster.fleetctl("import units")?;
     start_test_unit(cluster, "next.service")?;
     cluster.fleetctl("destroy next.service")?;
+    wait_until_destroyed(cluster, "next.service")?;
     ensure_undisturbed(cluster, &running)
 }
 

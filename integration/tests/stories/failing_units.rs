@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{SLEEP, stories};
 
 stories! {
@@ -79,12 +80,14 @@ stories! {
         cluster.fleetctl("start web.service")?;
         ensure!(cluster.wait_active("web.service")? == "m2", "another start is another attempt");
         cluster.fleetctl("destroy web.service")?;
+        wait_until_destroyed(cluster, "web.service")?;
         cluster.machine("m2")?.read(["rm", "/run/data"])?;
         for name in ["m2", "m1"] {
             cluster.machine(name)?.read(["touch", "/run/data"])?;
             cluster.try_fleetctl("start --no-block web.service")?;
             ensure!(cluster.wait_active("web.service")? == name);
             cluster.fleetctl("destroy web.service")?;
+            wait_until_destroyed(cluster, "web.service")?;
             cluster.machine(name)?.read(["rm", "/run/data"])?;
         }
         Ok(())

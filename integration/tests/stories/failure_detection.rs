@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab};
 
+use crate::eventually::wait_for_text;
 use crate::leader_changes::leader;
 use crate::support::{start_test_unit, wait_until_moved};
 
@@ -28,7 +29,5 @@ fn a_lease_ends_early_after_a_power_cut_but_not_for_a_frozen_fleetd() -> Result<
     cluster.fleetctl(&format!("move web.service {}", victim.id()))?;
     victim.kill()?;
     wait_until_moved(&cluster, "web.service", victim.name())?;
-    let logs = cluster.logs();
-    ensure!(logs.contains(ENDED), "{logs}");
-    Ok(())
+    wait_for_text(&[ENDED], || Ok(cluster.logs())).map(drop)
 }

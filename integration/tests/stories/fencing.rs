@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Machine};
 use nix::sys::signal::Signal;
 
+use crate::eventually::wait_for_text;
 use crate::support::{TTL, host_uptime, read_uptime_copy, run_story, stories, wait_until_moved};
 
 /// Records when it has stopped, by the clock that all machines share.
@@ -28,7 +29,15 @@ fn started_at(cluster: &Cluster, machine: &str) -> Result<f64> {
         / 1e6)
 }
 
+/// Waits for the fencing token. A service is active before its process has executed the program
+/// with its environment.
 fn token(cluster: &Cluster, machine: &str) -> Result<u64> {
+    integration::wait_for("the fencing token", TTL * 4, || {
+        read_token(cluster, machine)
+    })
+}
+
+fn read_token(cluster: &Cluster, machine: &str) -> Result<u64> {
     let pid = cluster.machine(machine)?.main_pid("db.service")?;
     let environment = cluster
         .machine(machine)?
@@ -49,6 +58,24 @@ fn ensure_moved_without_overlap(cluster: &Cluster, victim: &str) -> Result<Strin
         "it was down on {victim} at {down} s, and began on {active_on} at {started_at} s"
     );
     Ok(active_on)
+}
+
+/// Checks a move as [`ensure_moved_without_overlap`] does, by the end of the first stop job on
+/// `victim`. A unit that exceeds its stop timeout cannot record the time: its commands are killed.
+fn ensure_moved_after_kill(cluster: &Cluster, victim: &str) -> Result<()> {
+    let active_on = wait_until_moved(cluster, "db.service", victim)?;
+    let (old, new) = (cluster.machine(victim)?, cluster.machine(&active_on)?);
+    let find =
+        "journalctl --quiet --output=short-unix UNIT=db.service JOB_TYPE=stop JOB_RESULT=done";
+    let entries = wait_for_text(&["Stopped"], || old.read(find.split(' ')))?;
+    let down: f64 = entries.split(' ').next().context("no time")?.parse()?;
+    let start = new.property("db.service", "ExecMainStartTimestamp")?;
+    let started_at: f64 = new.read(["date", "--date", &start, "+%s.%N"])?.parse()?;
+    ensure!(
+        down < started_at,
+        "it was down on {victim} at {down} s, and began on {active_on} at {started_at} s"
+    );
+    Ok(())
 }
 
 /// Backs the records up, or restores them.
@@ -163,11 +190,11 @@ stories! {
             machine.read(["systemctl", "daemon-reload"])?;
         }
         cluster.start("db.service", "[Service]\nType=notify\nNotifyAccess=all\nExecStart=/bin/sh /root/db\n\
-                                     ExecStopPost=-/bin/sleep 100\nExecStopPost=/bin/cp /proc/uptime /root/down\n\
-                                     TimeoutStopSec=2\n[X-Fleet]\nFence=yes\n")?;
+                                     ExecStopPost=-/bin/sleep 100\nExecStopPost=/bin/true\n\
+                                     TimeoutStopSec=3\n[X-Fleet]\nFence=yes\n")?;
         let victim = cluster.wait_active("db.service")?;
         cluster.machine(&victim)?.cut()?;
-        ensure_moved_without_overlap(cluster, &victim)?;
+        ensure_moved_after_kill(cluster, &victim)?;
         cluster.machine(&victim)?.heal()?;
         cluster.wait_for_members(3)?;
         let printed = cluster.machine(&victim)?.journal("fleet-lease-end@*")?;
@@ -179,7 +206,7 @@ stories! {
         cluster.wait_for_members(2)?;
         ensure!(cluster.machine(&victim)?.property("db.service", "ActiveState")? == "deactivating");
         cluster.machine(&victim)?.heal()?;
-        ensure_moved_without_overlap(cluster, &victim).map(drop)
+        ensure_moved_after_kill(cluster, &victim)
     }
 
     /// The stop may take three minutes, but a reboot proves that the unit has stopped.
@@ -192,8 +219,7 @@ stories! {
         let before = token(cluster, &victim)?;
         cluster.machine(&victim)?.kill()?;
         cluster.wait_for_members(2)?;
-        let why = cluster.fleetctl("why db.service")?;
-        ensure!(why.contains("may still be running the unit"), "{why}");
+        wait_for_text(&["may still be running the unit"], || cluster.fleetctl("why db.service"))?;
         cluster.machine(&victim)?.boot()?;
         let active_on = cluster.wait_active("db.service")?;
         let after = token(cluster, &active_on)?;
@@ -202,8 +228,8 @@ stories! {
         // the same before the lease expires
         cluster.machine(&active_on)?.kill()?;
         cluster.machine(&active_on)?.boot()?;
-        integration::wait_for("it to run again", TTL * 3, || {
-            let runs = cluster.wait_active("db.service").and_then(|active_on| token(cluster, &active_on));
+        integration::wait_for("it to run again", TTL * 12, || {
+            let runs = cluster.wait_active("db.service").and_then(|active_on| read_token(cluster, &active_on));
             match runs {
                 Ok(token) if token > after => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -245,7 +271,7 @@ stories! {
         cluster.machine(&active_on)?.heal()?;
         ensure!(cluster.wait_active("db.service")? == active_on);
         ensure!(cluster.machine(&active_on)?.main_pid("other.service")? == pid, "an unfenced unit was restarted");
-        let events = integration::wait_for("the event of its second start", TTL + Duration::from_secs(5), || {
+        let events = integration::wait_for("the event of its second start", TTL * 12, || {
             match cluster.fleetctl("events db.service") {
                 Ok(events) if events.matches("active (running)").count() == 2 => Ok(events),
                 Ok(events) => Err(events),

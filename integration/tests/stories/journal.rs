@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{run_story, stderr_of};
 
 /// Maximum time for new entries to arrive, also after a restart of fleetd.
@@ -56,7 +57,10 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
                 other => Err(format!("{other:?}")),
             }
         })?;
-        let text = cluster.fleetctl("journal --lines=60 -o short-unix 'count@*'")?;
+        // the lines cover two seconds, in which a busy machine may log nothing
+        let text = wait_for_text(&[" m1 ", " m2 ", " m3 "], || {
+            cluster.fleetctl("journal --lines=60 -o short-unix 'count@*'")
+        })?;
         // Entries are ordered by their arrival in the journal. Like journalctl, fleetctl shows
         // systemd's own messages with the earlier time at which systemd sent them.
         let times: Vec<f64> = text
@@ -65,9 +69,6 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
             .map(|line| Ok(line.split(' ').next().context("no time")?.parse()?))
             .collect::<Result<_>>()?;
         ensure!(times.is_sorted(), "{text}");
-        for machine in ["m1", "m2", "m3"] {
-            ensure!(text.contains(&format!(" {machine} ")), "{text}");
-        }
 
         // one unit: the output of journalctl on its machine
         cluster.fleetctl("stop count@1.service")?;
@@ -76,6 +77,8 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
             _ => None,
         })?;
         let machine = cluster.machine(&machine)?;
+        // no entry may arrive between the two commands that are compared
+        machine.read(["journalctl", "--sync"])?;
         for mode in [
             "short",
             "short-iso",

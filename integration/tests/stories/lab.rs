@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use integration::{Lab, Machine, Process, wait_for};
 
+use crate::eventually::wait_for_text;
+
 const SOON: Duration = Duration::from_secs(10);
 
 /// Whether `from` reaches `to`: a connection to a closed port is refused instead of timing out.
@@ -37,6 +39,7 @@ fn a_machine_keeps_its_disk_and_id_after_a_power_loss() {
     .unwrap();
     m2.write_file("/run/note", "on a disk of memory").unwrap();
     m2.read(["systemctl", "start", "napper.service"]).unwrap();
+    wait_for_text(&["Started napper.service"], || m2.journal("napper.service")).unwrap();
     let (id, boot) = identity(m2);
     assert_eq!(id, m2.id());
 
@@ -72,17 +75,20 @@ fn a_machine_keeps_its_disk_and_id_after_a_power_loss() {
             .contains("Started napper.service"),
         "the journal is kept"
     );
-    assert!(reaches(m1, m2));
+    wait_for("m1 to reach m2", SOON, || {
+        reaches(m1, m2).then_some(()).ok_or("no answer")
+    })
+    .unwrap();
 }
 
-/// What a client with an open connection to m1 notices within a second of `event`: `end` or
+/// What a client with an open connection to m1 notices within `seconds` of `event`: `end` or
 /// `silence`.
-fn connection_after(lab: &Lab, event: impl FnOnce()) -> String {
+fn connection_after(lab: &Lab, seconds: u64, event: impl FnOnce()) -> String {
     let connect = "exec 3<>/dev/tcp/10.99.0.11/99; read -u 3 word; echo $word; read
-        read -t 1 -u 3; [ $? -gt 128 ] && echo silence || echo end";
+        read -t $1 -u 3; [ $? -gt 128 ] && echo silence || echo end";
     let mut client = lab.command("bash");
     let mut client = client
-        .args(["-c", connect])
+        .args(["-c", connect, "bash", &seconds.to_string()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -112,14 +118,14 @@ fn a_power_loss_does_not_close_connections() {
         .unwrap();
     m1.read(["systemctl", "start", "hello.socket"]).unwrap();
 
-    let end = connection_after(&lab, || {
+    let end = connection_after(&lab, SOON.as_secs(), || {
         drop(
             m1.read(["systemctl", "kill", "-s", "KILL", "hello@*.service"])
                 .unwrap(),
         )
     });
     assert_eq!(end, "end");
-    let loss = connection_after(&lab, || m1.kill().unwrap());
+    let loss = connection_after(&lab, 1, || m1.kill().unwrap());
     assert_eq!(loss, "silence");
 }
 

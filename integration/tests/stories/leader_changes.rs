@@ -52,6 +52,8 @@ pub(crate) fn leader(cluster: &Cluster) -> Result<&Machine> {
 fn the_loss_of_the_leader_stops_no_unit_under_load() -> Result<()> {
     let (cluster, before) = busy_cluster("leaders")?;
     for round in 1..=4 {
+        // the store loses its quorum if the previous leader has not returned yet
+        cluster.wait_for_votes()?;
         leader(&cluster)?.signal("fleetd", Signal::SIGKILL)?;
         // the others elect a leader, and systemd starts fleetd again
         let next = format!("next{round}.service");

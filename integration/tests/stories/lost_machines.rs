@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Row, wait_for};
 
+use crate::eventually::{wait_for_text, wait_until_destroyed};
 use crate::support::{SLEEP, TTL, run_story, running_units, stories, wait_until_moved};
 
 /// Waits until `fleetctl why` reports that a unit stays assigned to its lost machine, with this
@@ -60,6 +61,10 @@ fn no_unit_moves_when_most_machines_are_lost_at_once() -> Result<()> {
         cluster.machine("m2")?.heal()?;
         cluster.machine("m3")?.heal()?;
         cluster.wait_for_members(3)?;
+        // a machine reports its units after it has registered
+        for unit in before.keys() {
+            cluster.wait_active(unit)?;
+        }
         ensure!(
             running_units(cluster)? == before,
             "{before:?} became {:?}",
@@ -140,10 +145,13 @@ stories! {
                 "frozen" => drop(cluster.machine(&active_on)?.thaw("fleetd")?),
                 _ => cluster.machine(&active_on)?.heal()?,
             }
+            // "start" gives up on a unit that is pending for five seconds
+            cluster.wait_for_members(3)?;
             // when this unit runs, the machine has applied its new schedule
             cluster.start("last.service", &format!("{SLEEP}[X-Fleet]\nMachineOf=db.service\n"))?;
             cluster.wait_active("last.service")?;
             cluster.fleetctl("destroy last")?;
+            wait_until_destroyed(cluster, "last.service")?;
             let after = pids(cluster)?;
             ensure!(after == before, "{fault}: {before:?} became {after:?}");
         }
@@ -167,8 +175,8 @@ stories! {
         // the grace time applies to a shutdown and to a power loss
         cluster.machine("m2")?.poweroff()?;
         wait_until_retained(cluster, "free.service", "because the absence was announced")?;
-        let state = cluster.fleetctl("list-machines --fields=machine,state --no-legend")?;
-        ensure!(state.contains("lost, retains 3 units (cordoned, grace 2min, 1min ") && state.contains(" left: new kernel)"), "{state}");
+        let state = ["lost, retains 3 units (cordoned, grace 2min, 1min ", " left: new kernel)"];
+        wait_for_text(&state, || cluster.fleetctl("list-machines --fields=machine,state --no-legend"))?;
         std::thread::sleep(TTL * 2);
         cluster.machine("m2")?.boot()?;
         ensure!(cluster.wait_active("free.service")? == "m2");

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use integration::{Backing, Cluster, wait_for};
 use nix::sys::signal::Signal;
 
+use crate::eventually::{wait_for_text, wait_until_destroyed};
 use crate::support::{
     KEY_PREFIX, RunningUnits, SLEEP, ensure_undisturbed, etcdctl, run_story, running_units,
     start_jobs, start_test_unit, stderr_of,
@@ -78,6 +79,7 @@ fn deleted_records_stop_no_unit() -> Result<()> {
             cluster.wait_for_members(3)?;
             start_test_unit(cluster, "next.service")?;
             cluster.fleetctl("destroy next.service")?;
+            wait_until_destroyed(cluster, "next.service")?;
             ensure_undisturbed(cluster, &before)?;
         }
         wait_for_orphans(cluster, before.len())?;
@@ -106,10 +108,12 @@ fn import_orphans(cluster: &Cluster, before: &RunningUnits) -> Result<()> {
             _ => None,
         })?;
     }
-    let listed = cluster.fleetctl("list-unit-files --no-legend --fields=unit,dstate,state")?;
+    // orphaned units have rows before the leader has assigned them
     for unit in before.keys() {
         let launched = format!("{unit}\tlaunched\tlaunched");
-        ensure!(listed.contains(&launched), "{unit}: {listed}");
+        wait_for_text(&[launched.as_str()], || {
+            cluster.fleetctl("list-unit-files --no-legend --fields=unit,dstate,state")
+        })?;
     }
     Ok(())
 }

@@ -39,10 +39,15 @@ fn a_machine_without_its_state_gives_up_what_runs_elsewhere() -> Result<()> {
         }
         ensure_undisturbed(cluster, &before)?;
 
-        // everything
+        // everything; a fleetd that restarted between the kill and the stop would stop the units
+        let drop_in = "/run/systemd/system/fleet.service.d/no-restart.conf";
+        machine.write_file(drop_in, "[Service]\nRestart=no\n")?;
+        machine.read(["systemctl", "daemon-reload"])?;
         let lose = "systemctl kill --signal=KILL fleet.service; systemctl stop fleet.service fleet.socket; \
                     rm -r /var/lib/fleet";
         machine.read(["sh", "-c", lose])?;
+        machine.read(["rm", drop_in])?;
+        machine.read(["systemctl", "daemon-reload"])?;
         ensure!(machine.property("web.service", "ActiveState")? == "active");
         cluster.wait_for_members(2)?;
         cluster.fleetctl(&format!("cordon {}", machine.id()))?;

@@ -12,6 +12,7 @@ mod conformance;
 mod container_engine;
 mod credentials;
 mod duplicate_machine_id;
+mod eventually;
 mod examples;
 mod external_etcd;
 mod failing_units;

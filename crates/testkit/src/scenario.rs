@@ -4,6 +4,7 @@
 //! Relative paths begin at the crate under test.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{env, fs};
 
 /// Returns the files of a directory that have this extension, sorted by name. Panics if there is none.
@@ -47,6 +48,21 @@ pub fn check(path: &Path, actual: &str) {
     if let Err(difference) = compare(path, actual) {
         panic!("{difference}\nUPDATE=1 rewrites the file");
     }
+}
+
+/// Removes the progress messages that a busy host has caused from the marked output of a command.
+///
+/// fleetctl prints them after two seconds without progress. The messages that `transcript` expects
+/// remain, and so do all messages of a faster command.
+pub fn without_stall_messages(output: &str, took: Duration, transcript: &str) -> String {
+    let may_have_stalled = took >= Duration::from_secs(2) && env::var_os("UPDATE").is_none();
+    let is_stall_message = |line: &str| {
+        let is_progress =
+            line.starts_with("E| Waiting for ") || line.starts_with("O| Waiting for ");
+        may_have_stalled && is_progress && !transcript.contains(line)
+    };
+    let lines = output.split_inclusive('\n');
+    lines.filter(|line| !is_stall_message(line)).collect()
 }
 
 /// Plays every file of a directory: blocks of lines, `----`, and what they print. `new_player` starts

@@ -21,7 +21,7 @@ machines = list(client.list_machines())
 assert len(machines) == 2, machines
 assert all(machine["primaryIP"].startswith("10.99.0.") for machine in machines), machines
 
-unit = fleet.Unit()
+unit = fleet.Unit(desired_state="inactive")
 unit.add_option("Service", "ExecStart", "/bin/sleep infinity")
 unit.add_option("X-Fleet", "MachineMetadata", "name=m2")
 unit = client.create_unit("python.service", unit)

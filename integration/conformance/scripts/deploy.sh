@@ -38,3 +38,6 @@ done
 
 fleetctl destroy $(fleetctl list-units --fields=unit --no-legend)
 fleetctl destroy app@.service
+# destroy does not wait for the units to stop, and the next script needs an empty cluster
+stopped() { units=$(fleetctl list-units --no-legend) && [ -z "$units" ]; }
+wait_for stopped

@@ -12,8 +12,10 @@
 //! ```
 
 use std::process::Output;
+use std::time::Instant;
 
 use anyhow::{Context, Result};
+use testkit::scenario::without_stall_messages;
 
 /// Runs the commands of a transcript.
 pub trait Shell {
@@ -50,7 +52,9 @@ pub fn play(text: &str, shell: &dyn Shell) -> Result<String> {
         }
         file = line.strip_prefix("file ").map(|path| (path, String::new()));
         if let Some(command) = line.strip_prefix("$ ") {
-            transcript += &run(command, shell)?;
+            let started = Instant::now();
+            let output = run(command, shell)?;
+            transcript += &without_stall_messages(&output, started.elapsed(), text);
         }
     }
     Ok(transcript)

@@ -28,16 +28,22 @@
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tempfile::TempDir;
+use testkit::scenario::without_stall_messages;
 use tokio::runtime::Handle;
 use tokio_util::sync::DropGuard;
 
 use super::cluster::start_runtime;
 use super::server::{ApiVersion, Behavior, ServerState, serve};
 
-/// The lines of a transcript, without the output of the commands.
-pub(crate) struct Transcript(Vec<String>);
+pub(crate) struct Transcript {
+    /// The lines without the output of the commands.
+    script: Vec<String>,
+    /// The whole text, with the expected output.
+    text: String,
+}
 
 impl Transcript {
     pub(crate) fn parse(text: &str) -> Self {
@@ -46,12 +52,15 @@ impl Transcript {
             prefixes.iter().any(|prefix| line.starts_with(prefix))
         };
         let script = text.lines().filter(|line| !is_output(line));
-        Transcript(script.map(str::to_owned).collect())
+        Transcript {
+            script: script.map(str::to_owned).collect(),
+            text: text.to_owned(),
+        }
     }
 
     /// The API versions to play the transcript with.
     pub(crate) fn versions(&self) -> Vec<ApiVersion> {
-        let mut lines = self.0.iter();
+        let mut lines = self.script.iter();
         lines
             .find_map(|line| line.strip_prefix("server "))
             .expect("a line `server v1 v2`")
@@ -69,7 +78,7 @@ impl Transcript {
         let mut played = String::new();
         // the path and the text of the file that is being read
         let mut file: Option<(&str, String)> = None;
-        for line in &self.0 {
+        for line in &self.script {
             played += &format!("{line}\n");
             let file_line = match line.as_str() {
                 "" => Some(""),
@@ -84,7 +93,11 @@ impl Transcript {
             }
             match line.strip_prefix("file ") {
                 Some(path) => file = Some((path, String::new())),
-                None => played += &environment.execute(line),
+                None => {
+                    let started = Instant::now();
+                    let output = environment.execute(line);
+                    played += &without_stall_messages(&output, started.elapsed(), &self.text);
+                }
             }
         }
         played

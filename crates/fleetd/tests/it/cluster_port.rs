@@ -71,10 +71,13 @@ async fn ca_key_is_only_in_the_records_after_the_first_start() {
     assert_eq!(authority.certificate, member.ca);
     let directory = member.machine.dir.path().join("identity");
     let deleted = async {
-        while std::fs::read_dir(&directory)
-            .unwrap()
-            .any(|file| std::fs::read_to_string(file.unwrap().path()).unwrap() == authority.key)
-        {
+        while std::fs::read_dir(&directory).unwrap().any(|file| {
+            match std::fs::read_to_string(file.unwrap().path()) {
+                // fleetd has deleted or renamed the file since the listing
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => false,
+                text => text.unwrap() == authority.key,
+            }
+        }) {
             tokio::task::yield_now().await;
         }
     };

@@ -214,6 +214,8 @@ async fn journalctl_ends_when_the_client_disconnects() {
     log(&second, &[2]);
     // the past entries are complete: a second journalctl follows the journal
     assert_eq!(follower.next().await, "m2 2");
+    log(&first.machine, &[3]);
+    assert_eq!(follower.next().await, "m1 3");
     let process = |machine: &TestMachine| {
         let pid = std::fs::read_to_string(machine.dir.path().join("pid")).unwrap();
         Path::new("/proc").join(pid.trim())

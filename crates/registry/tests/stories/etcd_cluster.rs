@@ -44,15 +44,16 @@ async fn connect(members: &[Etcd], request_timeout: Duration) -> Registry {
     Registry::connect(&options, DEFAULT_PREFIX).await.unwrap()
 }
 
-/// Returns the index of the server that leads.
+/// Waits until a server leads, and returns its index.
 async fn leader(members: &[Etcd]) -> usize {
-    for (index, member) in members.iter().enumerate() {
-        let status = member.client().await.status().await.unwrap();
-        if status.leader() == status.header().unwrap().member_id() {
-            return index;
+    loop {
+        for (index, member) in members.iter().enumerate() {
+            let status = member.client().await.status().await.unwrap();
+            if status.leader() == status.header().unwrap().member_id() {
+                return index;
+            }
         }
     }
-    panic!("no server leads");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,7 +71,7 @@ async fn calls_and_watches_survive_the_loss_of_one_server() {
         .await
         .unwrap();
 
-    let leader = leader(&members).await;
+    let leader = soon("a leader", leader(&members)).await;
     members[leader].kill();
     registry
         .put_units(&[write("b.service", &text, Precondition::Absent)])

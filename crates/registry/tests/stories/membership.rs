@@ -10,8 +10,9 @@ use crate::fixtures::{TTL, file, id, join, lead, machine, running, soon, unit, w
 use crate::mirror::until;
 use crate::server::Server;
 
-/// The shortest lease time that etcd grants.
-const SHORT_TTL: Duration = Duration::from_secs(2);
+/// A lease time that tests wait for. After a renewal that is two seconds late, more than a third of
+/// it remains, so that no other machine takes the registration over.
+const SHORT_TTL: Duration = Duration::from_secs(8);
 
 on_both!(
     leaving_machine_announces_its_absence,
@@ -206,7 +207,7 @@ async fn machine_without_a_common_protocol_is_refused(server: Server) {
 async fn cloned_machine_id_is_refused(server: Server) {
     let registry = server.registry().await;
     let original = registry
-        .join(&machine("m1", "boot-1"), Duration::from_secs(3))
+        .join(&machine("m1", "boot-1"), SHORT_TTL)
         .await
         .unwrap();
     let keep_alive = tokio::spawn({
@@ -219,7 +220,7 @@ async fn cloned_machine_id_is_refused(server: Server) {
     let refusal = server
         .registry()
         .await
-        .join(&clone, Duration::from_secs(3))
+        .join(&clone, SHORT_TTL)
         .await
         .unwrap_err();
     let JoinError::Taken { record } = &refusal else {
@@ -240,7 +241,7 @@ async fn cloned_machine_id_is_refused(server: Server) {
 
 async fn only_one_of_two_machines_with_the_same_id_joins(server: Server) {
     let (one, two) = (server.registry().await, server.registry().await);
-    let ttl = Duration::from_secs(3);
+    let ttl = SHORT_TTL;
     let join = |registry: registry::Registry, boot: &'static str| async move {
         let member = registry.join(&machine("m1", boot), ttl).await?;
         let keep_alive = tokio::spawn({
@@ -310,7 +311,7 @@ async fn renewals_keep_the_registration(server: Server) {
         lost = member.keep_alive() => panic!("{lost:?}"),
         _ = mirror.changed() => panic!("the record changed: {:?}", mirror.cluster().machines),
         // nothing may happen during this time
-        () = tokio::time::sleep(SHORT_TTL * 3) => {}
+        () = tokio::time::sleep(SHORT_TTL * 2) => {}
     }
 }
 
@@ -369,7 +370,7 @@ async fn membership_ends_when_etcd_loses_its_data() {
 
 async fn renewals_continue_after_the_registration_is_rewritten(server: Server) {
     let registry = server.registry().await;
-    let ttl = Duration::from_secs(3);
+    let ttl = SHORT_TTL;
     let before = registry.join(&machine("m1", "boot-1"), ttl).await.unwrap();
     let mut renewals = before.renewals();
     let mut without_metadata = machine("m1", "boot-1");

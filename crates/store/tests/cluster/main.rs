@@ -47,10 +47,12 @@ async fn a_new_member_learns_who_leads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_hands_over_first() {
     let mut members = Members::start(3).await;
-    let leader = members.leader();
+    let leader = members.leader().await;
     members.stop(leader).await;
-    // no election timeout has passed
-    assert_ne!(members.leader(), leader);
+    // no election timeout has passed; the successor may still be collecting votes
+    let followed = [1, 2].map(|n| members.store((leader + n) % 3).cluster_status().leader);
+    let stopped = Some(format!("m{leader}"));
+    assert!(followed.iter().any(|it| *it != stopped), "{followed:?}");
     members.put((leader + 1) % 3, "key", "").await;
 }
 
@@ -83,7 +85,7 @@ async fn the_only_voter_hands_its_vote_over_before_it_is_switched_off() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_survive_the_loss_of_the_leader_and_expire_afterwards() {
     let mut members = Members::start(3).await;
-    let leader = members.leader();
+    let leader = members.leader().await;
     let mut client = members.client((leader + 1) % 3).await;
     let mut grant = async |ttl| {
         repeat(async || client.lease_grant(ttl, None).await)
@@ -185,7 +187,7 @@ async fn a_member_that_missed_much_receives_a_snapshot_and_serves_every_event() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_voter_leaves_one_of_two_voting() {
     let mut members = Members::start(3).await;
-    members.store(0).remove_member("m2").await.unwrap();
+    members.remove("m2").await;
     members.kill(2).await;
     members
         .wait_for("one voter", |status| {
@@ -201,7 +203,7 @@ async fn a_removed_voter_leaves_one_of_two_voting() {
 async fn a_removed_member_notices_when_it_returns() {
     let mut members = Members::start(3).await;
     members.kill(2).await;
-    members.store(0).remove_member("m2").await.unwrap();
+    members.remove("m2").await;
     members.restart(2).await;
     let noticed = timeout(PATIENCE, members.store(2).left_behind()).await;
     assert_ne!(noticed.unwrap().address, members.address(2));

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use etcd_client::{Client, GetResponse};
+use etcd_client::{Client, Error, GetResponse};
 use store::{ClusterOptions, ClusterStatus, Options, Role, Store};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::peers::{connect, serve_peers};
 use crate::repeat::{PATIENCE, repeat};
@@ -163,13 +163,16 @@ impl Members {
         &self.members[member].running.as_ref().unwrap().client_url
     }
 
-    /// The index of the leader.
-    pub(crate) fn leader(&self) -> usize {
-        let running = self
-            .members
-            .iter()
-            .find_map(|member| member.running.as_ref());
-        let leader = running.unwrap().store.cluster_status().leader.unwrap();
+    /// Removes a member through the first one.
+    pub(crate) async fn remove(&self, name: &str) {
+        let store = self.store(0);
+        repeat(async || store.remove_member(name).await.map_err(Error::GRpcStatus)).await;
+    }
+
+    /// Waits until the first member knows a leader, and returns the leader's index.
+    pub(crate) async fn leader(&self) -> usize {
+        let known = timeout(PATIENCE, self.store(0).leader_after(None)).await;
+        let leader = known.expect("a leader").unwrap();
         leader[1..].parse().unwrap()
     }
 

@@ -264,8 +264,11 @@ impl DbusSystemd {
         let _permit = self.job_calls.acquire().await.ok();
         let call = JobCall::open(&self.connection);
         let arguments = (name.as_str(), REPLACE);
-        let job: OwnedObjectPath = self.call_manager(method, &arguments).await?;
-        Ok(call.succeeded(&job))
+        let requested_at = SystemTime::now();
+        let path: OwnedObjectPath = self.call_manager(method, &arguments).await?;
+        let mut job = call.succeeded(&path);
+        job.requested_at = requested_at;
+        Ok(job)
     }
 
     /// Returns since when a unit has this active state, as `systemctl status` does; none if it has

@@ -2,12 +2,17 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::time::SystemTime;
 
 use tokio::sync::oneshot;
 
 /// A queued job.
 #[derive(Debug)]
-pub struct Job(oneshot::Receiver<JobResult>);
+pub struct Job {
+    result: oneshot::Receiver<JobResult>,
+    /// A time before all journal entries of the job.
+    pub(crate) requested_at: SystemTime,
+}
 
 /// The result of a job, as the signal `JobRemoved` reports it (org.freedesktop.systemd1(5)).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,8 +33,15 @@ pub enum JobResult {
 impl Job {
     /// Creates a job and the sender that ends it.
     pub fn new() -> (oneshot::Sender<JobResult>, Job) {
-        let (sender, receiver) = oneshot::channel();
-        (sender, Job(receiver))
+        let (sender, result) = oneshot::channel();
+        let requested_at = SystemTime::now();
+        (
+            sender,
+            Job {
+                result,
+                requested_at,
+            },
+        )
     }
 
     /// Creates a job that has already ended.
@@ -42,7 +54,7 @@ impl Job {
 
     /// Waits for the end of the job.
     pub async fn result(self) -> JobResult {
-        self.0.await.unwrap_or(JobResult::Lost)
+        self.result.await.unwrap_or(JobResult::Lost)
     }
 }
 

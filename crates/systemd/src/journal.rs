@@ -20,7 +20,7 @@ use crate::Bus;
 pub(crate) use last_line::last_line;
 
 /// Timeout of journalctl. Without its output the explanation is omitted.
-const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(2);
+const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Number of entries to read, newest first.
 const MAX_ENTRIES: &str = "200";
 /// Number of bytes to read. journalctl omits fields larger than 4 KiB.

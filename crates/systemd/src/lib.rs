@@ -54,6 +54,7 @@ mod latest_run;
 mod lease_timer;
 mod object_path;
 mod own_job;
+mod process;
 mod shutdown_inhibitor;
 mod start_outcome;
 mod timer_stamp;

@@ -4,29 +4,32 @@
 //! has done anything. A program that exits at once would be reported as started, then as failed.
 //! The first moments therefore count as part of the start.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use unitfile::UnitName;
 use zbus::OwnedObjectPath;
 
 use crate::dbus::{DbusSystemd, SERVICE, UNIT};
 use crate::journal::{self, Subject};
-use crate::{Job, JobResult, Systemd, SystemdError, object_path};
+use crate::{Job, JobResult, Systemd, SystemdError, object_path, process};
 
 /// The end of the error name with which systemd rejects a unit file.
 const BAD_SETTING: &str = ".BadUnitSetting";
 /// Service types whose start job ends before the program reports that it is ready.
 const TYPES_WITHOUT_READINESS: [&str; 3] = ["simple", "exec", "idle"];
-/// Times after the end of the start job at which a service is checked for a failure. The first
-/// check comes before `RestartSec=` (100 ms by default) has passed, so that it sees the failure and
-/// not the restart.
-const CHECKS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(100)];
+/// Pause before a service is checked for a failure. It is shorter than `RestartSec=` (100 ms by
+/// default), so that the first check sees the failure and not the restart.
+const CHECK_PAUSE: Duration = Duration::from_millis(20);
+/// A service that fails within this time after the end of its start job has failed to start.
+const EARLY: Duration = Duration::from_millis(100);
+/// The same for a service whose process a busy machine has hardly run yet.
+const EARLY_IF_STARVED: Duration = Duration::from_secs(2);
 
 impl DbusSystemd {
     /// Implements [`Systemd::start_outcome`].
     pub(crate) async fn wait_for_start(&self, name: &UnitName, job: Job) -> JobResult {
-        let started_at = SystemTime::now();
+        let started_at = job.requested_at;
         let reason = match job.result().await {
             JobResult::Failed(reason) => reason,
             JobResult::Done => match self.early_failure(name).await {
@@ -97,15 +100,26 @@ impl DbusSystemd {
         if !TYPES_WITHOUT_READINESS.contains(&service_type.as_str()) {
             return None;
         }
-        for delay in CHECKS {
-            sleep_until(job_ended_at + delay).await;
-            let result: String = self.property(&unit, SERVICE, "Result").await.ok()?;
-            if result != "success" {
-                return Some(result);
-            }
+        sleep_until(job_ended_at + CHECK_PAUSE).await;
+        if let Some(result) = self.failure(&unit).await {
+            return Some(result);
+        }
+        let pid: u32 = self.property(&unit, SERVICE, "MainPID").await.ok()?;
+        sleep_until(job_ended_at + EARLY).await;
+        while process::is_starved(pid, EARLY) && job_ended_at.elapsed() < EARLY_IF_STARVED {
+            sleep(CHECK_PAUSE).await;
+        }
+        if let Some(result) = self.failure(&unit).await {
+            return Some(result);
         }
         let restarts = self.read_restarts(name).await.ok()?;
         (restarts > 0).then(|| "restarted at once".to_owned())
+    }
+
+    /// Returns the result of a service that has failed, such as `exit-code`.
+    async fn failure(&self, unit: &str) -> Option<String> {
+        let result: String = self.property(unit, SERVICE, "Result").await.ok()?;
+        (result != "success").then_some(result)
     }
 
     /// Returns how often systemd has restarted a service since a client started it.

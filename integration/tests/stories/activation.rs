@@ -38,7 +38,7 @@ stories! {
 
         cluster.fleetctl("destroy echo.socket echo.service")?;
         for unit in ["echo.socket", "echo.service"] {
-            cluster.wait_where(unit, "is destroyed", |rows| rows.is_empty().then_some(()))?;
+            wait_until_destroyed(cluster, unit)?;
         }
         let refused = cluster.machine(&active_on)?.run(["bash", "-c", talk])?;
         ensure!(!refused.status.success(), "the port still answers");

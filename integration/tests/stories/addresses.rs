@@ -7,7 +7,7 @@ use std::process::Child;
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
-use crate::eventually::wait_for_text;
+use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{TTL, active_since, run_story, stderr_of, stories, wait_until_moved};
 
 const ADDRESS: &str = "10.99.200.50";
@@ -59,6 +59,13 @@ impl Witness {
                 Some((_, owners)) if *owners == [expected] => Ok(()),
                 _ => Err(format!("{owners:?}")),
             }
+        })
+    }
+
+    fn wait_until_gone(&self) -> Result<()> {
+        wait_for("the address to be gone", TTL * 4, || match self.owners() {
+            Ok(owners) if owners.last().is_some_and(|(_, owners)| owners.is_empty()) => Ok(()),
+            other => Err(format!("{other:?}")),
         })
     }
 
@@ -139,10 +146,7 @@ stories! {
         wait_until_moved(cluster, "web.service", &active_on)?;
         witness.wait_for_owner(&next)?;
         cluster.fleetctl("destroy web.service")?;
-        wait_for("the address to be gone", TTL * 4, || match witness.owners() {
-            Ok(owners) if owners.last().is_some_and(|(_, owners)| owners.is_empty()) => Ok(()),
-            other => Err(format!("{other:?}")),
-        })?;
+        witness.wait_until_gone()?;
         witness.ensure_never_two()
     }
 }
@@ -201,15 +205,8 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
         cluster.write_unit("v4.service", &format!("{unit}10.99.200.50/16\n"))?;
         cluster.write_unit("v6.service", &format!("{unit}fd99::50/64\n"))?;
         cluster.fleetctl("start --no-block v4.service v6.service")?;
-        let why = |unit: &str, expected: &str| {
-            wait_for(&format!("{expected:?}"), TTL * 4, || {
-                let why = cluster.fleetctl(&format!("why {unit}"));
-                match why {
-                    Ok(why) if why.contains(expected) => Ok(()),
-                    other => Err(format!("{other:?}")),
-                }
-            })
-        };
+        let why =
+            |unit: &str, expected: &str| wait_for_output(cluster, &format!("why {unit}"), expected);
         why(
             "v4.service",
             "in use by the machine with the MAC address 02:99:00:00:00:01",
@@ -247,6 +244,40 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
         cluster.write_unit("twin.service", &format!("{unit}10.99.200.50/16\n"))?;
         cluster.fleetctl("start --no-block twin.service")?;
         why("twin.service", "v4.service also has Address=")
+    })
+}
+
+#[test]
+fn a_unit_gets_its_address_when_systemd_starts_it() -> Result<()> {
+    run_story("address-by-hand-s", 1, Backing::EmbeddedStore, |cluster| {
+        let m1 = cluster.machine("m1")?;
+        let wait_until_released =
+            || wait_for_output(cluster, "why web", "No machine has its address");
+        cluster.start("web.service", WEB)?;
+        m1.read(["systemctl", "stop", "web.service"])?;
+        wait_until_released()?;
+        m1.read(["systemctl", "start", "web.service"])?;
+
+        cluster.fleetctl("stop web")?;
+        wait_until_released()?;
+        cluster.start("web.timer", "[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n")?;
+        wait_for_text(&["running"], || m1.property("web.service", "SubState")).map(drop)
+    })
+}
+
+#[test]
+fn an_interrupted_address_is_an_event() -> Result<()> {
+    run_story("address-lost-s", 1, Backing::EmbeddedStore, |cluster| {
+        let m1 = cluster.machine("m1")?;
+        let witness = Witness::start(cluster, ADDRESS)?;
+        let events = "events --no-legend --fields=kind --kind address-added,address-lost";
+        cluster.start("web.service", &format!("{WEB}Sticky=yes\n"))?;
+        witness.wait_for_owner("m1")?;
+        wait_for_output(cluster, events, "address-added")?;
+        m1.freeze("fleetd")?;
+        witness.wait_until_gone()?;
+        m1.thaw("fleetd")?;
+        wait_for_output(cluster, events, "address-lost\naddress-added")
     })
 }
 

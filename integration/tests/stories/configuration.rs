@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
-use crate::eventually::wait_for_text;
+use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
 use crate::support::SLEEP;
 
 /// The sample configuration of fleet 1.0 with typical values.
@@ -66,14 +66,7 @@ fn a_fleet_conf_of_fleet_1_0_works_unchanged() -> Result<()> {
     let show = "systemctl show --value --timestamp=unix -p ActiveEnterTimestamp a.service";
     let started_at = m1.read(["sh", "-c", show])?;
     let since = format!("\"since\": {}", started_at.trim_start_matches('@'));
-    wait_for(
-        "the time of the start",
-        Duration::from_secs(30),
-        || match cluster.fleetctl("list-units --output json") {
-            Ok(units) if units.contains(&since) => Ok(()),
-            other => Err(format!("{since}: {other:?}")),
-        },
-    )?;
+    wait_for_output(&cluster, "list-units --output json", &since)?;
 
     cluster.write_unit("a.service", "[Service]\nExecStart=/bin/sleep 12345\n")?;
     cluster.fleetctl("start --replace a.service")?;
@@ -83,9 +76,7 @@ fn a_fleet_conf_of_fleet_1_0_works_unchanged() -> Result<()> {
     );
     cluster.fleetctl("stop a.service")?;
     cluster.fleetctl("destroy a.service")?;
-    cluster.wait_where("a.service", "is destroyed", |rows| {
-        rows.is_empty().then_some(())
-    })?;
+    wait_until_destroyed(&cluster, "a.service")?;
     for path in [
         "/run/fleet/units/a.service",
         "/run/systemd/system/a.service",
@@ -141,15 +132,8 @@ fn a_reload_applies_the_configuration_without_restarting_units() -> Result<()> {
     // an invalid file changes nothing, and the log names the option
     m1.write_file("/etc/fleet/fleet.conf", format!("{conf}token_limit=many\n"))?;
     m1.read(["systemctl", "reload", "fleet.service"])?;
-    wait_for("the stderr", Duration::from_secs(10), || {
-        let log = m1
-            .journal("fleet.service")
-            .map_err(|error| format!("{error:#}"))?;
-        if log.contains("option token_limit: invalid value \"many\"") {
-            Ok(())
-        } else {
-            Err(log)
-        }
+    wait_for_text(&["option token_limit: invalid value \"many\""], || {
+        m1.journal("fleet.service")
     })?;
     metadata("disk=ssd,name=m1")?;
     // an option that was removed has its default again

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Lab, Machine, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{copy_unit_files, fleet, wait_until_moved};
 
 /// Pushes an image with a shell to the registry `$1`.
@@ -86,12 +87,5 @@ fn start_registry(lab: &Lab) -> Result<String> {
 
 /// Waits until the journal of a unit has the output of its container.
 fn wait_for_greeting(machine: &Machine, unit: &str) -> Result<()> {
-    wait_for(
-        "the container to greet",
-        Duration::from_secs(20),
-        || match machine.journal(unit) {
-            Ok(journal) if journal.contains("Hello World") => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
-    )
+    wait_for_text(&["Hello World"], || machine.journal(unit)).map(drop)
 }

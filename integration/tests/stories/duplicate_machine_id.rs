@@ -1,31 +1,18 @@
 //! Two machines with the same machine-id, as after cloning a disk.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
-use crate::support::{SLEEP, TTL, run_story};
+use crate::eventually::wait_for_text;
+use crate::support::{SLEEP, TTL, run_story, stderr_of};
 
 const MACHINE_ID_FILE: &str = "/etc/machine-id";
 
 /// Waits until the standard error of `list-machines` contains a text.
 fn wait_for_warning(cluster: &Cluster, words: &str) -> Result<String> {
-    wait_for(
-        &format!("the warning {words:?}"),
-        Duration::from_secs(60),
-        || {
-            let listed = cluster
-                .try_fleetctl("list-machines")
-                .map_err(|error| format!("{error:#}"))?;
-            let printed = String::from_utf8_lossy(&listed.stderr).into_owned();
-            if printed.contains(words) {
-                Ok(printed)
-            } else {
-                Err(printed)
-            }
-        },
-    )
+    wait_for_text(&[words], || {
+        Ok(stderr_of(&cluster.try_fleetctl("list-machines")?))
+    })
 }
 
 /// Without certificates, as in clusters of fleet 1.0. In others, the certificate names the machine.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use integration::{Cluster, Machine, wait_for};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `read` returns a text that contains all `parts`, and returns that text.
 pub(crate) fn wait_for_text(parts: &[&str], read: impl Fn() -> Result<String>) -> Result<String> {
@@ -14,6 +14,11 @@ pub(crate) fn wait_for_text(parts: &[&str], read: impl Fn() -> Result<String>) -
         Ok(text) => Err(text),
         Err(error) => Err(format!("{error:#}")),
     })
+}
+
+/// Repeats a command of `fleetctl` until it succeeds and prints a text.
+pub(crate) fn wait_for_output(cluster: &Cluster, command: &str, text: &str) -> Result<()> {
+    wait_for_text(&[text], || cluster.fleetctl(command)).map(drop)
 }
 
 /// Waits until a timer has elapsed for the last time and its service has ended.

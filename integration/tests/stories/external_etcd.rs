@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use integration::{Backing, Cluster, Etcd, wait_for};
 
-use crate::eventually::wait_until_destroyed;
+use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
 use crate::support::{
     RunningUnits, SLEEP, TTL, ensure_failed_with, ensure_undisturbed, run_story, running_units,
     start_jobs, start_test_unit, stderr_of,
@@ -56,12 +56,7 @@ fn wait_for_orphans(cluster: &Cluster, running: &RunningUnits) -> Result<()> {
 /// Debian's etcd may renew leases through a server that does not lead.
 fn ensure_defect_is_named(cluster: &Cluster) -> Result<()> {
     for command in ["cluster status", "why db.service"] {
-        wait_for("the warning", Duration::from_secs(90), || {
-            match cluster.fleetctl(command) {
-                Ok(text) if text.contains("Install etcd 3.4.31") => Ok(()),
-                other => Err(format!("{command}: {other:?}")),
-            }
-        })?;
+        wait_for_output(cluster, command, "Install etcd 3.4.31")?;
     }
     Ok(())
 }
@@ -97,14 +92,8 @@ fn a_full_etcd_is_explained_and_can_be_cleaned() -> Result<()> {
         cluster.write_unit("next.service", SLEEP)?;
         let refused = cluster.try_fleetctl("start next.service")?;
         ensure_failed_with(&refused, "the cluster's store is full and takes no changes")?;
-        wait_for("the warning", Duration::from_secs(90), || {
-            match cluster
-                .machine("m1")
-                .and_then(|it| it.journal("fleet.service"))
-            {
-                Ok(text) if text.contains("is full and takes no changes") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
+        wait_for_text(&["is full and takes no changes"], || {
+            cluster.machine("m1")?.journal("fleet.service")
         })?;
 
         etcd.ctl(["compact", &revision(&etcd)?])?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
-use crate::eventually::wait_until_destroyed;
+use crate::eventually::{wait_for_output, wait_until_destroyed};
 use crate::support::{SLEEP, stories};
 
 stories! {
@@ -54,10 +54,7 @@ stories! {
         })?;
         let why = cluster.fleetctl("why bad.service")?;
         ensure!(why.contains("is excluded after 2 failures"), "{why}");
-        wait_for("fleet to give it up there, too", Duration::from_secs(120), || {
-            let why = cluster.fleetctl("why bad.service").map_err(|error| format!("{error:#}"))?;
-            if why.contains("failed 2 times; not restarted on this machine (RescheduleAfter=2)") { Ok(()) } else { Err(why) }
-        })?;
+        wait_for_output(cluster, "why bad.service", "failed 2 times; not restarted on this machine (RescheduleAfter=2)")?;
         wait_for("another attempt on the first machine", Duration::from_secs(180), || {
             let rows = cluster.units().map_err(|error| format!("{error:#}"))?;
             match rows.as_slice() {
@@ -72,10 +69,7 @@ stories! {
         let unit = format!("[Unit]\nConditionPathExists=/run/data\n{SLEEP}");
         cluster.write_unit("web.service", &unit)?;
         cluster.try_fleetctl("start --no-block web.service")?;
-        wait_for("the reason", Duration::from_secs(120), || {
-            let why = cluster.fleetctl("why web.service").map_err(|error| format!("{error:#}"))?;
-            if why.contains("2 machines do not meet ConditionPathExists=/run/data") { Ok(()) } else { Err(why) }
-        })?;
+        wait_for_output(cluster, "why web.service", "2 machines do not meet ConditionPathExists=/run/data")?;
         cluster.machine("m2")?.read(["touch", "/run/data"])?;
         cluster.fleetctl("start web.service")?;
         ensure!(cluster.wait_active("web.service")? == "m2", "another start is another attempt");
@@ -109,6 +103,6 @@ stories! {
             _ => None,
         })?;
         cluster.fleetctl("destroy bad.service worse.service")?;
-        cluster.wait_where("worse.service", "is destroyed", |rows| rows.is_empty().then_some(()))
+        wait_until_destroyed(cluster, "worse.service")
     }
 }

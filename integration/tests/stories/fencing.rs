@@ -52,11 +52,7 @@ fn read_token(cluster: &Cluster, machine: &str) -> Result<u64> {
 fn ensure_moved_without_overlap(cluster: &Cluster, victim: &str) -> Result<String> {
     let active_on = wait_until_moved(cluster, "db.service", victim)?;
     let down = read_uptime_copy(cluster, victim, "/root/down")?;
-    let started_at = started_at(cluster, &active_on)?;
-    ensure!(
-        down < started_at,
-        "it was down on {victim} at {down} s, and began on {active_on} at {started_at} s"
-    );
+    ensure_started_after(cluster, &active_on, down)?;
     Ok(active_on)
 }
 
@@ -64,16 +60,20 @@ fn ensure_moved_without_overlap(cluster: &Cluster, victim: &str) -> Result<Strin
 /// `victim`. A unit that exceeds its stop timeout cannot record the time: its commands are killed.
 fn ensure_moved_after_kill(cluster: &Cluster, victim: &str) -> Result<()> {
     let active_on = wait_until_moved(cluster, "db.service", victim)?;
-    let (old, new) = (cluster.machine(victim)?, cluster.machine(&active_on)?);
+    let old = cluster.machine(victim)?;
     let find =
-        "journalctl --quiet --output=short-unix UNIT=db.service JOB_TYPE=stop JOB_RESULT=done";
+        "journalctl --quiet --output=short-monotonic UNIT=db.service JOB_TYPE=stop JOB_RESULT=done";
     let entries = wait_for_text(&["Stopped"], || old.read(find.split(' ')))?;
-    let down: f64 = entries.split(' ').next().context("no time")?.parse()?;
-    let start = new.property("db.service", "ExecMainStartTimestamp")?;
-    let started_at: f64 = new.read(["date", "--date", &start, "+%s.%N"])?.parse()?;
+    let time = entries.split(['[', ']']).nth(1).context("no time")?;
+    ensure_started_after(cluster, &active_on, time.trim().parse()?)
+}
+
+/// Checks that the unit began on a machine after it was down on the previous one.
+fn ensure_started_after(cluster: &Cluster, active_on: &str, down: f64) -> Result<()> {
+    let started_at = started_at(cluster, active_on)?;
     ensure!(
         down < started_at,
-        "it was down on {victim} at {down} s, and began on {active_on} at {started_at} s"
+        "it was down at {down} s, and began on {active_on} at {started_at} s"
     );
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
+use crate::eventually::wait_for_output;
 use crate::support::{ensure_failed_with, stories, wait_for_state, wait_until_moved};
 
 const STAMP: &str = "/var/lib/systemd/timers/stamp-backup.timer";
@@ -35,12 +36,7 @@ fn wait_for_runs(cluster: &Cluster, unit: &str, expected: &[&str]) -> Result<()>
 
 fn wait_for_activity(cluster: &Cluster, unit: &str, activity: &str, machine: &str) -> Result<()> {
     let list = format!("list-units --no-legend --state {activity} --machine {machine} {unit}");
-    wait_for(&list, Duration::from_secs(60), || {
-        match cluster.fleetctl(&list) {
-            Ok(table) if table.contains(unit) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
+    wait_for_output(cluster, &list, unit)
 }
 
 /// Waits until `migrate.service` is finished on a machine, and checks that it has not run there.

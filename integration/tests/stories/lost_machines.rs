@@ -1,7 +1,7 @@
 //! Units that stay assigned to a lost machine, and capacity of the remaining ones.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Row, wait_for};
+use integration::{Backing, Cluster, Row};
 
 use crate::eventually::{wait_for_text, wait_until_destroyed};
 use crate::support::{SLEEP, TTL, run_story, running_units, stories, wait_until_moved};
@@ -9,16 +9,10 @@ use crate::support::{SLEEP, TTL, run_story, running_units, stories, wait_until_m
 /// Waits until `fleetctl why` reports that a unit stays assigned to its lost machine, with this
 /// reason.
 fn wait_until_retained(cluster: &Cluster, unit: &str, why: &str) -> Result<()> {
-    wait_for(&format!("{unit} to wait"), TTL * 4, || {
-        let printed = cluster
-            .fleetctl(&format!("why {unit}"))
-            .map_err(|error| format!("{error:#}"))?;
-        if printed.contains("is lost") && printed.contains(why) {
-            Ok(())
-        } else {
-            Err(printed)
-        }
+    wait_for_text(&["is lost", why], || {
+        cluster.fleetctl(&format!("why {unit}"))
     })
+    .map(drop)
 }
 
 /// Most machines are lost, but not the records: with the replicated store, nothing can move without

@@ -26,9 +26,7 @@ fn a_store_that_lost_its_data_stops_no_unit() -> Result<()> {
         ensure_undisturbed(cluster, &before)?;
 
         cluster.fleetctl("destroy job@12.service")?;
-        cluster.wait_where("job@12.service", "is destroyed", |rows| {
-            rows.is_empty().then_some(())
-        })?;
+        wait_until_destroyed(cluster, "job@12.service")?;
         before.remove("job@12.service");
         import_orphans(cluster, &before)?;
         start_test_unit(cluster, "last.service")?;

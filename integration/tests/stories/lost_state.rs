@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{SLEEP, ensure_undisturbed, run_story, running_units, stderr_of};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,11 +68,8 @@ fn a_machine_without_its_state_gives_up_what_runs_elsewhere() -> Result<()> {
             }
         })?;
         ensure!(cluster.wait_active("web.service")? == "m2");
-        wait_for("old.service to be listed", TIMEOUT, || {
-            match cluster.try_fleetctl("list-units") {
-                Ok(output) if stderr_of(&output).contains("old.service on ") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
+        wait_for_text(&["old.service on "], || {
+            Ok(stderr_of(&cluster.try_fleetctl("list-units")?))
         })?;
         cluster.fleetctl("destroy old.service")?;
         wait_for("old.service to stop", TIMEOUT, || {

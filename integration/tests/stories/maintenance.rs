@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
-use crate::support::{SLEEP, TTL, running_units, stories};
+use crate::eventually::wait_for_output;
+use crate::support::{SLEEP, running_units, stories};
 
 stories! {
     a_drained_machine_gets_no_units_until_it_is_uncordoned(3)
@@ -62,11 +63,7 @@ stories! {
 
         cluster.fleetctl("destroy pinned next")?;
         cluster.fleetctl(&format!("drain {m2}"))?;
-        wait_for("the event that ends the drain", TTL, || match cluster.fleetctl(&format!("events {m2} --kind drained")) {
-            Ok(events) if events.contains("drained") => Ok(()),
-            Ok(events) => Err(events),
-            Err(error) => Err(format!("{error:#}")),
-        })?;
+        wait_for_output(cluster, &format!("events {m2} --kind drained"), "drained")?;
 
         // drains of two machines: no unit moves from one to the other
         cluster.fleetctl(&format!("uncordon {m2}"))?;
@@ -131,11 +128,7 @@ stories! {
         let up = |unit| -> Result<u64> { Ok(cluster.machine("m1")?.property(unit, "ActiveEnterTimestampMonotonic")?.parse()?) };
         let apart = up("slow@1.service")?.abs_diff(up("slow@2.service")?);
         ensure!(apart > 4_000_000, "they came up {apart} us apart");
-        wait_for("the event that ends the drain", TTL, || match cluster.fleetctl(&format!("events {m2} --lines 1")) {
-            Ok(events) if events.contains("drained") => Ok(()),
-            Ok(events) => Err(events),
-            Err(error) => Err(format!("{error:#}")),
-        })
+        wait_for_output(cluster, &format!("events {m2} --lines 1"), "drained")
     }
 
     a_drain_continues_without_its_command_and_under_another_leader(3)

@@ -1,10 +1,9 @@
 //! Records that cannot be decoded stop no unit, and fleetd logs each of them once.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
-use integration::{Cluster, Machine, wait_for};
+use integration::{Cluster, Machine};
 
+use crate::eventually::wait_for_text;
 use crate::support::{
     KEY_PREFIX, RunningUnits, ensure_undisturbed, etcdctl, start_jobs, start_test_unit, stories,
     wait_for_state,
@@ -97,13 +96,7 @@ stories! {
         }
         start_test_unit(cluster, "first.service")?;
         ensure_undisturbed(cluster, &before)?;
-        wait_for("the journals to name all records", Duration::from_secs(30), || {
-            let logs = cluster.logs();
-            match UNKNOWN_RECORDS.into_iter().find(|key| !logs.contains(*key)) {
-                Some(key) => Err(format!("{key} is named nowhere")),
-                None => Ok(()),
-            }
-        })?;
+        wait_for_text(&UNKNOWN_RECORDS, || Ok(cluster.logs()))?;
         for machine in cluster.lab.machines() {
             ensure_logged_once(machine, &UNKNOWN_RECORDS, 1)?;
         }

@@ -1,11 +1,10 @@
 //! The examples of `docs/guides/monitoring.md`, with Debian's Prometheus.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, wait_for};
+use integration::{Backing, Cluster};
 
 use crate::apply::run_commands;
+use crate::eventually::wait_for_text;
 use crate::support::{SLEEP, copy_unit_files, run_story};
 
 const GUIDE: &str = include_str!("../../../docs/guides/monitoring.md");
@@ -27,14 +26,7 @@ ThreadingHTTPServer(("", 8081), Handler).serve_forever()
 /// Waits until a command on m1 prints a text.
 fn wait_for_output(cluster: &Cluster, command: &[&str], text: &str) -> Result<()> {
     let machine = cluster.machine("m1")?;
-    wait_for(
-        &format!("{command:?} to print {text}"),
-        Duration::from_secs(90),
-        || match machine.read(command) {
-            Ok(output) if output.contains(text) => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
-    )
+    wait_for_text(&[text], || machine.read(command)).map(drop)
 }
 
 /// Waits until an expression has a sample in Prometheus.

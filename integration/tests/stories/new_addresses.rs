@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 
+use crate::eventually::wait_for_output;
 use crate::support::{ensure_undisturbed, running_units, start_jobs, start_test_unit};
 
 /// Maximum time for the machines to find each other.
@@ -128,14 +129,11 @@ fn one_command_connects_machines_that_cannot_find_each_other() -> Result<()> {
             machine.change_address(address(last), CLOUD)?;
         }
         machines.iter().try_for_each(|machine| machine.boot())?;
-        wait_for("the cause", TIMEOUT, || {
-            match cluster.fleetctl("cluster status") {
-                Ok(status) if status.contains("do not answer at their last known addresses") => {
-                    Ok(())
-                }
-                other => Err(format!("{other:?}")),
-            }
-        })?;
+        wait_for_output(
+            cluster,
+            "cluster status",
+            "do not answer at their last known addresses",
+        )?;
         let others = format!("{},{}", address(2), address(3));
         cluster.fleetctl(&format!("cluster join {others}"))?;
         cluster.wait_for_members(3)?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use integration::{Cluster, Row};
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{SLEEP, stories};
 
 /// The machines of a unit, once it is active on `count` of them.
@@ -33,7 +34,7 @@ stories! {
             rows.iter().all(|row| row.active == "inactive").then_some(())
         })?;
         cluster.fleetctl("destroy everywhere.service")?;
-        cluster.wait_where("everywhere.service", "is destroyed", |rows| rows.is_empty().then_some(()))
+        wait_until_destroyed(cluster, "everywhere.service")
     }
 
     conflicting_instances_run_on_different_machines(2)

@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use integration::{Cluster, Machine, wait_for};
 
+use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{ensure_failed_with, stories, wait_until_moved};
 
 /// Waits for two hours when its machine is lost.
@@ -13,12 +14,13 @@ const DB: &str =
     "[Service]\nExecStart=/bin/sleep infinity\nTimeoutStopSec=1h\n[X-Fleet]\nFence=yes\n";
 
 /// Debian's `fence_dummy`, which keeps the state of the power in a file. The first machine that tries to
-/// switch another one off fails each time, and prints its parameters.
+/// switch another one off fails each time, and prints its parameters. The others wait for the story.
 const AGENT: &str = r#"#!/bin/sh
 input=$(cat)
 case $input in action=off*)
     cp --no-clobber /etc/hostname /mnt/shared/first
     if cmp /etc/hostname /mnt/shared/first; then echo "refused: $input" >&2; exit 1; fi
+    until [ -e /mnt/shared/proceed ]; do sleep 0.1; done
 esac
 echo "$input" | /usr/sbin/fence_dummy
 "#;
@@ -32,17 +34,10 @@ const SET_UP: &str = r#"
     systemctl restart fleet.service
 "#;
 
-/// Repeats a command until its output has a text. Requests fail while the store elects a leader.
-fn wait_for_output(cluster: &Cluster, command: &str, expected: &str) -> Result<String> {
-    wait_for(expected, Duration::from_secs(120), || {
-        match cluster
-            .fleetctl(command)
-            .unwrap_or_else(|error| format!("{error:#}"))
-        {
-            output if output.contains(expected) => Ok(output),
-            output => Err(output),
-        }
-    })
+/// Repeats a command until it fails with a text.
+fn wait_for_error(cluster: &Cluster, command: &str, expected: &str) -> Result<()> {
+    let error = || cluster.fleetctl(command).err().context("it has succeeded");
+    wait_for_text(&[expected], || Ok(format!("{:#}", error()?))).map(drop)
 }
 
 fn machine_of_db(cluster: &Cluster) -> Result<&Machine> {
@@ -63,7 +58,7 @@ stories! {
         ensure_failed_with(&cluster.try_fleetctl("fence test m2")?, "set fence_command")?;
         if !cluster.lab.etcd().is_running() {
             first.freeze("fleetd")?;
-            wait_for_output(cluster, &forget, "is not off")?;
+            wait_for_error(cluster, &forget, "is not off")?;
         }
         first.kill()?;
         wait_for_output(cluster, "why db.service", "forget --powered-off")?;
@@ -80,16 +75,18 @@ stories! {
             machine.read(["sh", "-euc", SET_UP, "sh", name])?;
         }
         let (test, power) = (format!("fence test {name}"), second.shared_storage().join("power"));
-        wait_for_output(cluster, &test, "reports a running machine as off")?;
+        wait_for_error(cluster, &test, "reports a running machine as off")?;
         fs::write(&power, "on")?;
         wait_for("a test without failures", Duration::from_secs(120), || cluster.fleetctl(&test))?;
         ensure!(fs::read(&power)? == b"on", "the test has switched the machine off");
 
         // the fence agent switches it off
         second.cut()?;
+        wait_for_output(cluster, "why db.service", "fence_command has failed on machine")?;
+        fs::write(second.shared_storage().join("proceed"), "")?;
         wait_until_moved(cluster, "db.service", second.name())?;
         ensure!(fs::read(&power)? == b"off", "the unit has moved from a machine that is on");
-        let events = wait_for_output(cluster, "events --kind fence-failed,machine-fenced", "switched off by")?;
+        let events = wait_for_text(&["switched off by"], || cluster.fleetctl("events --kind fence-failed,machine-fenced"))?;
         ensure!(events.contains("declared powered off by root@m1") && events.contains("password=***"), "{events}");
         ensure!(!(events + &cluster.logs()).contains("sesame"), "the password was published");
         Ok(())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{
     ensure_undisturbed, run_story, running_units, start_jobs, start_test_unit, wait_until_moved,
 };
@@ -14,14 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `fleetctl cluster status` on a machine contains a text.
 fn wait_for_status(machine: &Machine, text: &str) -> Result<()> {
-    wait_for(
-        &format!("the status {text:?} on {}", machine.name()),
-        TIMEOUT,
-        || match machine.read(["fleetctl", "cluster", "status"]) {
-            Ok(status) if status.contains(text) => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
-    )
+    wait_for_text(&[text], || machine.read(["fleetctl", "cluster", "status"])).map(drop)
 }
 
 /// The jobs that run on a machine, according to its systemd.

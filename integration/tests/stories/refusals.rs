@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::Cluster;
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{SLEEP, stories};
 
 stories! {
@@ -16,7 +17,7 @@ stories! {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(!output.status.success() && stderr.contains(path), "{stderr}");
         cluster.fleetctl("destroy mine.service")?;
-        cluster.wait_where("mine.service", "is destroyed", |rows| rows.is_empty().then_some(()))?;
+        wait_until_destroyed(cluster, "mine.service")?;
         ensure!(cluster.machine("m1")?.read_file(path)? == text.as_bytes(), "the file was touched");
         Ok(())
     }
@@ -29,7 +30,7 @@ stories! {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(!output.status.success() && stderr.contains("has a dbus.service of its own"), "{stderr}");
         cluster.fleetctl("destroy dbus.service")?;
-        cluster.wait_where("dbus.service", "is destroyed", |rows| rows.is_empty().then_some(()))?;
+        wait_until_destroyed(cluster, "dbus.service")?;
         ensure!(cluster.machine("m1")?.main_pid("dbus.service")? == before, "the machine's own was touched");
         ensure!(cluster.machine("m1")?.read_file("/etc/systemd/system/dbus.service").is_err(), "it is shadowed");
         Ok(())
@@ -50,7 +51,7 @@ stories! {
             let why = cluster.fleetctl(&format!("why {unit}"))?;
             ensure!(why.contains(&format!("has a {unit} of its own")), "{why}");
             cluster.fleetctl(&format!("destroy {unit}"))?;
-            cluster.wait_where(unit, "is destroyed", |rows| rows.is_empty().then_some(()))?;
+            wait_until_destroyed(cluster, unit)?;
             ensure!(machine.property(unit, "ActiveState")? == "inactive");
         }
         ensure!(machine.read_file(path)? == text.as_bytes(), "the file was touched");

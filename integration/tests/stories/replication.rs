@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 use nix::sys::signal::Signal;
 
+use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{
     RunningUnits, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl, fleet, run_story,
     running_units, start_jobs, start_test_unit, wait_until_moved,
@@ -16,12 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `fleetctl cluster status` contains a text.
 fn wait_for_status(cluster: &Cluster, text: &str) -> Result<()> {
-    wait_for(&format!("the status {text:?}"), TIMEOUT, || {
-        match cluster.fleetctl("cluster status") {
-            Ok(status) if status.contains(text) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
+    wait_for_output(cluster, "cluster status", text)
 }
 
 fn units_of(before: &RunningUnits, is_included: impl Fn(&str) -> bool) -> RunningUnits {
@@ -87,18 +83,10 @@ fn a_machine_repairs_its_identity() -> Result<()> {
         // only the machine had its key
         let lose_key = "rm /var/lib/fleet/identity/machine.key; systemctl restart --no-block fleet";
         machine.read(["sh", "-c", lose_key])?;
-        wait_for("fleetd to name the remedy", TIMEOUT, || {
-            match machine.journal("fleet.service") {
-                Ok(log)
-                    if log.contains(
-                        "machine.key is damaged or missing: run \"fleetctl cluster remove",
-                    ) =>
-                {
-                    Ok(())
-                }
-                other => Err(format!("{:?}", other.err())),
-            }
-        })?;
+        wait_for_text(
+            &["machine.key is damaged or missing: run \"fleetctl cluster remove"],
+            || machine.journal("fleet.service"),
+        )?;
         ensure_undisturbed(cluster, &before)
     })
 }
@@ -226,14 +214,9 @@ fn a_backup_brings_the_cluster_back_on_a_new_machine() -> Result<()> {
         cluster.wait_active("kept.service")?;
 
         let list = ["--cluster", "/root/alice.json", "list-units"];
-        wait_for(
-            "alice's certificate to be accepted",
-            TIMEOUT,
-            || match machine.read(["fleetctl"].into_iter().chain(list)) {
-                Ok(units) if units.contains("kept.service") => Ok(()),
-                other => Err(format!("{other:?}")),
-            },
-        )?;
+        wait_for_text(&["kept.service"], || {
+            machine.read(["fleetctl"].into_iter().chain(list))
+        })?;
         cluster.grow(2, &fleet()?)
     })
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Fleet, Lab, wait_for};
 
+use crate::eventually::wait_for_text;
+
 const KEY: &str = "/_coreos.com/fleet/unit/evil.service";
 
 /// Attempts of an unprivileged user to write a unit, which would run as root.
@@ -29,18 +31,9 @@ fn unprivileged_users_cannot_access_the_embedded_store() -> Result<()> {
             "cd /run/fleet && ETCDCTL_API=3 etcdctl --endpoints=unix://store.sock {rest}"
         ))
     };
-    wait_for(
-        "the machine to be a member",
-        Duration::from_secs(20),
-        || {
-            let found = etcdctl("get --prefix /_coreos.com/fleet/machine/ --keys-only");
-            match found {
-                Ok(keys) if keys.contains(m1.id()) => Ok(()),
-                Ok(keys) => Err(keys),
-                Err(error) => Err(format!("{error:#}")),
-            }
-        },
-    )?;
+    wait_for_text(&[m1.id()], || {
+        etcdctl("get --prefix /_coreos.com/fleet/machine/ --keys-only")
+    })?;
 
     for attack in ATTACKS {
         let line = format!("ETCDCTL_API=3; export ETCDCTL_API; {attack} {KEY} x");

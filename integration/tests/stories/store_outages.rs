@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 use nix::sys::signal::Signal;
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{
     KEY_PREFIX, SLEEP, TTL, ensure_undisturbed, etcdctl, run_story, running_units, start_jobs,
     start_test_unit,
@@ -77,9 +78,7 @@ fn an_etcd_restored_from_a_backup_stops_no_unit() -> Result<()> {
         }
         let mut before = running_units(cluster)?;
         cluster.fleetctl("destroy job@4.service")?;
-        cluster.wait_where("job@4.service", "is destroyed", |rows| {
-            rows.is_empty().then_some(())
-        })?;
+        wait_until_destroyed(cluster, "job@4.service")?;
         // the leader is not the one of the backup
         etcdctl(cluster, &["del", &format!("{KEY_PREFIX}leader")])?;
 

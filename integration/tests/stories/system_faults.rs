@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::{Cluster, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{
     SLEEP, ensure_undisturbed, host_uptime, start_jobs, start_test_unit, stderr_of, stories,
     wait_for_state,
@@ -96,12 +97,7 @@ stories! {
         let refused = cluster.try_fleetctl("start --replace app.service")?;
         let stderr = stderr_of(&refused);
         machine.read(["mount", "-o", "remount,size=64m", "/run"])?;
-        wait_for("the new version to run", Duration::from_secs(30), || {
-            match machine.read(["systemctl", "show", "--property=Environment", "--property=ActiveState", "app.service"]) {
-                Ok(state) if state.contains("VERSION=2") && state.contains("=active") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
+        wait_for_text(&["VERSION=2", "=active"], || machine.read(["systemctl", "show", "--property=Environment,ActiveState", "app.service"]))?;
         ensure!(stderr.is_empty() || stderr.contains("fleetd retries automatically"), "{stderr}");
         Ok(())
     }

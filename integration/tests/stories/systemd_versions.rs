@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{SLEEP, run_story, stories};
 
 /// Fails to start without the right value of its credential.
@@ -39,7 +40,7 @@ stories! {
         machine.read(["test", "-L", link])?;
         ensure!(machine.property("dbus.service", "NeedDaemonReload")? == "no");
         cluster.fleetctl("destroy web.service")?;
-        cluster.wait_where("web.service", "is destroyed", |rows| rows.is_empty().then_some(()))?;
+        wait_until_destroyed(cluster, "web.service")?;
         ensure!(!machine.run(["test", "-L", link])?.status.success(), "the link is left behind");
         ensure!(machine.property("dbus.service", "NeedDaemonReload")? == "no");
         Ok(())

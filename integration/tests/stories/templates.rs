@@ -5,26 +5,15 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
+use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{run_story, stories, wait_for_state};
 
 const ALERT: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo ALERT: %i has failed >>/root/alerts; echo ALERT: %i has failed'\n";
 const WORK: &str = "[Unit]\nOnFailure=alert@%n.service note.service\n[Service]\nExecStart=/bin/sh -c 'sleep 1; exit 1'\n";
 const NOTE: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo noted >>/root/notes'\n";
 
-fn wait_for_text(machine: &Machine, path: &str, text: &str) -> Result<()> {
-    wait_for(
-        &format!("{text:?} in {path}"),
-        Duration::from_secs(20),
-        || {
-            let content = machine.read_file(path).unwrap_or_default();
-            let content = String::from_utf8_lossy(&content).into_owned();
-            if content.contains(text) {
-                Ok(())
-            } else {
-                Err(content)
-            }
-        },
-    )
+fn wait_for_file(machine: &Machine, path: &str, text: &str) -> Result<()> {
+    wait_for_text(&[text], || machine.read(["cat", path])).map(drop)
 }
 
 fn wait_until_removed(machine: &Machine, unit: &str) -> Result<()> {
@@ -49,16 +38,7 @@ fn the_journal_of_a_failed_unit_has_the_instances_that_it_has_started() -> Resul
         // a busy machine may report the crash as a failed start
         cluster.fleetctl("start --no-block work.service")?;
         for line in ["journal work", "journal alert@", "journal 'alert@*'"] {
-            wait_for(line, Duration::from_secs(20), || {
-                let printed = cluster
-                    .fleetctl(line)
-                    .map_err(|error| format!("{error:#}"))?;
-                if printed.contains("ALERT: work.service has failed") {
-                    Ok(())
-                } else {
-                    Err(printed)
-                }
-            })?;
+            wait_for_output(cluster, line, "ALERT: work.service has failed")?;
         }
         Ok(())
     })
@@ -77,8 +57,8 @@ stories! {
             _ => None,
         })?;
         let machine = cluster.machine(&home)?;
-        wait_for_text(machine, "/root/alerts", "ALERT: work.service has failed")?;
-        wait_for_text(machine, "/root/notes", "noted")?;
+        wait_for_file(machine, "/root/alerts", "ALERT: work.service has failed")?;
+        wait_for_file(machine, "/root/notes", "noted")?;
         ensure!(!cluster.fleetctl("list-units")?.contains("alert@.service"));
 
         // the running unit gets the new version of the template
@@ -88,15 +68,10 @@ stories! {
         cluster.fleetctl("start --replace app/work.service")?;
         cluster.fleetctl("submit --replace app/alert@.service")?;
         let machine = cluster.machine(&cluster.wait_active("work.service")?)?;
-        wait_for("systemd to load the new template", Duration::from_secs(20), || {
-            match machine.property("alert@work.service.service", "ExecStart") {
-                Ok(command) if command.contains("SECOND") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
+        wait_for_text(&["SECOND"], || machine.property("alert@work.service.service", "ExecStart"))?;
         machine.write_file("/root/fail", "")?;
         wait_for_state(cluster, "work.service", "failed")?;
-        wait_for_text(machine, "/root/alerts", "SECOND: work.service has failed")?;
+        wait_for_file(machine, "/root/alerts", "SECOND: work.service has failed")?;
 
         cluster.fleetctl("destroy work.service")?;
         wait_until_removed(machine, "alert@.service")?;

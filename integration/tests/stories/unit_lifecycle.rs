@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Lab};
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{self, SLEEP, stories};
 
 stories! {
@@ -27,7 +28,7 @@ stories! {
 
         cluster.fleetctl("start hello")?;
         cluster.fleetctl("destroy hello")?;
-        cluster.wait_where("hello.service", "is destroyed", |rows| rows.is_empty().then_some(()))?;
+        wait_until_destroyed(cluster, "hello.service")?;
         ensure!(cluster.fleetctl("list-unit-files --no-legend")?.is_empty());
         let gone = machine.property("hello.service", "LoadState")?;
         ensure!(gone == "not-found", "systemd says {gone} of a destroyed unit");
@@ -52,7 +53,7 @@ stories! {
         ensure!(machine.read(["systemctl", "is-enabled", "app.service"])? == "enabled-runtime");
         ensure!(machine.run(["test", "-e", "/etc/systemd/system/multi-user.target.wants/app.service"])?.status.code() == Some(1));
         cluster.fleetctl("destroy app")?;
-        cluster.wait_where("app.service", "is destroyed", |rows| rows.is_empty().then_some(()))?;
+        wait_until_destroyed(cluster, "app.service")?;
         ensure!(machine.run(["test", "-L", "/run/systemd/system/multi-user.target.wants/app.service"])?.status.code() == Some(1));
         Ok(())
     }
@@ -87,9 +88,7 @@ fn units_run_from_a_custom_units_directory() -> Result<()> {
     );
 
     cluster.fleetctl("destroy app")?;
-    cluster.wait_where("app.service", "is destroyed", |rows| {
-        rows.is_empty().then_some(())
-    })?;
+    wait_until_destroyed(&cluster, "app.service")?;
     let links = machine.read(["find", "/run/systemd/system", "-name", "app.service"])?;
     ensure!(links.is_empty(), "left behind: {links}");
     Ok(())

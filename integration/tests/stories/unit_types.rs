@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use integration::Cluster;
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{SLEEP, stories};
 
 /// Starts a unit, waits until it is active, destroys it, and checks that its file has been removed.
@@ -20,7 +21,7 @@ fn start_and_destroy(cluster: &Cluster, name: &str, text: &str, sub: &str) -> Re
         "{name} has stopped"
     );
     cluster.fleetctl(&format!("destroy {name}"))?;
-    cluster.wait_where(name, "is destroyed", |rows| rows.is_empty().then_some(()))?;
+    wait_until_destroyed(cluster, name)?;
     let file =
         cluster
             .machine("m1")?
@@ -69,7 +70,7 @@ stories! {
         ]);
         for name in ["all.target", "work.slice"] {
             delete(name)?;
-            cluster.wait_where(name, "is destroyed", |rows| rows.is_empty().then_some(()))?;
+            wait_until_destroyed(cluster, name)?;
         }
         Ok(())
     }
@@ -93,7 +94,7 @@ stories! {
         ensure!(cluster.wait_active("next.service")? == "m1");
         cluster.fleetctl("destroy odd.service side.service side@1.service main.service next.service")?;
         for unit in ["odd.service", "side.service", "side@1.service", "main.service"] {
-            cluster.wait_where(unit, "is destroyed", |rows| rows.is_empty().then_some(()))?;
+            wait_until_destroyed(cluster, unit)?;
         }
         let left = m1.read(["sh", "-c", "find /run/systemd/system -name '*side*' | wc -l"])?;
         ensure!(left == "0", "links are left behind");

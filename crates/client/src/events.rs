@@ -1,15 +1,11 @@
 //! Events: those that the cluster has stored, and new ones as they happen.
 
 use fleet::v2::Event;
-use http_body_util::BodyExt;
 use hyper::Method;
-use hyper::body::Incoming;
-use tokio::time::timeout;
 
 use crate::client::percent_encode;
-use crate::json_lines::take_lines;
-use crate::reconnect::{STREAM_TIMEOUT, reopen};
-use crate::response::check_v2_status;
+use crate::json_lines::{Lines, decode_lines};
+use crate::reconnect::reopen;
 use crate::{Client, ClientError};
 
 const EVENTS: &str = "/fleet/v2/events";
@@ -18,8 +14,7 @@ const EVENTS: &str = "/fleet/v2/events";
 pub struct EventStream {
     client: Client,
     query: String,
-    body: Incoming,
-    buffer: Vec<u8>,
+    lines: Lines,
     /// The revision of the last event, and how many events with that revision have been returned.
     position: Option<(i64, usize)>,
     /// How many events the reopened stream repeats.
@@ -34,9 +29,7 @@ impl Client {
     /// If the request fails.
     pub async fn events(&self, query: &[(&str, String)]) -> Result<Vec<Event>, ClientError> {
         let path = format!("{EVENTS}?{}", encode_query(query));
-        let (status, body) = self.request(Method::GET, &path, None).await?;
-        let mut lines = check_v2_status(status, body)?.to_vec();
-        Ok(take_lines(&mut lines))
+        Ok(decode_lines(&self.send(Method::GET, &path, None).await?))
     }
 
     /// Returns the stored events that match a query, and then new ones as they happen.
@@ -50,15 +43,14 @@ impl Client {
         let query = encode_query(query);
         Ok(EventStream {
             client: self.clone(),
-            body: self.open_event_stream(&query).await?,
+            lines: self.open_event_stream(&query).await?,
             query,
-            buffer: Vec::new(),
             position: None,
             repeated: 0,
         })
     }
 
-    async fn open_event_stream(&self, query: &str) -> Result<Incoming, ClientError> {
+    async fn open_event_stream(&self, query: &str) -> Result<Lines, ClientError> {
         let path = format!("{EVENTS}?follow=1&{query}");
         self.open_lines(Method::GET, &path, None).await
     }
@@ -71,12 +63,11 @@ impl EventStream {
     /// If the connection is lost and cannot be restored.
     pub async fn next(&mut self) -> Result<Vec<Event>, ClientError> {
         loop {
-            match timeout(STREAM_TIMEOUT, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => self.buffer.extend(frame.into_data().unwrap_or_default()),
-                _ => self.reopen().await?,
-            }
-            let received = take_lines(&mut self.buffer);
-            let events = self.skip_repeated(received);
+            let Ok(text) = self.lines.receive().await else {
+                self.reopen().await?;
+                continue;
+            };
+            let events = self.skip_repeated(decode_lines(&text));
             if !events.is_empty() {
                 return Ok(events);
             }
@@ -105,8 +96,7 @@ impl EventStream {
             None => self.query.clone(),
         };
         let open = || self.client.open_event_stream(&query);
-        self.body = reopen(&self.client, open).await?;
-        self.buffer.clear();
+        self.lines = reopen(&self.client, open).await?;
         self.repeated = self.position.map_or(0, |(_, count)| count);
         Ok(())
     }

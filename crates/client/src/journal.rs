@@ -3,14 +3,11 @@
 use std::collections::VecDeque;
 
 use fleet::v2::{JournalLine, JournalRequest, UnitReport};
-use http_body_util::BodyExt;
 use hyper::Method;
-use hyper::body::Incoming;
-use tokio::time::timeout;
 
 use crate::client::percent_encode;
-use crate::json_lines::take_complete;
-use crate::reconnect::{STREAM_TIMEOUT, reopen};
+use crate::json_lines::{Lines, StreamEnd};
+use crate::reconnect::reopen;
 use crate::{Client, ClientError};
 
 const JOURNAL: &str = "/fleet/v2/journal";
@@ -41,9 +38,7 @@ pub struct JournalStream {
     client: Client,
     /// Selects the entries after those that were received.
     request: JournalRequest,
-    body: Incoming,
-    /// The beginning of a line.
-    buffer: Vec<u8>,
+    lines: Lines,
     items: VecDeque<JournalItem>,
 }
 
@@ -55,14 +50,13 @@ impl Client {
     pub async fn journal(&self, request: JournalRequest) -> Result<JournalStream, ClientError> {
         Ok(JournalStream {
             client: self.clone(),
-            body: self.open_journal(&request).await?,
+            lines: self.open_journal(&request).await?,
             request,
-            buffer: Vec::new(),
             items: VecDeque::new(),
         })
     }
 
-    async fn open_journal(&self, request: &JournalRequest) -> Result<Incoming, ClientError> {
+    async fn open_journal(&self, request: &JournalRequest) -> Result<Lines, ClientError> {
         let body = serde_json::to_vec(request).ok();
         self.open_lines(Method::POST, JOURNAL, body).await
     }
@@ -94,21 +88,15 @@ impl JournalStream {
             if let Some(item) = self.items.pop_front() {
                 return Ok(Some(item));
             }
-            match timeout(STREAM_TIMEOUT, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => {
-                    self.buffer.extend(frame.into_data().unwrap_or_default());
-                    self.take_lines();
+            match self.lines.receive().await {
+                Ok(text) => {
+                    for line in text.split(|byte| *byte == b'\n') {
+                        self.process(line);
+                    }
                 }
-                Ok(None) if !self.request.follow => return Ok(None),
-                _ => self.reopen().await?,
+                Err(StreamEnd::Complete) if !self.request.follow => return Ok(None),
+                Err(_) => self.reopen().await?,
             }
-        }
-    }
-
-    /// Removes all complete lines from the buffer.
-    fn take_lines(&mut self) {
-        for line in take_complete(&mut self.buffer).split(|byte| *byte == b'\n') {
-            self.process(line);
         }
     }
 
@@ -148,8 +136,7 @@ impl JournalStream {
 
     async fn reopen(&mut self) -> Result<(), ClientError> {
         let open = || self.client.open_journal(&self.request);
-        self.body = reopen(&self.client, open).await?;
-        self.buffer.clear();
+        self.lines = reopen(&self.client, open).await?;
         Ok(())
     }
 }

@@ -6,9 +6,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Client, ClientError};
 
-/// A stream that is silent for longer is lost: fleetd sends an empty line every 15 s.
-pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_secs(45);
-
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which attempts end.

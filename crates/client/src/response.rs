@@ -1,8 +1,9 @@
 //! Checks and decodes API responses.
 
 use fleet::v1;
-use hyper::StatusCode;
-use hyper::body::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Bytes, Incoming};
+use hyper::{Response, StatusCode};
 use serde::de::DeserializeOwned;
 
 use crate::ClientError;
@@ -39,6 +40,12 @@ pub(crate) fn check_v2_status(status: StatusCode, body: Bytes) -> Result<Bytes, 
 pub(crate) fn response_error(status: StatusCode, body: &[u8]) -> ClientError {
     let text = String::from_utf8_lossy(body);
     ClientError::from_v1_status(status.as_u16(), error_message(body), text.trim_end())
+}
+
+/// Reads the body of an unsuccessful response. Empty if the connection breaks.
+pub(crate) async fn error_body(response: Response<Incoming>) -> Bytes {
+    let received = response.into_body().collect().await;
+    received.map(|body| body.to_bytes()).unwrap_or_default()
 }
 
 /// The message in the body of an error response. Empty if there is none.

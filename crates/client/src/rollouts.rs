@@ -1,14 +1,11 @@
 //! Rollouts: their current state, and every change as it happens.
 
 use fleet::v2::{Rollout, UnitVersion};
-use http_body_util::BodyExt;
 use hyper::Method;
-use hyper::body::Incoming;
-use tokio::time::timeout;
 
 use crate::client::percent_encode;
-use crate::json_lines::take_lines;
-use crate::reconnect::{STREAM_TIMEOUT, reopen};
+use crate::json_lines::{Lines, decode_lines};
+use crate::reconnect::reopen;
 use crate::{Client, ClientError};
 
 const ROLLOUTS: &str = "/fleet/v2/rollouts";
@@ -18,8 +15,7 @@ const ROLLOUTS: &str = "/fleet/v2/rollouts";
 pub struct RolloutWatch {
     client: Client,
     path: String,
-    body: Incoming,
-    buffer: Vec<u8>,
+    lines: Lines,
 }
 
 impl Client {
@@ -53,9 +49,8 @@ impl Client {
         }
         Ok(RolloutWatch {
             client: self.clone(),
-            body: self.open_lines(Method::GET, &path, None).await?,
+            lines: self.open_lines(Method::GET, &path, None).await?,
             path,
-            buffer: Vec::new(),
         })
     }
 }
@@ -67,11 +62,11 @@ impl RolloutWatch {
     /// If the connection is lost and cannot be restored.
     pub async fn next(&mut self) -> Result<Vec<Rollout>, ClientError> {
         loop {
-            match timeout(STREAM_TIMEOUT, self.body.frame()).await {
-                Ok(Some(Ok(frame))) => self.buffer.extend(frame.into_data().unwrap_or_default()),
-                _ => self.reopen().await?,
-            }
-            let rollouts = take_lines(&mut self.buffer);
+            let Ok(text) = self.lines.receive().await else {
+                self.reopen().await?;
+                continue;
+            };
+            let rollouts = decode_lines(&text);
             if !rollouts.is_empty() {
                 return Ok(rollouts);
             }
@@ -80,8 +75,7 @@ impl RolloutWatch {
 
     async fn reopen(&mut self) -> Result<(), ClientError> {
         let open = || self.client.open_lines(Method::GET, &self.path, None);
-        self.body = reopen(&self.client, open).await?;
-        self.buffer.clear();
+        self.lines = reopen(&self.client, open).await?;
         Ok(())
     }
 }

@@ -4,15 +4,12 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use fleet::v2::{UnitStatus, WatchUnits};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use hyper::{Method, StatusCode};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::time::timeout;
 
-use crate::json_lines::take_lines;
-use crate::reconnect::{STREAM_TIMEOUT, reopen};
-use crate::response::response_error;
+use crate::json_lines::{Lines, decode_lines};
+use crate::reconnect::reopen;
+use crate::response::{error_body, response_error};
 use crate::v1_status::unit_statuses;
 use crate::{Client, ClientError};
 
@@ -80,7 +77,7 @@ impl UnitWatch {
 /// Where the reader gets statuses from.
 enum Source {
     /// A stream of API v2.
-    Stream(Incoming),
+    Stream(Lines),
     /// The result of one poll of API v1.
     Polled(Vec<UnitStatus>),
 }
@@ -88,7 +85,7 @@ enum Source {
 impl Source {
     async fn open(client: &Client, units: &[String]) -> Result<Source, ClientError> {
         match client.open_unit_stream(units).await? {
-            Some(body) => Ok(Source::Stream(body)),
+            Some(lines) => Ok(Source::Stream(lines)),
             None => Ok(Source::Polled(unit_statuses(client, units).await?)),
         }
     }
@@ -96,34 +93,25 @@ impl Source {
 
 impl Client {
     /// Opens a stream with the status of units. `None` if the server does not have API v2.
-    async fn open_unit_stream(&self, units: &[String]) -> Result<Option<Incoming>, ClientError> {
+    async fn open_unit_stream(&self, units: &[String]) -> Result<Option<Lines>, ClientError> {
         if self.is_v1_only() {
             return Ok(None);
         }
         let request = WatchUnits {
             units: units.to_vec(),
         };
-        let request_body = serde_json::to_vec(&request).unwrap_or_default();
+        let body = serde_json::to_vec(&request).ok();
         let response = self
             .http
-            .open_stream(
-                Method::POST,
-                "/fleet/v2/watch",
-                Some(request_body),
-                Duration::ZERO,
-            )
+            .open_stream(Method::POST, "/fleet/v2/watch", body, Duration::ZERO)
             .await?;
         match response.status() {
-            StatusCode::OK => Ok(Some(response.into_body())),
+            StatusCode::OK => Ok(Some(Lines::new(response.into_body()))),
             StatusCode::NOT_FOUND => {
                 self.set_v1_only();
                 Ok(None)
             }
-            status => {
-                let received = response.into_body().collect().await;
-                let body = received.map(|body| body.to_bytes()).unwrap_or_default();
-                Err(response_error(status, &body))
-            }
+            status => Err(response_error(status, &error_body(response).await)),
         }
     }
 }
@@ -136,11 +124,10 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(self, first: Source) {
-        let mut source = first;
+    async fn run(self, mut source: Source) {
         loop {
             match source {
-                Source::Stream(body) => self.forward_stream(body).await,
+                Source::Stream(lines) => self.forward_stream(lines).await,
                 Source::Polled(statuses) => self.forward(statuses).await,
             }
             let reopened = tokio::select! {
@@ -155,14 +142,11 @@ impl Reader {
     }
 
     /// Forwards a stream until it ends or breaks, or the watch is dropped.
-    async fn forward_stream(&self, mut body: Incoming) {
-        let mut buffer = Vec::new();
-        while !self.sender.is_closed() {
-            let Ok(Some(Ok(frame))) = timeout(STREAM_TIMEOUT, body.frame()).await else {
-                return;
-            };
-            buffer.extend(frame.into_data().unwrap_or_default());
-            self.forward(take_lines(&mut buffer)).await;
+    async fn forward_stream(&self, mut lines: Lines) {
+        while !self.sender.is_closed()
+            && let Ok(text) = lines.receive().await
+        {
+            self.forward(decode_lines(&text)).await;
         }
     }
 

@@ -9,13 +9,13 @@ use fleet::v2::{
     MachineSummary, MoveRequest, Orphan, PoweredOff, Rebalance, Simulation, SimulationRequest,
     UnitStatus, UnitSummary,
 };
-use http_body_util::BodyExt;
-use hyper::body::{Bytes, Incoming};
+use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
 use crate::client::percent_encode;
-use crate::response::{check_v2_status, decode, error_message};
+use crate::json_lines::Lines;
+use crate::response::{check_v2_status, decode, error_body, error_message};
 use crate::{Client, ClientError, UnitWatch};
 
 impl Client {
@@ -216,18 +216,16 @@ impl Client {
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
-    ) -> Result<Incoming, ClientError> {
+    ) -> Result<Lines, ClientError> {
         let response = self
             .http
             .open_stream(method, path, body, Duration::ZERO)
             .await?;
         let status = response.status();
         if status == StatusCode::OK {
-            return Ok(response.into_body());
+            return Ok(Lines::new(response.into_body()));
         }
-        let received = response.into_body().collect().await;
-        let body = received.map(|body| body.to_bytes()).unwrap_or_default();
-        check_v2_status(status, body)?;
+        check_v2_status(status, error_body(response).await)?;
         Err(ClientError::WatchClosed)
     }
 

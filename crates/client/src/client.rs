@@ -106,6 +106,15 @@ pub(crate) fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, &RESERVED).to_string()
 }
 
+/// Encodes parameters as `name=value&name=value`.
+pub(crate) fn encode_query(query: &[(&str, impl AsRef<str>)]) -> String {
+    let parameters: Vec<String> = query
+        .iter()
+        .map(|(name, value)| format!("{name}={}", percent_encode(value.as_ref())))
+        .collect();
+    parameters.join("&")
+}
+
 #[cfg(test)]
 mod tests {
     use super::percent_encode;

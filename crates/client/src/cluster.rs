@@ -33,7 +33,8 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn access_list(&self) -> Result<Bytes, ClientError> {
-        self.read("/fleet/v2/cluster/access-list").await
+        self.send_slowly(Method::GET, "/fleet/v2/cluster/access-list", None)
+            .await
     }
 
     /// Requests membership for a machine.
@@ -59,8 +60,9 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn revoke_tokens(&self) -> Result<(), ClientError> {
-        self.change(Method::DELETE, "/fleet/v2/cluster/tokens", None)
-            .await
+        self.send_slowly(Method::DELETE, "/fleet/v2/cluster/tokens", None)
+            .await?;
+        Ok(())
     }
 
     /// Removes a machine from the cluster and revokes its certificate.
@@ -71,7 +73,8 @@ impl Client {
         let id = percent_encode(machine_id);
         let query = if force { "?force=1" } else { "" };
         let path = format!("/fleet/v2/cluster/members/{id}{query}");
-        self.change(Method::DELETE, &path, None).await
+        self.send_slowly(Method::DELETE, &path, None).await?;
+        Ok(())
     }
 
     /// Lists the users of the cluster.
@@ -99,7 +102,9 @@ impl Client {
     /// # Errors
     /// If the request fails, or the user does not exist.
     pub async fn remove_user(&self, name: &str) -> Result<(), ClientError> {
-        self.change(Method::DELETE, &user_path(name), None).await
+        self.send_slowly(Method::DELETE, &user_path(name), None)
+            .await?;
+        Ok(())
     }
 
     /// Returns a backup of all records. It contains the CA's private key.
@@ -107,7 +112,8 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn backup(&self) -> Result<Bytes, ClientError> {
-        self.read("/fleet/v2/cluster/backup").await
+        self.send_slowly(Method::GET, "/fleet/v2/cluster/backup", None)
+            .await
     }
 
     /// Replaces all records by those of a backup.
@@ -115,8 +121,9 @@ impl Client {
     /// # Errors
     /// If the request fails, or the backup is malformed.
     pub async fn restore(&self, backup: Vec<u8>) -> Result<(), ClientError> {
-        self.change(Method::POST, "/fleet/v2/cluster/restore", Some(backup))
-            .await
+        self.send_slowly(Method::POST, "/fleet/v2/cluster/restore", Some(backup))
+            .await?;
+        Ok(())
     }
 
     /// Returns what would be lost if the machine continued alone as a new cluster.
@@ -132,8 +139,9 @@ impl Client {
     /// # Errors
     /// If the request fails, or the cluster has a leader.
     pub async fn recover(&self) -> Result<(), ClientError> {
-        self.change(Method::POST, "/fleet/v2/cluster/recover", None)
-            .await
+        self.send_slowly(Method::POST, "/fleet/v2/cluster/recover", None)
+            .await?;
+        Ok(())
     }
 
     /// Requests a JSON object that takes the server longer to collect.
@@ -141,14 +149,7 @@ impl Client {
         &self,
         path: &str,
     ) -> Result<T, ClientError> {
-        decode(path, &self.read(path).await?)
-    }
-
-    /// Reads something that takes the server longer to collect.
-    async fn read(&self, path: &str) -> Result<Bytes, ClientError> {
-        let response = self.http.request(Method::GET, path, None, EXTRA_TIME);
-        let (status, body) = response.await?;
-        check_v2_status(status, body)
+        decode(path, &self.send_slowly(Method::GET, path, None).await?)
     }
 
     /// Sends a JSON object and decodes the response.
@@ -159,19 +160,18 @@ impl Client {
         request: &impl Serialize,
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(request).ok();
-        let response = self.http.request(method, path, body, EXTRA_TIME).await?;
-        decode(path, &check_v2_status(response.0, response.1)?)
+        decode(path, &self.send_slowly(method, path, body).await?)
     }
 
-    /// Sends a request whose response has no content.
-    async fn change(
+    /// Sends a request that takes the server longer to answer.
+    async fn send_slowly(
         &self,
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Bytes, ClientError> {
         let (status, response) = self.http.request(method, path, body, EXTRA_TIME).await?;
-        check_v2_status(status, response).map(drop)
+        check_v2_status(status, response)
     }
 }
 

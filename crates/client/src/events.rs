@@ -3,7 +3,7 @@
 use fleet::v2::Event;
 use hyper::Method;
 
-use crate::client::percent_encode;
+use crate::client::encode_query;
 use crate::json_lines::{Lines, decode_lines};
 use crate::reconnect::reopen;
 use crate::{Client, ClientError};
@@ -108,12 +108,4 @@ impl EventStream {
             .collect();
         others.join("&")
     }
-}
-
-fn encode_query(query: &[(&str, String)]) -> String {
-    let parameters: Vec<String> = query
-        .iter()
-        .map(|(name, value)| format!("{name}={}", percent_encode(value)))
-        .collect();
-    parameters.join("&")
 }

@@ -4,7 +4,7 @@
 
 use fleet::v2::{Endpoint, UnitRun, Usage};
 
-use crate::client::percent_encode;
+use crate::client::encode_query;
 use crate::{Client, ClientError};
 
 impl Client {
@@ -43,10 +43,7 @@ impl Client {
 }
 
 fn path(route: &str, units: &[String], parameter: &str, value: Option<&str>) -> String {
-    let units = units.iter().map(|unit| ("unit", unit.as_str()));
-    let parameters: Vec<String> = units
-        .chain(value.map(|value| (parameter, value)))
-        .map(|(name, value)| format!("{name}={}", percent_encode(value)))
-        .collect();
-    format!("/fleet/v2/{route}?{}", parameters.join("&"))
+    let mut query: Vec<_> = units.iter().map(|unit| ("unit", unit.as_str())).collect();
+    query.extend(value.map(|value| (parameter, value)));
+    format!("/fleet/v2/{route}?{}", encode_query(&query))
 }

@@ -92,6 +92,18 @@ impl Source {
 }
 
 impl Client {
+    /// Opens a watch. Returns it with the present status of each unit, in the order of `units`.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn watch_units(
+        &self,
+        units: Vec<String>,
+    ) -> Result<(Vec<UnitStatus>, UnitWatch), ClientError> {
+        let mut watch = UnitWatch::open(self.clone(), units).await?;
+        Ok((watch.initial().await?, watch))
+    }
+
     /// Opens a stream with the status of units. `None` if the server does not have API v2.
     async fn open_unit_stream(&self, units: &[String]) -> Result<Option<Lines>, ClientError> {
         if self.is_v1_only() {

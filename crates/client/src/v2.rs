@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use crate::client::percent_encode;
 use crate::json_lines::Lines;
 use crate::response::{check_v2_status, decode, error_body, error_message};
-use crate::{Client, ClientError, UnitWatch};
+use crate::{Client, ClientError};
 
 impl Client {
     /// Explains the placement of a unit. `None` if the unit does not exist.
@@ -96,7 +96,8 @@ impl Client {
                 if units.is_empty() {
                     return Ok(Vec::new());
                 }
-                UnitWatch::open(self.clone(), units).await?.initial().await
+                let (statuses, _) = self.watch_units(units).await?;
+                Ok(statuses)
             }
             result => result,
         }

@@ -1,5 +1,7 @@
 //! Makes the changes that `apply` and `scale` have planned, and waits for the units.
 
+use std::iter::zip;
+
 use client::{Client, UnitWatch, is_global};
 use fleet::Requirements;
 use fleet::rollout::DEFAULT_SETTLE_TIME;
@@ -99,10 +101,8 @@ async fn prepare(
     puts: &[&Put<'_>],
 ) -> anyhow::Result<(Vec<UnitChange>, UnitWatch)> {
     let names = puts.iter().map(|put| put.name.to_owned()).collect();
-    let mut watch = UnitWatch::open(client.clone(), names).await?;
-    let statuses = watch.initial().await?.into_iter();
-    let changes = statuses.zip(puts);
-    let changes = changes.map(|(before, put)| put.unit_change(before));
+    let (statuses, watch) = client.watch_units(names).await?;
+    let changes = zip(puts, statuses).map(|(put, before)| put.unit_change(before));
     Ok((changes.collect(), watch))
 }
 

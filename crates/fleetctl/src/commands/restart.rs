@@ -121,8 +121,8 @@ async fn apply(
 
 /// Opens a watch on a unit. Returns it with the current status.
 async fn watch(client: &Client, unit: &ResolvedUnit) -> anyhow::Result<(UnitStatus, UnitWatch)> {
-    let mut watch = UnitWatch::open(client.clone(), vec![unit.name.to_string()]).await?;
-    match watch.initial().await?.pop() {
+    let (mut statuses, watch) = client.watch_units(vec![unit.name.to_string()]).await?;
+    match statuses.pop() {
         Some(status) if status.exists => Ok((status, watch)),
         _ => bail!("unable to find unit {}", unit.name),
     }

@@ -73,8 +73,7 @@ async fn existing_units(
     if names.is_empty() {
         return Ok(None);
     }
-    let mut watch = UnitWatch::open(client.clone(), names).await?;
-    let mut statuses = watch.initial().await?;
+    let (mut statuses, watch) = client.watch_units(names).await?;
     statuses.retain(|status| status.exists);
     Ok((!statuses.is_empty()).then_some((statuses, watch)))
 }

@@ -116,14 +116,14 @@ pub(crate) async fn replace_files(
     files: Vec<(String, UnitFile)>,
     blocking: &Blocking,
 ) -> anyhow::Result<bool> {
-    const FAILED: &str = "Error retrieving units";
     if files.is_empty() {
         return Ok(true);
     }
     let names = files.iter().map(|(name, _)| name.clone()).collect();
-    let opened = UnitWatch::open(client.clone(), names).await;
-    let mut watch = opened.context(FAILED)?;
-    let statuses = watch.initial().await.context(FAILED)?;
+    let (statuses, watch) = client
+        .watch_units(names)
+        .await
+        .context("Error retrieving units")?;
     let mut changes = replacements(files, statuses);
     let launched = changes.remove(&DesiredState::Launched).unwrap_or_default();
     let mut is_complete = true;

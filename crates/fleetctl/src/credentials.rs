@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow, bail};
 use client::{Client, ClientError};
 use fleet::credentials::{UsedCredential, used_credentials, with_credential_versions};
 use fleet::limits::{LimitExceeded, check_credential, check_credentials};
@@ -24,36 +24,6 @@ pub(crate) struct CredentialVersions<'a> {
     credentials: Option<Vec<Credential>>,
 }
 
-/// A unit file cannot get the versions of its credentials.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CredentialError {
-    /// The server did not return the credentials.
-    #[error("error retrieving the credentials")]
-    Request(#[source] ClientError),
-    /// systemd would start the unit without it.
-    #[error(
-        "the cluster has no credential {0}: create it with \"fleetctl credential set {0}\", or name a file on the \
-         machines with \"LoadCredential={0}:PATH\""
-    )]
-    Missing(String),
-    /// systemd would not start the unit with all of them.
-    #[error(transparent)]
-    TooLarge(#[from] LimitExceeded),
-    /// Another directory has a credential of the same name.
-    #[error(
-        "credential {name} belongs to the set {other:?}, not to {set:?}: rename it in one of the directories, or \
-         move it to {set:?} with --take-over"
-    )]
-    OtherSet {
-        /// The name of the credential.
-        name: String,
-        /// The set that it belongs to.
-        other: String,
-        /// The set that is applied.
-        set: String,
-    },
-}
-
 impl<'a> CredentialVersions<'a> {
     pub(crate) fn new(client: &'a Client) -> Self {
         CredentialVersions {
@@ -63,7 +33,7 @@ impl<'a> CredentialVersions<'a> {
     }
 
     /// Returns the file with the latest versions of its credentials.
-    pub(crate) async fn add_to(&mut self, file: UnitFile) -> Result<UnitFile, CredentialError> {
+    pub(crate) async fn add_to(&mut self, file: UnitFile) -> anyhow::Result<UnitFile> {
         let used = used_credentials(&file);
         if used.is_empty() {
             return Ok(file);
@@ -73,7 +43,7 @@ impl<'a> CredentialVersions<'a> {
                 Ok(credentials) => Some(credentials),
                 // fleet 1.0 leaves credentials to its machines
                 Err(ClientError::NoApiV2) => return Ok(file),
-                Err(error) => return Err(CredentialError::Request(error)),
+                Err(error) => return Err(error).context("error retrieving the credentials"),
             };
         }
         let known = self.credentials.get_or_insert_default();
@@ -81,7 +51,7 @@ impl<'a> CredentialVersions<'a> {
         let mut sizes = Vec::new();
         for UsedCredential { name, .. } in used {
             let Some(credential) = known.iter().find(|known| known.name == name) else {
-                return Err(CredentialError::Missing(name));
+                return Err(not_in_cluster(&name));
             };
             sizes.push((credential.name.as_str(), size(credential)));
             versions.insert(name, credential.version.clone());
@@ -89,6 +59,14 @@ impl<'a> CredentialVersions<'a> {
         check_credentials("the unit", sizes.into_iter())?;
         Ok(with_credential_versions(&file, &versions))
     }
+}
+
+/// The error for a missing credential. systemd would start the unit without it.
+fn not_in_cluster(name: &str) -> anyhow::Error {
+    anyhow!(
+        "the cluster has no credential {name}: create it with \"fleetctl credential set {name}\", \
+         or name a file on the machines with \"LoadCredential={name}:PATH\""
+    )
 }
 
 /// What changes so that the cluster has the credentials of a directory.
@@ -142,12 +120,11 @@ pub(crate) async fn compare(
         let present_set = sets.get(name).map_or("", String::as_str);
         let is_foreign = !["", options.set].contains(&present_set);
         if is_foreign && !options.take_over {
-            return Err(CredentialError::OtherSet {
-                name: name.clone(),
-                other: present_set.to_owned(),
-                set: options.set.to_owned(),
-            }
-            .into());
+            bail!(
+                "credential {name} belongs to the set {present_set:?}, not to {set:?}: rename it \
+                 in one of the directories, or move it to {set:?} with --take-over",
+                set = options.set
+            );
         }
     }
     let values = values(directory, directory.credentials.keys());
@@ -170,7 +147,7 @@ pub(crate) async fn compare(
         );
     }
     if let Some(missing) = used.into_iter().find(|name| !versions.contains_key(name)) {
-        return Err(CredentialError::Missing(missing).into());
+        return Err(not_in_cluster(&missing));
     }
     directory.credential_versions = versions;
     Ok(changes)

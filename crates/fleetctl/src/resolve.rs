@@ -1,18 +1,20 @@
 //! Finds the unit files for unit arguments: in the cluster, in a local file, or in a template.
 //!
-//! All units are resolved and validated before a command changes anything.
+//! All units are resolved and validated before a command changes anything. Most errors have the
+//! texts of fleet 1.0.
 
 use std::collections::HashMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use client::{Client, ClientError, UnitWatch, is_global, unit_file};
+use anyhow::{Context, bail, ensure};
+use client::{Client, UnitWatch, is_global, unit_file};
 use fleet::requirements::instance_file;
 use fleet::v2::UnitStatus;
 use fleet::{DesiredState, requirements};
-use unitfile::{NameError, ParseError, UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName};
 
-use crate::credentials::{CredentialError, CredentialVersions};
+use crate::credentials::CredentialVersions;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 use crate::unit_argument::UnitArgument;
@@ -41,90 +43,42 @@ pub(crate) enum FileAction {
     CannotReplace,
 }
 
-/// A unit argument that cannot be resolved. Most texts are those of fleet 1.0.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ResolveError {
-    /// The unit name is invalid.
-    #[error("{argument:?} is not a valid unit name")]
-    InvalidName {
-        /// The argument.
-        argument: String,
-        /// What is wrong with the name.
-        source: NameError,
-    },
-    /// The argument is a pattern, and the cluster has no unit for it.
-    #[error("no unit matches {0:?}")]
-    NoMatch(String),
-    /// The server did not return the unit.
-    #[error("error retrieving Unit({name}) from Registry")]
-    Request {
-        /// The unit.
-        name: String,
-        /// The cause.
-        source: ClientError,
-    },
-    /// The local unit file cannot be read.
-    #[error("failed getting Unit({argument}) from file: cannot read {path:?}")]
-    ReadFile {
-        /// The argument.
-        argument: String,
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The local unit file is malformed.
-    #[error("failed getting Unit({argument}) from file: {}", path.display())]
-    ParseFile {
-        /// The argument.
-        argument: String,
-        /// The file.
-        path: PathBuf,
-        /// The line and what is wrong with it.
-        source: ParseError,
-    },
-    /// The argument is a directory.
-    #[error("{0:?} is a directory; name unit files, such as {files:?}", files = .0.join("*.service"))]
-    Directory(PathBuf),
-    /// Neither the cluster nor the local directory has the unit.
-    #[error("unable to find Unit({0}) in Registry or on filesystem")]
-    NotFound(String),
-    /// Neither the cluster nor the local directory has the template of an instance.
-    #[error(
-        "failed getting Unit({argument}) from template: unable to find template Unit({template}) in Registry or on filesystem"
-    )]
-    TemplateNotFound {
-        /// The argument.
-        argument: String,
-        /// The template.
-        template: String,
-    },
-    /// A credential that the local unit file names.
-    #[error("failed getting Unit({argument}) from file")]
-    Credential {
-        /// The argument.
-        argument: String,
-        /// What is wrong.
-        source: CredentialError,
-    },
-    /// `--replace` needs a local unit file.
-    #[error("error replacing Unit({0}): there is no local unit file for it")]
-    NoReplacement(String),
-    /// The unit file has no options.
-    #[error("failed creating unit {0}: unit does not exist and options field empty")]
-    EmptyFile(UnitName),
-    /// The `[X-Fleet]` section is invalid.
-    #[error("failed creating unit {name}")]
-    RequirementsError {
-        /// The unit.
-        name: UnitName,
-        /// What is wrong with the section.
-        source: requirements::RequirementsError,
-    },
+/// Resolves all arguments, and opens a watch on the units. `replace_up_to` is the highest desired
+/// state in which a unit file may be replaced; with `None`, a differing file only causes a warning.
+///
+/// # Errors
+/// If one argument cannot be resolved.
+pub(crate) async fn resolve(
+    client: &Client,
+    arguments: &[UnitArgument],
+    replace_up_to: Option<DesiredState>,
+) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
+    arguments.iter().try_for_each(refuse_directory)?;
+    let names: Vec<UnitName> = arguments.iter().map(parse_name).collect::<Result<_, _>>()?;
+    let (statuses, watch) = client
+        .watch_units(names.iter().map(ToString::to_string).collect())
+        .await
+        .with_context(|| request_failed(names.first().map_or("", UnitName::as_str)))?;
+    let mut resolver = Resolver {
+        client,
+        replace_up_to,
+        templates: HashMap::new(),
+        credentials: CredentialVersions::new(client),
+    };
+    let mut units = Vec::with_capacity(names.len());
+    for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
+        let file = if status.exists {
+            resolver.compare_file(argument, &name, &status).await?
+        } else {
+            FileAction::Submit(resolver.find_file(argument, &name).await?)
+        };
+        units.push(validate(name, status, file)?);
+    }
+    Ok((units, watch))
 }
 
-/// Resolves the unit arguments of one command.
-pub(crate) struct Resolver<'a> {
+/// Finds the unit files for one command.
+struct Resolver<'a> {
     client: &'a Client,
     /// With `--replace`: the highest desired state in which a unit file may be replaced.
     replace_up_to: Option<DesiredState>,
@@ -133,72 +87,18 @@ pub(crate) struct Resolver<'a> {
     credentials: CredentialVersions<'a>,
 }
 
-impl<'a> Resolver<'a> {
-    /// Creates a resolver. `replace_up_to` is the highest desired state in which a unit file may be
-    /// replaced; with `None`, a differing file only causes a warning.
-    pub(crate) fn new(client: &'a Client, replace_up_to: Option<DesiredState>) -> Self {
-        Resolver {
-            client,
-            replace_up_to,
-            templates: HashMap::new(),
-            credentials: CredentialVersions::new(client),
-        }
-    }
-
-    /// Resolves all arguments, and opens a watch on the units.
-    ///
-    /// # Errors
-    /// If one argument cannot be resolved.
-    pub(crate) async fn resolve(
-        mut self,
-        arguments: &[UnitArgument],
-    ) -> Result<(Vec<ResolvedUnit>, UnitWatch), ResolveError> {
-        let mut names = Vec::with_capacity(arguments.len());
-        for argument in arguments {
-            refuse_directory(argument)?;
-        }
-        for argument in arguments {
-            names.push(parse_name(argument)?);
-        }
-        let (watch, statuses) = self.watch(&names).await?;
-        let mut units = Vec::with_capacity(names.len());
-        for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
-            let file = if status.exists {
-                self.compare_file(argument, &name, &status).await?
-            } else {
-                FileAction::Submit(self.find_file(argument, &name).await?)
-            };
-            units.push(validate(name, status, file)?);
-        }
-        Ok((units, watch))
-    }
-
-    async fn watch(
-        &self,
-        names: &[UnitName],
-    ) -> Result<(UnitWatch, Vec<UnitStatus>), ResolveError> {
-        let units: Vec<String> = names.iter().map(ToString::to_string).collect();
-        let failed = |source| ResolveError::Request {
-            name: units.first().cloned().unwrap_or_default(),
-            source,
-        };
-        let opened = UnitWatch::open(self.client.clone(), units.clone()).await;
-        let mut watch = opened.map_err(failed)?;
-        let statuses = watch.initial().await.map_err(failed)?;
-        Ok((watch, statuses))
-    }
-
+impl Resolver<'_> {
     /// Finds the file of a unit that the cluster does not have: a local file, or a template.
     async fn find_file(
         &mut self,
         argument: &UnitArgument,
         name: &UnitName,
-    ) -> Result<UnitFile, ResolveError> {
+    ) -> anyhow::Result<UnitFile> {
         if let Some(file) = self.read_file(argument, &argument.path).await? {
             return Ok(file);
         }
         let Some(template) = name.template() else {
-            return Err(ResolveError::NotFound(name.to_string()));
+            bail!("unable to find Unit({name}) in Registry or on filesystem");
         };
         let local_path = argument.sibling(template.as_str());
         if let Some(file) = self.template_in_cluster(&template).await? {
@@ -210,26 +110,22 @@ impl<'a> Resolver<'a> {
             return Ok(instance_file(&file));
         }
         let local = self.read_file(argument, &local_path).await?;
-        let instance = local.as_ref().map(instance_file);
-        instance.ok_or_else(|| ResolveError::TemplateNotFound {
-            argument: argument.text.clone(),
-            template: template.to_string(),
+        local.as_ref().map(instance_file).with_context(|| {
+            format!(
+                "failed getting Unit({}) from template: unable to find template Unit({template}) \
+                 in Registry or on filesystem",
+                argument.text
+            )
         })
     }
 
     /// The file of a template in the cluster. Requested once per template.
-    async fn template_in_cluster(
-        &mut self,
-        name: &UnitName,
-    ) -> Result<Option<UnitFile>, ResolveError> {
+    async fn template_in_cluster(&mut self, name: &UnitName) -> anyhow::Result<Option<UnitFile>> {
         if let Some(file) = self.templates.get(name) {
             return Ok(file.clone());
         }
         let response = self.client.unit(name.as_str()).await;
-        let unit = response.map_err(|source| ResolveError::Request {
-            name: name.to_string(),
-            source,
-        })?;
+        let unit = response.with_context(|| request_failed(name.as_str()))?;
         let file = unit.and_then(|unit| unit_file(&unit).ok());
         self.templates.insert(name.clone(), file.clone());
         Ok(file)
@@ -241,19 +137,22 @@ impl<'a> Resolver<'a> {
         argument: &UnitArgument,
         name: &UnitName,
         status: &UnitStatus,
-    ) -> Result<FileAction, ResolveError> {
+    ) -> anyhow::Result<FileAction> {
         let Some(replace_up_to) = self.replace_up_to else {
             match self.local_file(argument, name).await {
                 Ok((Some(file), kind)) if self.differs(name, status, &file).await => {
                     warn_of_difference(name, kind, &argument.path);
                 }
                 Ok(_) => {}
-                Err(error) => output::eprint(&format!("WARNING: {}", output::error_chain(&error))),
+                Err(error) => output::eprint(&format!("WARNING: {error:#}")),
             }
             return Ok(FileAction::Keep);
         };
         let (Some(file), _) = self.local_file(argument, name).await? else {
-            return Err(ResolveError::NoReplacement(argument.text.clone()));
+            bail!(
+                "error replacing Unit({}): there is no local unit file for it",
+                argument.text
+            );
         };
         if !self.differs(name, status, &file).await {
             output::print(&format!(
@@ -292,7 +191,7 @@ impl<'a> Resolver<'a> {
         &mut self,
         argument: &UnitArgument,
         name: &UnitName,
-    ) -> Result<(Option<UnitFile>, &'static str), ResolveError> {
+    ) -> anyhow::Result<(Option<UnitFile>, &'static str)> {
         let own_file = self.read_file(argument, &argument.path).await?;
         match (own_file, name.template()) {
             (None, Some(template)) => {
@@ -310,60 +209,46 @@ impl<'a> Resolver<'a> {
         &mut self,
         argument: &UnitArgument,
         path: &Path,
-    ) -> Result<Option<UnitFile>, ResolveError> {
-        let Some(file) = read_file(argument, path)? else {
+    ) -> anyhow::Result<Option<UnitFile>> {
+        let failed = || format!("failed getting Unit({}) from file", argument.text);
+        let Some(file) = read_file(path).with_context(failed)? else {
             return Ok(None);
         };
-        let with_versions = self.credentials.add_to(file).await;
-        let file = with_versions.map_err(|source| ResolveError::Credential {
-            argument: argument.text.clone(),
-            source,
-        })?;
-        Ok(Some(file))
+        let with_versions = self.credentials.add_to(file).await.with_context(failed)?;
+        Ok(Some(with_versions))
     }
+}
+
+fn request_failed(unit: &str) -> String {
+    format!("error retrieving Unit({unit}) from Registry")
 }
 
 /// Refuses the path of a directory, which would otherwise be taken for a unit of that name. A name
 /// without a slash always names a unit.
-fn refuse_directory(argument: &UnitArgument) -> Result<(), ResolveError> {
+fn refuse_directory(argument: &UnitArgument) -> anyhow::Result<()> {
     let path = Path::new(&argument.text);
     let is_path = argument.text.contains('/');
     if is_path && path.is_dir() && !argument.path.exists() {
-        Err(ResolveError::Directory(path.to_owned()))
-    } else {
-        Ok(())
+        let files = path.join("*.service");
+        bail!("{path:?} is a directory; name unit files, such as {files:?}");
     }
+    Ok(())
 }
 
-fn parse_name(argument: &UnitArgument) -> Result<UnitName, ResolveError> {
-    if argument.is_pattern() {
-        return Err(ResolveError::NoMatch(argument.text.clone()));
-    }
-    UnitName::parse(&argument.name).map_err(|source| ResolveError::InvalidName {
-        argument: argument.text.clone(),
-        source,
-    })
+fn parse_name(argument: &UnitArgument) -> anyhow::Result<UnitName> {
+    let text = &argument.text;
+    ensure!(!argument.is_pattern(), "no unit matches {text:?}");
+    UnitName::parse(&argument.name).with_context(|| format!("{text:?} is not a valid unit name"))
 }
 
 /// Reads a local unit file. `None` if it does not exist.
-fn read_file(argument: &UnitArgument, path: &Path) -> Result<Option<UnitFile>, ResolveError> {
-    let (argument, path) = (argument.text.clone(), path.to_owned());
-    match local_file::read(&path, MAX_SOURCE_BYTES) {
-        Ok(bytes) => match UnitFile::parse(&bytes) {
-            Ok(file) => Ok(Some(file)),
-            Err(source) => Err(ResolveError::ParseFile {
-                argument,
-                path,
-                source,
-            }),
-        },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(ResolveError::ReadFile {
-            argument,
-            path,
-            source,
-        }),
-    }
+fn read_file(path: &Path) -> anyhow::Result<Option<UnitFile>> {
+    let bytes = match local_file::read(path, MAX_SOURCE_BYTES) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result.with_context(|| format!("cannot read {path:?}"))?,
+    };
+    let file = UnitFile::parse(&bytes).with_context(|| path.display().to_string())?;
+    Ok(Some(file))
 }
 
 fn warn_of_difference(name: &UnitName, kind: &str, path: &Path) {
@@ -374,19 +259,15 @@ fn warn_of_difference(name: &UnitName, kind: &str, path: &Path) {
 }
 
 /// Validates the file that is to be submitted, if any.
-fn validate(
-    name: UnitName,
-    status: UnitStatus,
-    file: FileAction,
-) -> Result<ResolvedUnit, ResolveError> {
+fn validate(name: UnitName, status: UnitStatus, file: FileAction) -> anyhow::Result<ResolvedUnit> {
     let global = match &file {
         FileAction::Submit(new_file) => {
-            if new_file.options().is_empty() {
-                return Err(ResolveError::EmptyFile(name));
-            }
-            if let Err(source) = requirements::validate(&name, new_file) {
-                return Err(ResolveError::RequirementsError { name, source });
-            }
+            ensure!(
+                !new_file.options().is_empty(),
+                "failed creating unit {name}: unit does not exist and options field empty"
+            );
+            requirements::validate(&name, new_file)
+                .with_context(|| format!("failed creating unit {name}"))?;
             is_global(name.as_str(), new_file)
         }
         FileAction::Keep | FileAction::CannotReplace => status.global,

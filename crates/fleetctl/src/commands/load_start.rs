@@ -12,7 +12,7 @@ use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};
 use crate::output;
-use crate::resolve::{FileAction, ResolvedUnit, Resolver};
+use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
 use crate::wait::{Goal, describe};
 
@@ -57,9 +57,7 @@ pub(crate) async fn run(
     };
     let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
-    let resolved = Resolver::new(client, replace_up_to)
-        .resolve(&arguments)
-        .await;
+    let resolved = resolve(client, &arguments, replace_up_to).await;
     let (units, watch) = resolved.context(Goal::Submitted.error_prefix())?;
     refuse_templates(&units).context(goal.error_prefix())?;
     let changes: Vec<UnitChange> = units

@@ -15,7 +15,7 @@ use super::unit_changes::{UnitChange, apply_changes, send_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
 use crate::output;
-use crate::resolve::{FileAction, ResolvedUnit, Resolver};
+use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::expand_patterns;
 use crate::wait::Goal;
 
@@ -44,7 +44,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let resolved = Resolver::new(client, None).resolve(&arguments).await;
+    let resolved = resolve(client, &arguments, None).await;
     let (units, _) = resolved.context(Goal::Submitted.error_prefix())?;
     let (new, existing): (Vec<ResolvedUnit>, Vec<ResolvedUnit>) = units
         .into_iter()

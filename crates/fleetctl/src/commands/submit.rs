@@ -10,7 +10,7 @@ use client::Client;
 use super::unit_changes::{UnitChange, send_changes};
 use super::{exit_code, unit_arguments};
 use crate::args::{FileOptions, IgnoredBlocking};
-use crate::resolve::Resolver;
+use crate::resolve::resolve;
 use crate::unit_argument::resolve_former_names;
 use crate::wait::Goal;
 
@@ -38,9 +38,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let arguments = resolve_former_names(client, arguments).await;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
-    let resolved = Resolver::new(client, replace_up_to)
-        .resolve(&arguments)
-        .await;
+    let resolved = resolve(client, &arguments, replace_up_to).await;
     let (units, _) = resolved.context(goal.error_prefix())?;
     let changes: Vec<UnitChange> = units.into_iter().filter_map(UnitChange::submit).collect();
     let sent = send_changes(client, goal, &changes).await?;

@@ -15,7 +15,7 @@ use super::exit_code;
 use crate::args::OutputFormat;
 use crate::format::{self, MachineAddresses};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::resolve::{FileAction, Resolver};
+use crate::resolve::{FileAction, resolve};
 use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{machines, output, table};
 
@@ -164,9 +164,7 @@ async fn find_file(client: &Client, argument: &UnitArgument) -> anyhow::Result<U
     if let Some(unit) = client.unit(&argument.name).await? {
         return unit_file(&unit).with_context(|| format!("Unit {}", unit.name));
     }
-    let (mut resolved, _) = Resolver::new(client, None)
-        .resolve(std::slice::from_ref(argument))
-        .await?;
+    let (mut resolved, _) = resolve(client, std::slice::from_ref(argument), None).await?;
     match resolved.pop().map(|unit| unit.file) {
         Some(FileAction::Submit(file)) => Ok(file),
         _ => bail!("Unit {} does not exist.", argument.name),

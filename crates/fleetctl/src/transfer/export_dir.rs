@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
@@ -36,48 +37,6 @@ struct ManifestEntry {
     machine_id: Option<String>,
 }
 
-/// A directory that cannot be used for an export.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ExportDirError {
-    /// A file operation failed.
-    #[error("cannot {operation} {path:?}")]
-    Io {
-        /// The operation, such as `read`.
-        operation: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The directory has other files.
-    #[error("{0:?} is not empty and does not contain an export; use a new directory")]
-    NotEmpty(PathBuf),
-    /// The directory has no manifest.
-    #[error(
-        "{0:?} does not contain an export (fleet-export.json is missing); to submit unit files, use \"fleetctl submit {files}\"",
-        files = .0.join("*.service").display()
-    )]
-    NoManifest(PathBuf),
-    /// The manifest is malformed.
-    #[error("malformed manifest {path:?}")]
-    Manifest {
-        /// The manifest.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: serde_json::Error,
-    },
-    /// The manifest has a newer version.
-    #[error("manifest {path:?} has version {version}; this fleetctl supports version {VERSION}")]
-    Version {
-        /// The manifest.
-        path: PathBuf,
-        /// Its version.
-        version: u32,
-    },
-}
-
-type Result<T> = std::result::Result<T, ExportDirError>;
-
 /// Writes units to a directory, and deletes the files of an earlier export that are not among them.
 ///
 /// The manifest is written last: an interrupted export has none.
@@ -85,7 +44,7 @@ type Result<T> = std::result::Result<T, ExportDirError>;
 /// # Errors
 /// If the directory has other files, or cannot be written.
 pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
-    fs::create_dir_all(directory).map_err(io_error("create", directory))?;
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
     let previous = previous_export(directory)?;
     let manifest_path = directory.join(MANIFEST);
     if previous.is_some() {
@@ -111,7 +70,11 @@ pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
 /// If the directory does not contain an export.
 pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
     let Some(manifest) = read_manifest(directory)? else {
-        return Err(ExportDirError::NoManifest(directory.to_owned()));
+        bail!(
+            "{directory:?} does not contain an export ({MANIFEST} is missing); to submit unit \
+             files, use \"fleetctl submit {}\"",
+            directory.join("*.service").display()
+        );
     };
     let candidates = manifest.units.into_iter().map(|entry| ImportCandidate {
         unit: read_unit(directory, &entry),
@@ -120,10 +83,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
     Ok(candidates.collect())
 }
 
-fn read_unit(
-    directory: &Path,
-    entry: &ManifestEntry,
-) -> std::result::Result<TransferredUnit, String> {
+fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit, String> {
     let name = UnitName::parse(&entry.name).map_err(|error| error.to_string())?;
     let path = directory.join(name.as_str());
     let bytes = local_file::read(&path, MAX_SOURCE_BYTES)
@@ -151,26 +111,29 @@ fn read_unit(
 /// The manifest of the export that the directory contains. `None` if the directory is empty.
 fn previous_export(directory: &Path) -> Result<Option<Manifest>> {
     let manifest = read_manifest(directory)?;
-    let mut files = fs::read_dir(directory).map_err(io_error("read", directory))?;
-    if manifest.is_none() && files.next().is_some() {
-        Err(ExportDirError::NotEmpty(directory.to_owned()))
-    } else {
-        Ok(manifest)
-    }
+    let mut files =
+        fs::read_dir(directory).with_context(|| format!("cannot read {directory:?}"))?;
+    ensure!(
+        manifest.is_some() || files.next().is_none(),
+        "{directory:?} is not empty and does not contain an export; use a new directory"
+    );
+    Ok(manifest)
 }
 
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>> {
     let path = directory.join(MANIFEST);
     let text = match fs::read(&path) {
-        Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(io_error("read", &path)(error)),
+        result => result.with_context(|| format!("cannot read {path:?}"))?,
     };
-    match serde_json::from_slice::<Manifest>(&text) {
-        Ok(manifest) if manifest.version == VERSION => Ok(Some(manifest)),
-        Ok(Manifest { version, .. }) => Err(ExportDirError::Version { path, version }),
-        Err(source) => Err(ExportDirError::Manifest { path, source }),
-    }
+    let manifest: Manifest =
+        serde_json::from_slice(&text).with_context(|| format!("malformed manifest {path:?}"))?;
+    ensure!(
+        manifest.version == VERSION,
+        "manifest {path:?} has version {}; this fleetctl supports version {VERSION}",
+        manifest.version
+    );
+    Ok(Some(manifest))
 }
 
 fn format_manifest(units: &[TransferredUnit]) -> String {
@@ -189,34 +152,25 @@ fn format_manifest(units: &[TransferredUnit]) -> String {
 }
 
 fn write_atomically(path: &Path, text: &str) -> Result<()> {
-    let failed = io_error("write", path);
+    let failed = || format!("cannot write {path:?}");
     let directory = path.parent().unwrap_or(Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(directory).map_err(&failed)?;
-    file.write_all(text.as_bytes()).map_err(&failed)?;
+    let mut file = tempfile::NamedTempFile::new_in(directory).with_context(failed)?;
+    file.write_all(text.as_bytes()).with_context(failed)?;
     let world_readable = fs::Permissions::from_mode(0o644);
     file.as_file()
         .set_permissions(world_readable)
-        .map_err(&failed)?;
+        .with_context(failed)?;
     match file.persist(path) {
         Ok(_) => Ok(()),
-        Err(error) => Err(failed(error.error)),
+        Err(error) => Err(error.error).with_context(failed),
     }
 }
 
 fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(io_error("delete", path)(error))
+            Err(error).with_context(|| format!("cannot delete {path:?}"))
         }
         _ => Ok(()),
-    }
-}
-
-fn io_error(operation: &'static str, path: &Path) -> impl Fn(io::Error) -> ExportDirError {
-    let path = path.to_owned();
-    move |source| ExportDirError::Io {
-        operation,
-        path: path.clone(),
-        source,
     }
 }

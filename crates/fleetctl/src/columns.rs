@@ -14,9 +14,15 @@ const DEPRECATED: [&str; 1] = ["tmachine"];
 /// A column that `--fields` can select.
 pub(crate) struct Column<Row> {
     /// The name in `--fields`. In upper case, the header.
-    pub(crate) name: &'static str,
+    name: &'static str,
     /// Formats the cell of a row.
-    pub(crate) cell: fn(&Row, &Context) -> String,
+    cell: fn(&Row, &Context) -> String,
+}
+
+impl<Row> Column<Row> {
+    pub(crate) const fn new(name: &'static str, cell: fn(&Row, &Context) -> String) -> Self {
+        Column { name, cell }
+    }
 }
 
 /// What cells need besides their row.

@@ -25,6 +25,12 @@ pub(crate) fn print(text: &str) {
     write_stdout(&with_newline(&escaped));
 }
 
+/// Prints a value on stdout as indented JSON.
+pub(crate) fn print_json(value: &impl serde::Serialize) -> serde_json::Result<()> {
+    print(&serde_json::to_string_pretty(value)?);
+    Ok(())
+}
+
 /// Prints `text` on stdout without adding a newline. Returns `false` if stdout has been closed.
 pub(crate) fn write_stdout(text: &str) -> bool {
     write_bytes(escape::text(text).as_bytes())
@@ -40,11 +46,9 @@ pub(crate) fn write_bytes(bytes: &[u8]) -> bool {
 /// Prints a file on stdout: byte for byte, unless stdout is a terminal.
 pub(crate) fn print_file(text: &str) {
     if std::io::stdout().is_terminal() {
-        print(text)
+        print(text);
     } else {
-        without_status_line(|| {
-            let _ = std::io::stdout().write_all(with_newline(text).as_bytes());
-        })
+        write_bytes(with_newline(text).as_bytes());
     }
 }
 

@@ -12,9 +12,17 @@ const TAB_WIDTH: usize = 8;
 
 /// Formats rows, one per line. All rows must have the same number of cells.
 pub(crate) fn render(rows: &[Vec<String>]) -> String {
-    let escaped = escape_cells(rows);
-    let widths = column_widths(&escaped);
-    escaped.iter().map(|row| format_row(row, &widths)).collect()
+    GrowingTable::default().render(rows)
+}
+
+/// Formats rows below a header.
+pub(crate) fn with_header<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    let mut lines = vec![header.map(str::to_owned).to_vec()];
+    lines.extend(rows.into_iter().map(Vec::from));
+    render(&lines)
 }
 
 /// A table that is printed row by row. A column is as wide as its longest cell so far.

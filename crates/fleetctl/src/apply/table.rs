@@ -26,17 +26,15 @@ pub(crate) fn format_plan(
     machines: &MachineAddresses,
     stored_files: &HashMap<String, UnitFile>,
 ) -> String {
-    let header = ["UNIT", "ACTION", "MACHINE", "REASON"];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
-    for unit in &plan.units {
-        rows.push(vec![
+    let rows = plan.units.iter().map(|unit| {
+        [
             unit.name.to_string(),
             action(unit).to_owned(),
             machine(unit, machines),
             or_dash(&reason(unit, stored_files)),
-        ]);
-    }
-    table::render(&rows)
+        ]
+    });
+    table::with_header(["UNIT", "ACTION", "MACHINE", "REASON"], rows)
 }
 
 /// Counts the units by action, such as `2 to add, 1 to remove, 12 unchanged`.

@@ -34,7 +34,11 @@ pub(crate) enum CredentialCommand {
     #[command(after_help = SET_HELP)]
     Set(CredentialSet),
     /// List the credentials, without their values
-    List(CredentialList),
+    List {
+        /// Output format
+        #[arg(short = 'o', long, value_enum, default_value = "text")]
+        output: OutputFormat,
+    },
     /// Delete credentials that no unit names
     Delete {
         /// Names of the credentials
@@ -58,14 +62,6 @@ pub(crate) struct CredentialSet {
     blocking: Blocking,
 }
 
-/// Options of `credential list`.
-#[derive(Debug, Args)]
-pub(crate) struct CredentialList {
-    /// Output format
-    #[arg(short = 'o', long, value_enum, default_value = "text")]
-    output: OutputFormat,
-}
-
 const SET_HELP: &str = "\
 Running units that name the credential are restarted one after the other, as with `fleetctl start
 --replace`. If one of them fails, they return to the previous value.
@@ -87,11 +83,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     match &options.command {
         Some(CredentialCommand::Set(options)) => set(client, options).await,
         Some(CredentialCommand::Delete { names }) => delete(client, names).await,
-        Some(CredentialCommand::List(options)) => list(client, options).await,
-        None => {
-            let output = OutputFormat::Text;
-            list(client, &CredentialList { output }).await
-        }
+        Some(CredentialCommand::List { output }) => list(client, *output).await,
+        None => list(client, OutputFormat::Text).await,
     }
 }
 
@@ -170,23 +163,20 @@ async fn delete(client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(client: &Client, options: &CredentialList) -> anyhow::Result<ExitCode> {
+async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode> {
     let response = client.credentials().await;
     let credentials = response.context("Unable to list the credentials")?;
-    output::print(&match options.output {
-        OutputFormat::Json => serde_json::to_string_pretty(&credentials)? + "\n",
-        OutputFormat::Text => {
-            let header = ["CREDENTIAL", "SIZE", "SET", "AUTHOR", "UNITS"];
-            let mut rows = vec![header.map(str::to_owned).to_vec()];
-            rows.extend(credentials.iter().map(row));
-            table::render(&rows)
-        }
-    });
+    let header = ["CREDENTIAL", "SIZE", "SET", "AUTHOR", "UNITS"];
+    let rows = credentials.iter().map(row);
+    match format {
+        OutputFormat::Json => output::print_json(&credentials)?,
+        OutputFormat::Text => output::print(&table::with_header(header, rows)),
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn row(credential: &v2::Credential) -> Vec<String> {
-    vec![
+fn row(credential: &v2::Credential) -> [String; 5] {
+    [
         credential.name.clone(),
         credential.size.to_string(),
         timestamp::format(credential.time.saturating_mul(1000), false),

@@ -73,26 +73,13 @@ Examples:
   fleetctl events -f hello.service             follow the events of a unit";
 
 const COLUMNS: [Column<Event>; 5] = [
-    Column {
-        name: "time",
-        cell: |event, context| timestamp::format(event.time, context.full),
-    },
-    Column {
-        name: "kind",
-        cell: |event, _| or_dash(&event.kind),
-    },
-    Column {
-        name: "unit",
-        cell: |event, _| unit(event),
-    },
-    Column {
-        name: "machine",
-        cell: machine,
-    },
-    Column {
-        name: "reason",
-        cell: reason,
-    },
+    Column::new("time", |event, context| {
+        timestamp::format(event.time, context.full)
+    }),
+    Column::new("kind", |event, _| or_dash(&event.kind)),
+    Column::new("unit", |event, _| unit(event)),
+    Column::new("machine", machine),
+    Column::new("reason", reason),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {

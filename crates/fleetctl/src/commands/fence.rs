@@ -7,6 +7,7 @@ use clap::Args;
 use client::Client;
 use fleet::v2::FenceOutcome;
 
+use super::exit_code;
 use crate::{format, machines, output, table};
 
 /// The commands below `fence`.
@@ -47,7 +48,7 @@ pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<Ex
         !tests.is_empty(),
         "Machine {name} does not switch itself off; run the test on another machine"
     );
-    let mut rows = vec![["FROM", "RESULT", "DETAILS"].map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     for test in &tests {
         let result = match test.outcome {
             FenceOutcome::Passed => "passed",
@@ -55,13 +56,13 @@ pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<Ex
             FenceOutcome::Skipped => continue,
         };
         let from = format::machine_id(&test.machine_id, *full);
-        rows.push(vec![from, result.to_owned(), test.message.clone()]);
+        rows.push([from, result.to_owned(), test.message.clone()]);
     }
     ensure!(
-        rows.len() > 1,
+        !rows.is_empty(),
         "No machine can switch {name} off; set fence_command in fleet.conf of the others, and restart fleet.service there"
     );
-    output::write_stdout(&table::render(&rows));
+    output::write_stdout(&table::with_header(["FROM", "RESULT", "DETAILS"], rows));
     let has_failed = tests.iter().any(|it| it.outcome == FenceOutcome::Failed);
-    Ok(ExitCode::from(u8::from(has_failed)))
+    Ok(exit_code(!has_failed))
 }

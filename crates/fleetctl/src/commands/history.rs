@@ -32,19 +32,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Err(unit_not_found(client, &name).await);
     }
     let versions = response.with_context(|| format!("Error retrieving the versions of {name}"))?;
-    let mut rows = vec![
-        ["VERSION", "SUBMITTED", "AUTHOR"]
-            .map(str::to_owned)
-            .to_vec(),
-    ];
-    rows.extend(versions.iter().map(row));
-    output::print(&table::render(&rows));
+    let header = ["VERSION", "SUBMITTED", "AUTHOR"];
+    output::print(&table::with_header(header, versions.iter().map(row)));
     Ok(ExitCode::SUCCESS)
 }
 
-fn row(version: &UnitVersion) -> Vec<String> {
+fn row(version: &UnitVersion) -> [String; 3] {
     let hash = version.hash.get(..7).unwrap_or(&version.hash);
-    vec![
+    [
         hash.to_owned(),
         submitted(version),
         or_dash(&version.author),

@@ -141,11 +141,8 @@ async fn units_of_other_cluster(
 }
 
 fn format_plan(planned: &[PlannedImport]) -> String {
-    let mut rows = vec![vec!["UNIT".to_owned(), "ACTION".to_owned()]];
-    for unit in planned {
-        rows.push(vec![unit.name.clone(), unit.action.describe()]);
-    }
-    table::render(&rows)
+    let row = |unit: &PlannedImport| [unit.name.clone(), unit.action.describe()];
+    table::with_header(["UNIT", "ACTION"], planned.iter().map(row))
 }
 
 /// Sends the changes and reports refused ones. Returns whether all were accepted.

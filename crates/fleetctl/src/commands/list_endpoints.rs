@@ -37,22 +37,12 @@ Example:
   fleetctl list-endpoints 'web@*' --no-legend --fields=endpoint";
 
 const COLUMNS: [Column<Endpoint>; 4] = [
-    Column {
-        name: "unit",
-        cell: |endpoint, _| endpoint.unit.clone(),
-    },
-    Column {
-        name: "endpoint",
-        cell: |endpoint, _| endpoint.host_and_port(),
-    },
-    Column {
-        name: "name",
-        cell: |endpoint, _| or_dash(&endpoint.port_name),
-    },
-    Column {
-        name: "machine",
-        cell: |endpoint, context| machine_id(&endpoint.machine_id, context.full),
-    },
+    Column::new("unit", |endpoint, _| endpoint.unit.clone()),
+    Column::new("endpoint", |endpoint, _| endpoint.host_and_port()),
+    Column::new("name", |endpoint, _| or_dash(&endpoint.port_name)),
+    Column::new("machine", |endpoint, context| {
+        machine_id(&endpoint.machine_id, context.full)
+    }),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -63,7 +53,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let endpoints = client.unit_endpoints(&units, options.port.as_deref()).await;
     let endpoints = endpoints.context("Error retrieving endpoints")?;
     if options.table.output == OutputFormat::Json {
-        output::print(&serde_json::to_string_pretty(&endpoints)?);
+        output::print_json(&endpoints)?;
     } else if !endpoints.is_empty() {
         let context = Context {
             full: options.table.full,

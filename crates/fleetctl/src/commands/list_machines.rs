@@ -47,29 +47,16 @@ struct Row {
 }
 
 const COLUMNS: [Column<Row>; 5] = [
-    Column {
-        name: "machine",
-        cell: |row, context| machine_id(&row.machine.id, context.full),
-    },
-    Column {
-        name: "ip",
-        cell: |row, _| or_dash(&row.machine.primary_ip),
-    },
-    Column {
-        name: "metadata",
-        cell: |row, _| metadata(&row.machine.metadata),
-    },
-    Column {
-        name: "state",
-        cell: state,
-    },
-    Column {
-        name: "version",
-        cell: |row, context| {
-            let version = context.versions.get(&row.machine.id);
-            or_dash(version.map_or("", String::as_str))
-        },
-    },
+    Column::new("machine", |row, context| {
+        machine_id(&row.machine.id, context.full)
+    }),
+    Column::new("ip", |row, _| or_dash(&row.machine.primary_ip)),
+    Column::new("metadata", |row, _| metadata(&row.machine.metadata)),
+    Column::new("state", state),
+    Column::new("version", |row, context| {
+        let version = context.versions.get(&row.machine.id);
+        or_dash(version.map_or("", String::as_str))
+    }),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -77,7 +64,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
     if options.table.output == OutputFormat::Json {
         let machines = client.machine_summaries().await.map_err(explain_failure)?;
-        output::print(&serde_json::to_string_pretty(&machines)?);
+        output::print_json(&machines)?;
         return Ok(ExitCode::SUCCESS);
     }
     if std::io::stdout().is_terminal() && fields.is_none() && !options.table.no_legend {

@@ -37,38 +37,14 @@ struct Row {
 }
 
 const COLUMNS: [Column<Row>; 8] = [
-    Column {
-        name: "unit",
-        cell: |row, _| or_dash(&row.unit.name),
-    },
-    Column {
-        name: "hash",
-        cell: hash,
-    },
-    Column {
-        name: "dstate",
-        cell: |row, _| or_dash(&row.unit.desired_state),
-    },
-    Column {
-        name: "state",
-        cell: |row, _| state(row),
-    },
-    Column {
-        name: "target",
-        cell: target,
-    },
-    Column {
-        name: "tmachine",
-        cell: target,
-    },
-    Column {
-        name: "global",
-        cell: |row, _| row.global.to_string(),
-    },
-    Column {
-        name: "desc",
-        cell: |row, _| description(row),
-    },
+    Column::new("unit", |row, _| or_dash(&row.unit.name)),
+    Column::new("hash", hash),
+    Column::new("dstate", |row, _| or_dash(&row.unit.desired_state)),
+    Column::new("state", |row, _| state(row)),
+    Column::new("target", target),
+    Column::new("tmachine", target),
+    Column::new("global", |row, _| row.global.to_string()),
+    Column::new("desc", |row, _| description(row)),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -81,7 +57,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let selection = parse_arguments(&options.units);
     units.retain(|unit| is_selected(&selection, &unit.name));
     if options.table.output == OutputFormat::Json {
-        output::print(&serde_json::to_string_pretty(&units)?);
+        output::print_json(&units)?;
         return Ok(ExitCode::SUCCESS);
     }
     let has_column = |name| columns::is_selected(&columns, name);

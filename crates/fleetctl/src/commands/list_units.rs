@@ -55,48 +55,21 @@ const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";
 
 const COLUMNS: [Column<Row>; 9] = [
-    Column {
-        name: "unit",
-        cell: |row, _| or_dash(&row.state.name),
-    },
-    Column {
-        name: "machine",
-        cell: |row, context| {
-            let addresses = &context.addresses;
-            addresses.machine(&row.state.machine_id, context.full)
-        },
-    },
-    Column {
-        name: "active",
-        cell: |row, _| row.state.systemd_active_state.clone(),
-    },
-    Column {
-        name: "sub",
-        cell: |row, _| row.state.systemd_sub_state.clone(),
-    },
-    Column {
-        name: "load",
-        cell: |row, _| row.state.systemd_load_state.clone(),
-    },
-    Column {
-        name: "hash",
-        cell: |row, context| hash(&row.state.hash, context.full),
-    },
-    Column {
-        name: "address",
-        cell: |row, context| {
-            let addresses = context.unit_addresses.get(&row.state.name);
-            or_dash(addresses.map_or("", String::as_str))
-        },
-    },
-    Column {
-        name: "memory",
-        cell: |row, _| or_dash(&usage::memory(row)),
-    },
-    Column {
-        name: "cpu",
-        cell: |row, _| or_dash(&usage::cpu(row)),
-    },
+    Column::new("unit", |row, _| or_dash(&row.state.name)),
+    Column::new("machine", |row, context| {
+        let addresses = &context.addresses;
+        addresses.machine(&row.state.machine_id, context.full)
+    }),
+    Column::new("active", |row, _| row.state.systemd_active_state.clone()),
+    Column::new("sub", |row, _| row.state.systemd_sub_state.clone()),
+    Column::new("load", |row, _| row.state.systemd_load_state.clone()),
+    Column::new("hash", |row, context| hash(&row.state.hash, context.full)),
+    Column::new("address", |row, context| {
+        let addresses = context.unit_addresses.get(&row.state.name);
+        or_dash(addresses.map_or("", String::as_str))
+    }),
+    Column::new("memory", |row, _| or_dash(&usage::memory(row))),
+    Column::new("cpu", |row, _| or_dash(&usage::cpu(row))),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -109,15 +82,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let filter = Filter::new(client, options).await?;
     if options.table.output == OutputFormat::Json {
         let statuses = unit_statuses(client, &filter).await?;
-        let json = if options.usage {
+        if options.usage {
             let rows = statuses.iter().flat_map(Row::of_unit);
             let mut rows: Vec<Row> = rows.filter(|row| filter.matches(row)).collect();
             usage::add(client, &mut rows).await?;
-            serde_json::to_string_pretty(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))
+            output::print_json(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))?;
         } else {
-            serde_json::to_string_pretty(&statuses)
-        };
-        output::print(&json?);
+            output::print_json(&statuses)?;
+        }
         return Ok(ExitCode::SUCCESS);
     }
     let is_overview =

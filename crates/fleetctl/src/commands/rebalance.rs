@@ -40,10 +40,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let response = client.rebalance(options.max_moves).await;
     let plan = response.context("Unable to plan a rebalance")?;
     let addresses = MachineAddresses::new(client.machines().await?);
-    output::print(&match options.output {
-        OutputFormat::Json => serde_json::to_string_pretty(&plan)? + "\n",
-        OutputFormat::Text => format_plan(&plan, &addresses, options),
-    });
+    match options.output {
+        OutputFormat::Json => output::print_json(&plan)?,
+        OutputFormat::Text => output::print(&format_plan(&plan, &addresses, options)),
+    }
     if options.apply {
         for planned in &plan.moves {
             move_and_wait(client, &planned.unit, &planned.to).await?;
@@ -57,16 +57,15 @@ fn format_plan(plan: &Rebalance, addresses: &MachineAddresses, options: &Options
     if plan.moves.is_empty() {
         return format!("Nothing to move. Load per machine: {least}-{most}.\n");
     }
-    let mut rows = vec![["UNIT", "FROM", "TO"].map(str::to_owned).to_vec()];
-    for planned in &plan.moves {
-        rows.push(vec![
+    let rows = plan.moves.iter().map(|planned| {
+        [
             planned.unit.clone(),
             addresses.machine(&planned.from, options.full),
             addresses.machine(&planned.to, options.full),
-        ]);
-    }
+        ]
+    });
     let (least_after, most_after) = plan.load_after;
-    let mut text = table::render(&rows);
+    let mut text = table::with_header(["UNIT", "FROM", "TO"], rows);
     text += &format!(
         "Load per machine: {least}-{most} now, {least_after}-{most_after} after rebalancing.\n"
     );

@@ -50,7 +50,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let format = &options.table;
     if format.output == OutputFormat::Json {
-        output::print(&serde_json::to_string_pretty(&runs)?);
+        output::print_json(&runs)?;
     } else if runs.is_empty() {
         let subject = if is_overview {
             "any unit".to_owned()

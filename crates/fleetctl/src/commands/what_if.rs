@@ -75,13 +75,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let request = build_request(client, options, &live_machines).await?;
     let response = client.simulate(&request).await;
     let simulation = response.context("Simulation failed")?;
-    output::print(&match options.output {
-        OutputFormat::Json => serde_json::to_string_pretty(&simulation)? + "\n",
+    let addresses = MachineAddresses::new(live_machines);
+    match options.output {
+        OutputFormat::Json => output::print_json(&simulation)?,
         OutputFormat::Text => {
-            let addresses = MachineAddresses::new(live_machines);
-            format_simulation(&simulation, &addresses, options.full)
+            output::print(&format_simulation(&simulation, &addresses, options.full))
         }
-    });
+    }
     let mut pending = simulation.pending.keys();
     let any_newly_pending = pending.any(|unit| !simulation.already_pending.contains(unit));
     Ok(exit_code(!any_newly_pending))
@@ -203,20 +203,19 @@ fn format_moves(simulation: &Simulation, addresses: &MachineAddresses, full: boo
             addresses.machine(id, full)
         }
     };
-    let mut rows = vec![["UNIT", "FROM", "TO", "REASON"].map(str::to_owned).to_vec()];
-    for planned in &simulation.moves {
+    let rows = simulation.moves.iter().map(|planned| {
         let reason = match planned.reason.as_str() {
             "" => "not scheduled yet",
             reason => reason,
         };
-        rows.push(vec![
+        [
             planned.unit.clone(),
             machine(&planned.from),
             machine(&planned.to),
             reason.to_owned(),
-        ]);
-    }
-    table::render(&rows)
+        ]
+    });
+    table::with_header(["UNIT", "FROM", "TO", "REASON"], rows)
 }
 
 /// Formats the units that stay assigned to lost machines; those with the same machine, reason and

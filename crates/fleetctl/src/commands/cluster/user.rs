@@ -145,16 +145,13 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
     let response = client.users().await;
     let users = response.context("Unable to list the users")?;
     if format == OutputFormat::Json {
-        output::print(&serde_json::to_string_pretty(&users)?);
+        output::print_json(&users)?;
         return Ok(());
     }
-    let mut rows = vec![vec!["USER".to_owned(), "ROLE".to_owned()]];
-    rows.extend(
-        users
-            .into_iter()
-            .map(|user| vec![user.name, role_name(user.role).to_owned()]),
-    );
-    output::print(&table::render(&rows));
+    let rows = users
+        .into_iter()
+        .map(|user| [user.name, role_name(user.role).to_owned()]);
+    output::print(&table::with_header(["USER", "ROLE"], rows));
     Ok(())
 }
 

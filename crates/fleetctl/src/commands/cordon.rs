@@ -10,16 +10,25 @@ use fleet::format_time_span;
 use fleet::v2::Cordon;
 
 use super::exit_code;
-use super::machine_selection::{report_failure, select};
+use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
 use crate::{machines, output};
 
 /// Options of `cordon`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Machines: name, ID prefix, address, or metadata such as zone=a
-    #[arg(required = true, value_name = "MACHINE")]
-    machines: Vec<String>,
+    #[command(flatten)]
+    machines: MachineArguments,
+    #[command(flatten)]
+    reason: Reason,
+    /// Time for which units stay assigned while the machine is down, e.g. 10min
+    #[arg(long, value_name = "TIME", value_parser = values::grace_period)]
+    grace: Option<Duration>,
+}
+
+/// The reason for a cordon or a drain.
+#[derive(Debug, Args)]
+pub(super) struct Reason {
     /// Reason, shown in the state of the machine
     #[arg(
         long,
@@ -28,9 +37,16 @@ pub(crate) struct Options {
         hide_default_value = true
     )]
     reason: String,
-    /// Time for which units stay assigned while the machine is down, e.g. 10min
-    #[arg(long, value_name = "TIME", value_parser = values::grace_period)]
-    grace: Option<Duration>,
+}
+
+impl Reason {
+    /// The given reason, or the previous one if none is given.
+    pub(super) fn or_previous(&self, previous: Option<&Cordon>) -> String {
+        match previous {
+            Some(previous) if self.reason.is_empty() => previous.reason.clone(),
+            _ => self.reason.clone(),
+        }
+    }
 }
 
 pub(super) const HELP: &str = "\
@@ -64,20 +80,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn new_cordon(options: &Options, previous: Option<&Cordon>) -> Cordon {
     let previous_grace = previous.map_or(0, |previous| previous.grace);
     Cordon {
-        reason: reason(&options.reason, previous),
+        reason: options.reason.or_previous(previous),
         drain: None,
         sticky: false,
         grace: options
             .grace
             .map_or(previous_grace, |grace| grace.as_secs()),
-    }
-}
-
-/// The given reason, or the previous one if none is given.
-pub(super) fn reason(given: &str, previous: Option<&Cordon>) -> String {
-    match (given, previous) {
-        ("", Some(previous)) => previous.reason.clone(),
-        (given, _) => given.to_owned(),
     }
 }
 

@@ -10,10 +10,10 @@ use client::{Client, UnitWatch};
 use fleet::v2::{Cordon, UnitStatus};
 use tokio::time::{Instant, interval};
 
-use super::cordon::reason;
+use super::cordon::Reason;
 use super::exit_code;
 use super::handover::still_running_note;
-use super::machine_selection::{report_failure, select};
+use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
 use crate::machines::{self, MachineRef};
 use crate::output;
@@ -22,17 +22,10 @@ use crate::wait::{Phase, phase_after_move, success_message};
 /// Options of `drain`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Machines: name, ID prefix, address, or metadata such as zone=a
-    #[arg(required = true, value_name = "MACHINE")]
-    machines: Vec<String>,
-    /// Reason, shown in the state of the machine
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
-    reason: String,
+    #[command(flatten)]
+    machines: MachineArguments,
+    #[command(flatten)]
+    reason: Reason,
     /// Number of units per machine to move concurrently
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     max: u32,
@@ -111,7 +104,7 @@ impl Drain {
         // list the units first: some may move as soon as the drain starts
         let before = client.machine(&machine.id).await.with_context(failed)?;
         let cordon = Cordon {
-            reason: reason(&options.reason, before.cordon.as_ref()),
+            reason: options.reason.or_previous(before.cordon.as_ref()),
             drain: Some(options.max),
             sticky: options.sticky,
             grace: before.cordon.map_or(0, |cordon| cordon.grace),

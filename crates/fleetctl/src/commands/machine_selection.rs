@@ -2,10 +2,19 @@
 //! command from handling the others.
 
 use anyhow::Context;
+use clap::Args;
 use client::{Client, ClientError};
 
 use crate::machines::{self, MachineRef};
 use crate::output;
+
+/// The machine arguments of a command.
+#[derive(Debug, Args)]
+pub(super) struct MachineArguments {
+    /// Machines: name, ID prefix, address, or metadata such as zone=a
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+}
 
 /// The machines that arguments select.
 pub(super) struct Selection {
@@ -22,7 +31,7 @@ pub(super) struct Selection {
 /// If a request fails.
 pub(super) async fn select(
     client: &Client,
-    arguments: &[String],
+    arguments: &MachineArguments,
     command: &str,
     find: impl AsyncFn(&Client, &str) -> anyhow::Result<MachineRef>,
 ) -> anyhow::Result<Selection> {
@@ -30,7 +39,7 @@ pub(super) async fn select(
         machines: Vec::new(),
         complete: true,
     };
-    for argument in arguments {
+    for argument in &arguments.machines {
         let found = match machines::find_by_metadata(client, argument).await {
             Some(found) => found,
             None => find(client, argument).await.map(|machine| vec![machine]),

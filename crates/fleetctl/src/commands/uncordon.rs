@@ -7,15 +7,14 @@ use clap::Args;
 use client::Client;
 
 use super::exit_code;
-use super::machine_selection::{report_failure, select};
+use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::{machines, output};
 
 /// Options of `uncordon`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Machines: name, ID prefix, address, or metadata such as zone=a
-    #[arg(required = true, value_name = "MACHINE")]
-    machines: Vec<String>,
+    #[command(flatten)]
+    machines: MachineArguments,
 }
 
 pub(super) const HELP: &str = "\

@@ -36,7 +36,7 @@ mod ssh;
 mod status;
 mod stop_unload;
 mod submit;
-pub(crate) mod ui;
+mod ui;
 mod uncordon;
 mod undo;
 mod unit_changes;
@@ -108,7 +108,7 @@ pub(crate) enum Command {
     #[command(after_help = ssh::HELP)]
     Ssh(ssh::Options),
     /// Open the web page of the cluster in a browser
-    Ui(crate::commands::ui::Options),
+    Ui(ui::Options),
     /// Explain why a unit runs on its machine, or why it is pending
     #[command(after_help = why::HELP)]
     Why(why::Options),
@@ -202,55 +202,44 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     };
     let cluster = || connect(&cli.global);
+    let client = async || anyhow::Ok(cluster().await?.client);
     match command {
-        Command::Submit(options) => submit::run(&cluster().await?.client, options).await,
-        Command::Load(options) => {
-            load_start::run(&cluster().await?.client, Goal::Loaded, options).await
-        }
-        Command::Start(options) => {
-            load_start::run(&cluster().await?.client, Goal::Started, options).await
-        }
-        Command::Stop(options) => {
-            stop_unload::run(&cluster().await?.client, Goal::Stopped, options).await
-        }
+        Command::Submit(options) => submit::run(&client().await?, options).await,
+        Command::Load(options) => load_start::run(&client().await?, Goal::Loaded, options).await,
+        Command::Start(options) => load_start::run(&client().await?, Goal::Started, options).await,
+        Command::Stop(options) => stop_unload::run(&client().await?, Goal::Stopped, options).await,
         Command::Unload(options) => {
-            stop_unload::run(&cluster().await?.client, Goal::Unloaded, options).await
+            stop_unload::run(&client().await?, Goal::Unloaded, options).await
         }
-        Command::Destroy(options) => destroy::run(&cluster().await?.client, options).await,
-        Command::Apply(options) => apply::run(&cluster().await?.client, options).await,
-        Command::Check(options) => check::run(&cluster().await?.client, options).await,
-        Command::Scale(options) => scale::run(&cluster().await?.client, options).await,
-        Command::Restart(options) => restart::run(&cluster().await?.client, options).await,
-        Command::History(options) => history::run(&cluster().await?.client, options).await,
-        Command::Runs(options) => runs::run(&cluster().await?.client, options).await,
-        Command::ListEndpoints(options) => {
-            list_endpoints::run(&cluster().await?.client, options).await
-        }
-        Command::Undo(options) => undo::run(&cluster().await?.client, options).await,
-        Command::Credential(options) => credential::run(&cluster().await?.client, options).await,
+        Command::Destroy(options) => destroy::run(&client().await?, options).await,
+        Command::Apply(options) => apply::run(&client().await?, options).await,
+        Command::Check(options) => check::run(&client().await?, options).await,
+        Command::Scale(options) => scale::run(&client().await?, options).await,
+        Command::Restart(options) => restart::run(&client().await?, options).await,
+        Command::History(options) => history::run(&client().await?, options).await,
+        Command::Runs(options) => runs::run(&client().await?, options).await,
+        Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
+        Command::Undo(options) => undo::run(&client().await?, options).await,
+        Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,
         Command::Journal(options) => journal::run(&cluster().await?, options).await,
         Command::Ssh(options) => ssh::run(&cluster().await?, options).await,
-        Command::Ui(options) => ui::run(cluster().await?.client, options).await,
-        Command::Why(options) => why::run(&cluster().await?.client, options).await,
-        Command::Events(options) => events::run(&cluster().await?.client, options).await,
-        Command::Cat(options) => cat::run(&cluster().await?.client, options).await,
-        Command::ListUnits(options) => list_units::run(&cluster().await?.client, options).await,
-        Command::ListUnitFiles(options) => {
-            list_unit_files::run(&cluster().await?.client, options).await
-        }
-        Command::ListMachines(options) => {
-            list_machines::run(&cluster().await?.client, options).await
-        }
-        Command::WhatIf(options) => what_if::run(&cluster().await?.client, options).await,
-        Command::Cordon(options) => cordon::run(&cluster().await?.client, options).await,
-        Command::Uncordon(options) => uncordon::run(&cluster().await?.client, options).await,
-        Command::Drain(options) => drain::run(&cluster().await?.client, options).await,
-        Command::Move(options) => move_unit::run(&cluster().await?.client, options).await,
-        Command::Rebalance(options) => rebalance::run(&cluster().await?.client, options).await,
-        Command::Forget(options) => forget::run(&cluster().await?.client, options).await,
-        Command::Fence(command) => fence::run(&cluster().await?.client, command).await,
-        Command::Export(options) => export::run(&cluster().await?.client, options).await,
+        Command::Ui(options) => ui::run(client().await?, options).await,
+        Command::Why(options) => why::run(&client().await?, options).await,
+        Command::Events(options) => events::run(&client().await?, options).await,
+        Command::Cat(options) => cat::run(&client().await?, options).await,
+        Command::ListUnits(options) => list_units::run(&client().await?, options).await,
+        Command::ListUnitFiles(options) => list_unit_files::run(&client().await?, options).await,
+        Command::ListMachines(options) => list_machines::run(&client().await?, options).await,
+        Command::WhatIf(options) => what_if::run(&client().await?, options).await,
+        Command::Cordon(options) => cordon::run(&client().await?, options).await,
+        Command::Uncordon(options) => uncordon::run(&client().await?, options).await,
+        Command::Drain(options) => drain::run(&client().await?, options).await,
+        Command::Move(options) => move_unit::run(&client().await?, options).await,
+        Command::Rebalance(options) => rebalance::run(&client().await?, options).await,
+        Command::Forget(options) => forget::run(&client().await?, options).await,
+        Command::Fence(command) => fence::run(&client().await?, command).await,
+        Command::Export(options) => export::run(&client().await?, options).await,
         Command::Import(options) => import::run(&cli.global, options).await,
         Command::Cluster(options) => cluster::run(&cli.global, options).await,
         Command::Version(_) => Ok(version::run()),

@@ -21,8 +21,25 @@ pub(crate) fn ask(question: &str) -> anyhow::Result<bool> {
     stdin
         .read_line(&mut answer)
         .context("cannot read the answer")?;
-    Ok(matches!(
-        answer.trim().to_ascii_lowercase().as_str(),
-        "y" | "yes"
-    ))
+    Ok(is_yes(&answer))
+}
+
+/// Whether the answer is yes.
+pub(crate) fn is_yes(line: &str) -> bool {
+    matches!(line.trim().to_ascii_lowercase().as_str(), "yes" | "y")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_yes;
+
+    #[test]
+    fn accepted_answers() {
+        for line in ["yes", "y", "YES", " yes\r"] {
+            assert!(is_yes(line), "{line:?}");
+        }
+        for line in ["", "no", "yes please", "n"] {
+            assert!(!is_yes(line), "{line:?}");
+        }
+    }
 }

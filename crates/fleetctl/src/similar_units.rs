@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use client::Client;
 use nix::sys::stat::fstat;
 
-use crate::unit_argument::{UnitArgument, is_template};
+use crate::unit_argument::{UnitArgument, is_template, parse_arguments};
 
 /// Maximum number of units to suggest.
 const MAX_SUGGESTIONS: usize = 3;
@@ -16,13 +16,14 @@ pub(crate) async fn unit_not_found(client: &Client, name: &str) -> anyhow::Error
     with_similar_units(client, name, &format!("Unit {name} does not exist.")).await
 }
 
-/// Fails if an argument is the name of a unit that does not exist. Templates and patterns may match
-/// nothing.
-pub(crate) async fn ensure_units_exist(
+/// Returns the names of unit arguments. Fails if a unit does not exist; templates and patterns may
+/// match nothing.
+pub(crate) async fn checked_names(
     client: &Client,
-    arguments: &[UnitArgument],
-) -> anyhow::Result<()> {
-    for argument in arguments {
+    texts: &[String],
+) -> anyhow::Result<Vec<String>> {
+    let arguments = parse_arguments(texts);
+    for argument in &arguments {
         let name = &argument.name;
         // the request of the command reports other errors
         if !argument.is_pattern()
@@ -32,7 +33,7 @@ pub(crate) async fn ensure_units_exist(
             return Err(unit_not_found(client, name).await);
         }
     }
-    Ok(())
+    Ok(arguments.into_iter().map(|it| it.name).collect())
 }
 
 /// Adds similar units to a message about a unit that does not exist.

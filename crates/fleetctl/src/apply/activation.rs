@@ -32,7 +32,7 @@ pub(super) fn load_activated_units(
         if let Some(unit) = units.get_mut(&activating)
             && needs_tie
         {
-            let tied = tie(&unit.file, &activated);
+            let tied = with_option(&unit.file, "MachineOf", activated.as_str());
             unit.file = tied.map_err(|error| (activating, error))?;
         }
     }
@@ -105,11 +105,6 @@ pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     let is_elsewhere_decided =
         first.machine_id.is_some() || first.global || second.global || has_common_anchor;
     !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
-}
-
-/// Adds `MachineOf=` to a unit file.
-fn tie(file: &UnitFile, to: &UnitName) -> Result<UnitFile, ParseError> {
-    with_option(file, "MachineOf", to.as_str())
 }
 
 fn with_option(file: &UnitFile, name: &str, value: &str) -> Result<UnitFile, ParseError> {

@@ -1,8 +1,8 @@
 //! Tilde expansion: `~` and `~user` at the start of a path.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use nix::unistd::{Uid, User};
+use nix::unistd::User;
 
 /// Replaces `~` or `~user` by the home directory. Returns the path unchanged if there is no such
 /// user.
@@ -14,18 +14,11 @@ fn try_expand(path: &str) -> Option<PathBuf> {
     let after_tilde = path.strip_prefix('~')?;
     let (user, rest) = after_tilde.split_once('/').unwrap_or((after_tilde, ""));
     let home = if user.is_empty() {
-        home_directory()
+        std::env::home_dir()
     } else {
         User::from_name(user).ok()?.map(|user| user.dir)
     };
     Some(home?.join(rest))
-}
-
-fn home_directory() -> Option<PathBuf> {
-    match std::env::var_os("HOME") {
-        Some(home) if !home.is_empty() => Some(Path::new(&home).to_owned()),
-        _ => User::from_uid(Uid::current()).ok()?.map(|user| user.dir),
-    }
 }
 
 #[cfg(test)]

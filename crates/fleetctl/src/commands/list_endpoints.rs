@@ -11,8 +11,7 @@ use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
 use crate::format::{machine_id, or_dash};
 use crate::output;
-use crate::similar_units::ensure_units_exist;
-use crate::unit_argument::parse_arguments;
+use crate::similar_units::checked_names;
 
 /// Options of `list-endpoints`.
 #[derive(Debug, Args)]
@@ -47,9 +46,7 @@ const COLUMNS: [Column<Endpoint>; 4] = [
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
-    let arguments = parse_arguments(&options.units);
-    ensure_units_exist(client, &arguments).await?;
-    let units: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
+    let units = checked_names(client, &options.units).await?;
     let endpoints = client.unit_endpoints(&units, options.port.as_deref()).await;
     let endpoints = endpoints.context("Error retrieving endpoints")?;
     if options.table.output == OutputFormat::Json {

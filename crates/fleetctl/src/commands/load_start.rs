@@ -83,7 +83,7 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
     if goal == Goal::Started && unit.status.skipped {
         return Some(UnitChange::start_again(unit.status, unit.global));
     }
-    if has_reached(&unit, goal) {
+    if goal.is_state_of(&unit.status) {
         if goal == Goal::Started && is_down(&unit.status) {
             return Some(UnitChange::start_again(unit.status, unit.global));
         }
@@ -91,13 +91,6 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
         return None;
     }
     Some(UnitChange::set_state(unit.status, unit.global))
-}
-
-/// Whether a unit has the desired state of the goal.
-fn has_reached(unit: &ResolvedUnit, goal: Goal) -> bool {
-    let goal_state = goal.desired_state().as_str();
-    let status = &unit.status;
-    status.desired_state == goal_state && (unit.global || status.current_state == goal_state)
 }
 
 /// Whether a machine does not run the launched unit, which has not finished either.

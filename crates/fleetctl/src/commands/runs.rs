@@ -12,8 +12,7 @@ use fleet::v2::UnitRun;
 use crate::args::{OutputFormat, TableOptions};
 use crate::color::Color;
 use crate::format::{duration, machine_id, or_dash};
-use crate::similar_units::ensure_units_exist;
-use crate::unit_argument::parse_arguments;
+use crate::similar_units::checked_names;
 use crate::{output, table, terminal_table, timestamp};
 
 /// Options of `runs`.
@@ -39,9 +38,7 @@ const HEADER: [&str; 6] = [
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let arguments = parse_arguments(&options.units);
-    ensure_units_exist(client, &arguments).await?;
-    let units: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
+    let units = checked_names(client, &options.units).await?;
     let is_overview = units.is_empty();
     let runs = client.runs(&units, if is_overview { 1 } else { MAX_RUNS });
     let mut runs = runs.await.context("Error retrieving runs")?;

@@ -112,17 +112,12 @@ fn report_inactive(units: &[UnitStatus]) -> bool {
 
 /// The change that a unit needs. `None` if it has reached the goal.
 fn change(goal: Goal, status: UnitStatus) -> Option<UnitChange> {
-    let goal_state = goal.desired_state().as_str();
     // stopping an inactive unit would load it
     if goal == Goal::Stopped && status.desired_state == "inactive" {
         return None;
     }
-    let has_reached =
-        status.desired_state == goal_state && (status.global || status.current_state == goal_state);
-    (!has_reached).then(|| {
-        let is_global = status.global;
-        UnitChange::set_state(status, is_global)
-    })
+    let is_global = status.global;
+    (!goal.is_state_of(&status)).then(|| UnitChange::set_state(status, is_global))
 }
 
 fn print_success(goal: Goal, units: &[&str], all: bool) {

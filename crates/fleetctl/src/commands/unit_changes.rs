@@ -42,12 +42,8 @@ impl UnitChange {
     pub(crate) fn submit(unit: ResolvedUnit) -> Option<Self> {
         match unit.file {
             FileAction::Submit(file) => Some(UnitChange {
-                before: unit.status,
-                global: unit.global,
                 file: Some(file),
-                set: String::new(),
-                settle_time: None,
-                start_again: false,
+                ..UnitChange::set_state(unit.status, unit.global)
             }),
             FileAction::Keep | FileAction::CannotReplace => None,
         }
@@ -201,9 +197,8 @@ pub(super) async fn wait_for_changes(
     blocking: &Blocking,
     watch: Option<UnitWatch>,
 ) -> anyhow::Result<HashSet<String>> {
-    let Sent { refused, rollouts } = sent;
-    let mut failed = refused;
-    let in_rollout: HashSet<&str> = rollouts.iter().map(|it| it.name.as_str()).collect();
+    let mut failed = sent.refused;
+    let in_rollout: HashSet<&str> = sent.rollouts.iter().map(|it| it.name.as_str()).collect();
     let (global, single): (Vec<&UnitChange>, Vec<&UnitChange>) = changes
         .iter()
         .filter(|change| !failed.contains(change.name()) && !change.is_template())
@@ -214,7 +209,7 @@ pub(super) async fn wait_for_changes(
         print_triggered("unit", goal, &single);
         return Ok(failed);
     };
-    let mut wait = Wait::new(goal, blocking.block_attempts, &rollouts);
+    let mut wait = Wait::new(goal, blocking.block_attempts, &sent.rollouts);
     let must_settle = |change: &&UnitChange| goal == Goal::Started && change.settle_time.is_some();
     for change in single
         .into_iter()

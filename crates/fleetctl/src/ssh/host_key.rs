@@ -27,11 +27,6 @@ fn convert_line(line: &str) -> String {
     }
 }
 
-/// Whether the answer is yes.
-pub(super) fn is_yes(line: &str) -> bool {
-    matches!(line.trim().to_ascii_lowercase().as_str(), "yes" | "y")
-}
-
 /// Reads one line and not a byte more: the rest of stdin belongs to the remote command.
 pub(super) fn read_line(mut input: impl Read) -> io::Result<String> {
     let (mut line, mut byte) = (Vec::new(), [0]);
@@ -44,7 +39,7 @@ pub(super) fn read_line(mut input: impl Read) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::{convert_prompt, is_yes, read_line};
+    use super::{convert_prompt, read_line};
 
     #[test]
     fn the_prompt_is_that_of_fleet_1_0() {
@@ -70,16 +65,6 @@ mod tests {
                 .starts_with("The authenticity of host '10.99.0.11' can't be")
         );
         assert_eq!(convert_prompt("Enter passphrase for key 'id': "), None);
-    }
-
-    #[test]
-    fn accepted_answers() {
-        for line in ["yes", "y", "YES", " yes\r"] {
-            assert!(is_yes(line), "{line:?}");
-        }
-        for line in ["", "no", "yes please", "n"] {
-            assert!(!is_yes(line), "{line:?}");
-        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getppid};
 
 use super::host_key;
-use crate::output;
+use crate::{confirm, output};
 
 /// Selects the helper that a fleetctl process is to run.
 const HELPER_VARIABLE: &str = "FLEETCTL_HELPER";
@@ -87,7 +87,7 @@ fn ask_about_host_key() -> ExitCode {
         return ExitCode::FAILURE;
     };
     output::eprint_raw(&question);
-    let is_yes = read_answer().is_ok_and(|answer| host_key::is_yes(&answer));
+    let is_yes = read_answer().is_ok_and(|answer| confirm::is_yes(&answer));
     // the answer is not echoed, nor is its line break
     output::eprint_raw("\n");
     output::print(if is_yes { "yes" } else { "no" });

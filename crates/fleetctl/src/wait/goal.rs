@@ -1,6 +1,7 @@
 //! What a command wants a unit to become.
 
 use fleet::DesiredState;
+use fleet::v2::UnitStatus;
 
 /// The state that a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +37,12 @@ impl Goal {
             Goal::Started => DesiredState::Launched,
             Goal::Submitted | Goal::Unloaded => DesiredState::Inactive,
         }
+    }
+
+    /// Whether a unit has the goal's state as its desired and, unless it is global, current state.
+    pub(crate) fn is_state_of(self, status: &UnitStatus) -> bool {
+        let state = self.desired_state().as_str();
+        status.desired_state == state && (status.global || status.current_state == state)
     }
 
     /// The name of the command with this goal.

@@ -69,11 +69,11 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     let machine = ThisMachine::new(&options.paths)?;
     let conf = FleetConf::load(&options.paths.config)?;
     let directory = machine.identity_directory();
-    let identity = match machine.identity()? {
+    let is_member = match machine.identity()? {
         Some(identity) => reconnect(global, &members, identity, token.as_ref(), &machine).await?,
-        None => None,
+        None => false,
     };
-    if identity.is_none() {
+    if !is_member {
         let Some(token) = &token else {
             bail!(
                 "{} refuses this machine's certificate: the machine was removed from the cluster. To return, run \
@@ -106,7 +106,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     Ok(())
 }
 
-/// Saves where the members are now, for the next start of fleetd. Returns `None` if a member does not
+/// Saves where the members are now, for the next start of fleetd. Returns `false` if a member does not
 /// accept the identity that an earlier `join` has saved.
 async fn reconnect(
     global: &GlobalOptions,
@@ -114,7 +114,7 @@ async fn reconnect(
     mut identity: MachineIdentity,
     token: Option<&JoinToken>,
     machine: &ThisMachine,
-) -> anyhow::Result<Option<MachineIdentity>> {
+) -> anyhow::Result<bool> {
     ensure!(
         token.is_none_or(|token| token.is_for(&identity.ca)),
         "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
@@ -129,7 +129,7 @@ async fn reconnect(
             // the machine has been removed, or the member does not know of it yet
             Err(ClientError::Api {
                 code: 401 | 403, ..
-            }) => return Ok(None),
+            }) => return Ok(false),
             Err(error) => return Err(explain(error, slice::from_ref(member))),
         }
         // an earlier fleetd does not have it
@@ -139,7 +139,7 @@ async fn reconnect(
     }
     identity.members = with_given(members, identity.members);
     MachineIdentity::save_members(&machine.identity_directory(), &identity.members)?;
-    Ok(Some(identity))
+    Ok(true)
 }
 
 /// The addresses of the command line, and then the others. A name stays a name, because its address may

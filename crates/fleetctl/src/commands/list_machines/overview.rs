@@ -39,11 +39,7 @@ pub(super) async fn print(client: &Client, full: bool) -> anyhow::Result<()> {
             },
             cells: vec![
                 machine_id(id, false),
-                if full {
-                    id.clone()
-                } else {
-                    id.chars().take(8).collect()
-                },
+                if full { id.clone() } else { format!("{id:.8}") },
                 or_dash(&machine.primary_ip),
                 state(machine, lost),
                 unit_counts.get(id).copied().unwrap_or(0).to_string(),

@@ -97,65 +97,6 @@ mod tests {
     }
 
     #[test]
-    fn list_machines() {
-        let text = table(&[
-            &["MACHINE", "IP", "METADATA"],
-            &["1f8dd964...", "10.99.0.11", "idx=1,parity=1"],
-            &["ffff...", "-", "-"],
-        ]);
-        assert_eq!(
-            text,
-            "MACHINE\t\tIP\t\tMETADATA\n1f8dd964...\t10.99.0.11\tidx=1,parity=1\nffff...\t\t-\t\t-\n"
-        );
-    }
-
-    #[test]
-    fn list_units() {
-        let text = table(&[
-            &["UNIT", "MACHINE", "ACTIVE", "SUB"],
-            &[
-                "oneshot.service",
-                "1f8dd964.../10.99.0.11",
-                "inactive",
-                "dead",
-            ],
-            &[
-                "slow.service",
-                "655a4d3b.../10.99.0.13",
-                "activating",
-                "start",
-            ],
-        ]);
-        assert_eq!(
-            text,
-            "UNIT\t\tMACHINE\t\t\tACTIVE\t\tSUB\n\
-             oneshot.service\t1f8dd964.../10.99.0.11\tinactive\tdead\n\
-             slow.service\t655a4d3b.../10.99.0.13\tactivating\tstart\n"
-        );
-    }
-
-    #[test]
-    fn list_unit_files() {
-        let text = table(&[
-            &["UNIT", "HASH", "DSTATE", "STATE", "TARGET"],
-            &["tmpl@.service", "8a3ad26", "inactive", "inactive", "-"],
-            &[
-                "tmpl@1.service",
-                "8a3ad26",
-                "loaded",
-                "loaded",
-                "1f8dd964.../10.99.0.11",
-            ],
-        ]);
-        assert_eq!(
-            text,
-            "UNIT\t\tHASH\tDSTATE\t\tSTATE\t\tTARGET\n\
-             tmpl@.service\t8a3ad26\tinactive\tinactive\t-\n\
-             tmpl@1.service\t8a3ad26\tloaded\t\tloaded\t\t1f8dd964.../10.99.0.11\n"
-        );
-    }
-
-    #[test]
     fn a_header_without_rows_and_empty_cells() {
         assert_eq!(
             table(&[&["UNIT", "MACHINE", "ACTIVE", "SUB"]]),

@@ -78,8 +78,12 @@ fn template(name: &str, units: &[String]) -> Option<String> {
 /// Units whose names contain this one.
 fn similar_names(name: &str, units: &[String]) -> Option<String> {
     let (stem, _) = name.rsplit_once('.')?;
-    let similar = units.iter().filter(|unit| unit.contains(stem));
-    let similar: Vec<&str> = similar.map(String::as_str).take(MAX_SUGGESTIONS).collect();
+    let similar: Vec<&str> = units
+        .iter()
+        .filter(|unit| unit.contains(stem))
+        .map(String::as_str)
+        .take(MAX_SUGGESTIONS)
+        .collect();
     (!similar.is_empty()).then(|| similar.join(" or "))
 }
 

@@ -230,8 +230,8 @@ async fn replaced_files(client: &Client, plan: &Plan) -> anyhow::Result<HashMap<
         let file = unit.and_then(|unit| unit_file(&unit).ok());
         Ok::<_, ClientError>(file.map(|file| (file.hash().to_string(), file)))
     });
-    let files = stream::iter(requests).buffered(CONCURRENT_REQUESTS);
-    let files: Vec<Option<(String, UnitFile)>> = files
+    let files: Vec<Option<(String, UnitFile)>> = stream::iter(requests)
+        .buffered(CONCURRENT_REQUESTS)
         .try_collect()
         .await
         .context("Error retrieving unit files")?;

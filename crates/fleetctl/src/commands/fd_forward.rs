@@ -20,8 +20,7 @@ pub(crate) async fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let [path] = options.sockets.as_slice() else {
         bail!("Provide a single argument")
     };
-    let connected = UnixStream::connect(path).await;
-    let socket = connected.with_context(|| {
+    let socket = UnixStream::connect(path).await.with_context(|| {
         format!(
             "Failed dialing remote address: dial unix {}",
             path.display()

@@ -117,8 +117,10 @@ async fn candidates(
     let is_candidate = |candidate: &ImportCandidate| is_selected(&selection, &candidate.name);
     let matching: Vec<ImportCandidate> = all.into_iter().filter(is_candidate).collect();
     if matching.is_empty() {
-        let names = selection.into_iter().map(|argument| argument.name);
-        let names: Vec<String> = names.collect();
+        let names: Vec<String> = selection
+            .into_iter()
+            .map(|argument| argument.name)
+            .collect();
         bail!("the source has no unit {}", names.join(", "));
     }
     Ok(matching)

@@ -47,8 +47,10 @@ const COLUMNS: [Column<Endpoint>; 4] = [
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
     let units = checked_names(client, &options.units).await?;
-    let endpoints = client.unit_endpoints(&units, options.port.as_deref()).await;
-    let endpoints = endpoints.context("Error retrieving endpoints")?;
+    let endpoints = client
+        .unit_endpoints(&units, options.port.as_deref())
+        .await
+        .context("Error retrieving endpoints")?;
     if options.table.output == OutputFormat::Json {
         output::print_json(&endpoints)?;
     } else if !endpoints.is_empty() {

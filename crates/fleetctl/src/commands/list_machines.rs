@@ -79,8 +79,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let duplicate_notes: Vec<String> = duplicates
         .iter()
         .map(|duplicate| {
-            let mut machines = machines.iter();
-            let other = machines.find(|machine| machine.id == duplicate.id);
+            let other = machines.iter().find(|machine| machine.id == duplicate.id);
             describe_duplicate(duplicate, other.map(|machine| machine.primary_ip.as_str()))
         })
         .collect();

@@ -83,8 +83,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if options.table.output == OutputFormat::Json {
         let statuses = unit_statuses(client, &filter).await?;
         if options.usage {
-            let rows = statuses.iter().flat_map(Row::of_unit);
-            let mut rows: Vec<Row> = rows.filter(|row| filter.matches(row)).collect();
+            let mut rows: Vec<Row> = statuses
+                .iter()
+                .flat_map(Row::of_unit)
+                .filter(|row| filter.matches(row))
+                .collect();
             usage::add(client, &mut rows).await?;
             output::print_json(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))?;
         } else {
@@ -137,8 +140,11 @@ async fn unit_addresses(client: &Client) -> anyhow::Result<BTreeMap<String, Stri
     for unit in client.units().await.context(FAILED)? {
         // other clients may have stored units that cannot be read
         if let (Ok(name), Ok(file)) = (UnitName::parse(&unit.name), unit_file(&unit)) {
-            let of_unit = Requirements::from_unit_file(&name, &file).addresses;
-            let of_unit: Vec<String> = of_unit.iter().map(ToString::to_string).collect();
+            let of_unit: Vec<String> = Requirements::from_unit_file(&name, &file)
+                .addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect();
             addresses.insert(unit.name, of_unit.join(","));
         }
     }

@@ -47,8 +47,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         );
     };
     let unit = client.unit(template.as_str()).await?;
-    let file = unit.and_then(|unit| unit_file(&unit).ok());
-    let file = file.with_context(|| format!("the cluster has no unit file for {template}"))?;
+    let file = unit
+        .and_then(|unit| unit_file(&unit).ok())
+        .with_context(|| format!("the cluster has no unit file for {template}"))?;
     let set = stored.set.clone();
     let changes = plan(&template, &file, options.count, &set, existing)?;
     if changes.is_empty() {

@@ -31,8 +31,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         options.force || !options.file.exists(),
         "{path} exists; --force replaces it"
     );
-    let directory = options.file.parent();
-    let directory = directory.filter(|path| !path.as_os_str().is_empty());
+    let directory = options
+        .file
+        .parent()
+        .filter(|path| !path.as_os_str().is_empty());
     ensure!(
         directory.is_none_or(Path::is_dir),
         "cannot write {path}: its directory does not exist"

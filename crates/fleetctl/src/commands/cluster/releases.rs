@@ -35,8 +35,11 @@ pub(super) fn warn_of_later(members: &[Member]) -> Option<String> {
 
 /// The different versions, the latest one last.
 fn sorted_versions(members: &[Member]) -> Vec<&str> {
-    let versions = members.iter().map(|member| member.version.as_str());
-    let mut versions: Vec<&str> = versions.filter(|version| !version.is_empty()).collect();
+    let mut versions: Vec<&str> = members
+        .iter()
+        .map(|member| member.version.as_str())
+        .filter(|version| !version.is_empty())
+        .collect();
     versions.sort_by_key(|version| numbers(version));
     versions.dedup();
     versions

@@ -29,8 +29,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let members = status.context("Unable to list the members")?.members;
     let machine_id = find(&members, &options.machine)?;
     let id = format::machine_id(&machine_id, false);
-    let removal = client.remove_member(&machine_id, options.force);
-    removal
+    client
+        .remove_member(&machine_id, options.force)
         .await
         .with_context(|| format!("Unable to remove machine {id}"))?;
     output::print(&format!("Machine {id} removed; its certificate is revoked"));

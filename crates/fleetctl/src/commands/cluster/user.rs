@@ -142,8 +142,7 @@ async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
 }
 
 async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
-    let response = client.users().await;
-    let users = response.context("Unable to list the users")?;
+    let users = client.users().await.context("Unable to list the users")?;
     if format == OutputFormat::Json {
         output::print_json(&users)?;
         return Ok(());

@@ -22,8 +22,10 @@ pub(super) async fn add(client: &Client, rows: &mut [Row]) -> anyhow::Result<()>
         .iter()
         .all(|row| row.state.machine_id == first.machine_id);
     let unit = is_one_unit.then(|| first.name.clone());
-    let usage = client.usage(unit.as_slice(), is_one_machine.then_some(&first.machine_id));
-    let usage = usage.await.context("Error retrieving the usage of units")?;
+    let usage = client
+        .usage(unit.as_slice(), is_one_machine.then_some(&first.machine_id))
+        .await
+        .context("Error retrieving the usage of units")?;
     for (machine, error) in &usage.errors {
         output::eprint(&format!(
             "No usage from machine {}: {}",

@@ -175,9 +175,11 @@ impl Proxy {
             .uri
             .path_and_query()
             .map_or("/", |address| address.as_str());
-        let answer = self.client.page(address, form).await;
-        let answer =
-            answer.map_err(|error| (StatusCode::BAD_GATEWAY, output::error_chain(&error)))?;
+        let answer = self
+            .client
+            .page(address, form)
+            .await
+            .map_err(|error| (StatusCode::BAD_GATEWAY, output::error_chain(&error)))?;
         let mut response = answer.map(Either::Right);
         for (name, value) in &std::mem::take(response.headers_mut()) {
             let is_redirect = name == header::LOCATION && value.to_str().is_ok_and(is_local_path);

@@ -52,7 +52,7 @@ impl UnitWatch {
     ///
     /// # Errors
     /// If the connection is lost and cannot be restored.
-    pub async fn initial(&mut self) -> Result<Vec<UnitStatus>, ClientError> {
+    async fn initial(&mut self) -> Result<Vec<UnitStatus>, ClientError> {
         let distinct: HashSet<&String> = self.units.iter().collect();
         let expected = distinct.len();
         let mut latest = HashMap::new();

@@ -35,7 +35,7 @@ pub(crate) struct Options {
 }
 
 pub(super) const HELP: &str = "\
-Fields: machine, ip, metadata, state
+Fields: machine, ip, metadata, state, version
 The field state shows cordons and drains. With it, lost machines that retain units are listed, too.";
 
 const DEFAULT_FIELDS: &str = "machine,ip,metadata";

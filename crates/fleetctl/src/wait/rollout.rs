@@ -243,12 +243,12 @@ fn replaced(rollout: &Rollout) -> Message {
 
 /// The message for units that got the new version and that no machine can run.
 fn still_pending(units: &[&str]) -> String {
-    let (subject, example) = match units {
-        [unit] => ("it", *unit),
-        _ => ("they", units.first().copied().unwrap_or_default()),
+    let (subject, object, example) = match units {
+        [unit] => ("it", "it", *unit),
+        _ => ("they", "them", units.first().copied().unwrap_or_default()),
     };
     format!(
-        "Unable to start {}: no machine can run {subject} now; {subject} will start with the new \
+        "Unable to start {}: no machine can run {object} now; {subject} will start with the new \
          version once this is resolved; see \"fleetctl why {example}\"",
         names(units)
     )

@@ -74,7 +74,7 @@ impl From<RoleName> for Role {
 
 const ADD_HELP: &str = "\
 The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
-if it is the only file in ~/.config/fleetctl/. Adding a user again revokes the previous file.
+if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file.
 
 Units run as root, so an operator can take over the cluster: roles prevent mistakes, not attacks.
 

@@ -4,7 +4,7 @@ use fleet::{DesiredState, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use super::{DecodeError, Record, Stored, is_default};
+use super::{DecodeError, DecodedChange, Record, Stored, is_default};
 
 /// Written by the leader. The machine deletes an order to remove the unit when it has carried it
 /// out.
@@ -63,10 +63,7 @@ impl Record for Assignment {
         Ok(assignment)
     }
 
-    fn change(
-        (machine, unit): Self::Id,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change((machine, unit): Self::Id, record: Option<Stored<Self>>) -> DecodedChange {
         let Some(record) = record else {
             return Ok(Some(RecordChange::Assignment(machine, unit, None)));
         };

@@ -4,7 +4,7 @@ use fleet::fence::Claim;
 use fleet::{Cluster, RecordChange};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the machine before it starts the unit, and deleted by it once the unit is down. The
 /// leader deletes claims that have expired, any machine those of one that it knows to be off.
@@ -12,10 +12,7 @@ impl Record for Claim {
     const PREFIX: &'static str = "claim/";
     type Id = UnitName;
 
-    fn change(
-        unit: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(unit: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         Ok(Some(RecordChange::Claim(unit, record.map(Into::into))))
     }
 

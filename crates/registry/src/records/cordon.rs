@@ -2,17 +2,14 @@
 
 use fleet::{Cluster, Cordon, MachineId, RecordChange};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written and deleted by the API.
 impl Record for Cordon {
     const PREFIX: &'static str = "cordon/";
     type Id = MachineId;
 
-    fn change(
-        machine: MachineId,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(machine: MachineId, record: Option<Stored<Self>>) -> DecodedChange {
         let cordon = record.map(|record| record.value);
         Ok(Some(RecordChange::Cordon(machine, cordon)))
     }

@@ -4,7 +4,7 @@ use fleet::RecordChange;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodeError, DecodedChange, Record, Stored};
 
 /// Written by the API, deleted by the leader in the transaction that orders the removal.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,10 +19,7 @@ impl Record for Destroyed {
         Ok(Destroyed {})
     }
 
-    fn change(
-        unit: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(unit: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         let revision = record.map(|record| record.mod_revision);
         Ok(Some(RecordChange::Destroyed(unit, revision)))
     }

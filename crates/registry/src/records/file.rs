@@ -7,7 +7,7 @@ use fleet::{Cluster, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitFile};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodeError, DecodedChange, Record, Stored};
 
 /// Written by the API together with a unit that uses it, and by machines that have the file when
 /// the records have lost it. The leader deletes files that no unit uses.
@@ -50,10 +50,7 @@ impl Record for File {
     const PREFIX: &'static str = "file/";
     type Id = Hash;
 
-    fn change(
-        hash: Hash,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(hash: Hash, record: Option<Stored<Self>>) -> DecodedChange {
         let file = record.map(|record| record.parse(hash)).transpose()?;
         Ok(Some(RecordChange::File(hash, file)))
     }

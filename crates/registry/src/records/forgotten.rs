@@ -4,7 +4,7 @@
 use fleet::{MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodeError, DecodedChange, Record, Stored};
 
 /// Written by the API, deleted by the leader.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,10 +19,7 @@ impl Record for Forgotten {
         Ok(Forgotten {})
     }
 
-    fn change(
-        machine: MachineId,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(machine: MachineId, record: Option<Stored<Self>>) -> DecodedChange {
         Ok(Some(RecordChange::Forgotten(machine, record.is_some())))
     }
 }

@@ -3,7 +3,7 @@
 use fleet::{Cluster, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the machine that wins the election, on its lease. The leader deletes it when it
 /// resigns.
@@ -16,7 +16,7 @@ impl Record for Leader {
     const PREFIX: &'static str = "leader";
     type Id = ();
 
-    fn change((): (), record: Option<Stored<Self>>) -> Result<Option<RecordChange>, DecodeError> {
+    fn change((): (), record: Option<Stored<Self>>) -> DecodedChange {
         let machine = record.map(|record| record.value.machine);
         Ok(Some(RecordChange::Leader(machine)))
     }

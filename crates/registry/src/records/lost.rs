@@ -2,7 +2,7 @@
 
 use fleet::{LostMachine, MachineId, RecordChange};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the leader, or by the machine itself if it leaves while there is no leader to notice.
 /// Deleted by the leader when the machine returns, or when nothing depends on the record any more:
@@ -11,10 +11,7 @@ impl Record for LostMachine {
     const PREFIX: &'static str = "lost/";
     type Id = MachineId;
 
-    fn change(
-        machine: MachineId,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(machine: MachineId, record: Option<Stored<Self>>) -> DecodedChange {
         let lost = record.map(|record| record.value);
         Ok(Some(RecordChange::Lost(machine, lost)))
     }

@@ -2,17 +2,14 @@
 
 use fleet::{Cluster, Machine, MachineId, RecordChange};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the machine, on its lease: the record exists while the machine is a member.
 impl Record for Machine {
     const PREFIX: &'static str = "machine/";
     type Id = MachineId;
 
-    fn change(
-        id: MachineId,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(id: MachineId, record: Option<Stored<Self>>) -> DecodedChange {
         let machine = record.map(|record| record.into_machine(id.clone()));
         Ok(Some(RecordChange::Machine(id, machine)))
     }

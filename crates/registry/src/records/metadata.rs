@@ -4,7 +4,7 @@
 use fleet::{Cluster, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written and deleted by the API.
 #[derive(Debug, Serialize, Deserialize)]
@@ -17,10 +17,7 @@ impl Record for Metadata {
     const PREFIX: &'static str = "metadata/";
     type Id = (MachineId, String);
 
-    fn change(
-        (machine, key): Self::Id,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change((machine, key): Self::Id, record: Option<Stored<Self>>) -> DecodedChange {
         let value = record.map(|record| record.value.value);
         Ok(Some(RecordChange::Metadata(machine, key, value)))
     }

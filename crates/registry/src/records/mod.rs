@@ -137,10 +137,7 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
 
     /// Translates a written record or, with `None`, a deleted one into a change to [`Cluster`].
     /// Returns `None` if `Cluster` does not contain this kind of record.
-    fn change(
-        _id: Self::Id,
-        _record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(_id: Self::Id, _record: Option<Stored<Self>>) -> DecodedChange {
         Ok(None)
     }
 

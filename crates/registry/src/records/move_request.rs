@@ -4,7 +4,7 @@ use fleet::{Cluster, MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the API, deleted by the leader when it has moved the unit or cannot move it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -16,10 +16,7 @@ impl Record for MoveRequest {
     const PREFIX: &'static str = "move/";
     type Id = UnitName;
 
-    fn change(
-        unit: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(unit: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         let machine = record.map(|record| record.value.machine);
         Ok(Some(RecordChange::MoveRequest(unit, machine)))
     }

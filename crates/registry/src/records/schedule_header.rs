@@ -2,7 +2,7 @@
 
 use fleet::{MachineId, RecordChange, ScheduleHeader};
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written and deleted by the leader. A machine stops units only if generation and epoch are its
 /// present ones.
@@ -10,10 +10,7 @@ impl Record for ScheduleHeader {
     const PREFIX: &'static str = "schedule/";
     type Id = MachineId;
 
-    fn change(
-        machine: MachineId,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(machine: MachineId, record: Option<Stored<Self>>) -> DecodedChange {
         let header = record.map(|record| record.value);
         Ok(Some(RecordChange::ScheduleHeader(machine, header)))
     }

@@ -4,7 +4,7 @@ use fleet::{MachineId, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written and deleted by the leader.
 #[derive(Debug, Serialize, Deserialize)]
@@ -16,10 +16,7 @@ impl Record for Target {
     const PREFIX: &'static str = "target/";
     type Id = UnitName;
 
-    fn change(
-        unit: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(unit: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         let machine = record.map(|record| record.value.machine);
         Ok(Some(RecordChange::Target(unit, machine)))
     }

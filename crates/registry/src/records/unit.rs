@@ -6,7 +6,7 @@ use fleet::{Cluster, DesiredState, RecordChange, UnitRecord, UnknownFields, Vers
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use super::{DecodeError, Record, Stored, is_default};
+use super::{DecodedChange, Record, Stored, is_default};
 
 /// Written and deleted by the API. The leader writes it during a rollout, and when an epoch begins,
 /// to restore what the records have lost.
@@ -83,10 +83,7 @@ impl Record for Unit {
     const PREFIX: &'static str = "unit/";
     type Id = UnitName;
 
-    fn change(
-        unit: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(unit: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         let record = record.map(|record| record.value.into());
         Ok(Some(RecordChange::Unit(unit, record)))
     }

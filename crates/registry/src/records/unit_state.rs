@@ -3,17 +3,14 @@
 use fleet::{Cluster, MachineId, RecordChange, UnitState};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the machine, on its lease.
 impl Record for UnitState {
     const PREFIX: &'static str = "state/";
     type Id = (UnitName, MachineId);
 
-    fn change(
-        (unit, machine): Self::Id,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change((unit, machine): Self::Id, record: Option<Stored<Self>>) -> DecodedChange {
         let state = record.map(|record| record.value);
         Ok(Some(RecordChange::UnitState(unit, machine, state)))
     }

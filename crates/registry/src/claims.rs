@@ -10,7 +10,7 @@ use fleet::{Assignment, MachineId};
 use unitfile::UnitName;
 
 use crate::records::{self, Claim};
-use crate::{Leadership, MemberError, Membership, Registry};
+use crate::{Leadership, MemberError, Membership, Registry, compare};
 
 const CLAIMING: &str = "claiming a fenced unit";
 const RELEASING: &str = "releasing a fenced unit";
@@ -139,7 +139,7 @@ impl Membership {
     pub async fn release(&self, unit: &UnitName) -> Result<(), Error> {
         let keyspace = &self.registry.keyspace;
         let key = keyspace.key::<Claim>(unit);
-        let response = self.registry.etcd.get(RELEASING, key.clone()).await?;
+        let response = self.registry.etcd.get(RELEASING, key).await?;
         let Some(record) = response.kvs().first() else {
             return Ok(());
         };
@@ -147,9 +147,8 @@ impl Membership {
         if claim.is_some_and(|claim| !self.holds(&claim.value)) {
             return Ok(());
         }
-        let is_unchanged = Compare::mod_revision(key, CompareOp::Equal, record.mod_revision());
         let txn = Txn::new()
-            .when([is_unchanged])
+            .when([compare::unchanged(record)])
             .and_then([keyspace.delete::<Claim>(unit)]);
         self.registry.etcd.txn(RELEASING, txn).await.map(drop)
     }
@@ -193,13 +192,9 @@ impl Membership {
         let assignment_key = self.assignment_key(unit);
         let is_assigned = match assignment {
             Some(value) => Compare::value(assignment_key, CompareOp::Equal, value),
-            None => Compare::create_revision(assignment_key, CompareOp::Equal, 0),
+            None => compare::absent(assignment_key),
         };
-        let is_replaceable = Compare::mod_revision(
-            keyspace.key::<Claim>(claimed),
-            CompareOp::Equal,
-            replaced_revision,
-        );
+        let is_replaceable = compare::written_at(keyspace.key::<Claim>(claimed), replaced_revision);
         let read = keyspace.get::<Claim>(claimed);
         Txn::new()
             .when([self.is_registered(), is_assigned, is_replaceable])
@@ -224,7 +219,7 @@ impl Membership {
         (&claim.machine, &claim.boot_id) == (&self.machine.id, &self.machine.boot_id)
     }
 
-    fn assignment_key(&self, unit: &UnitName) -> String {
+    pub(crate) fn assignment_key(&self, unit: &UnitName) -> String {
         let id = (self.machine.id.clone(), unit.clone());
         self.registry.keyspace.key::<records::Assignment>(&id)
     }
@@ -245,20 +240,16 @@ impl Leadership {
             .get(RELEASING, machine_key.clone())
             .await?;
         let is_still_expired = match response.kvs().first() {
-            None => Compare::create_revision(machine_key, CompareOp::Equal, 0),
+            None => compare::absent(machine_key),
             Some(record) => {
                 let machine = keyspace.decode::<records::Machine>(record);
                 if machine.is_none_or(|machine| machine.value.boot_id == claim.boot_id) {
                     return Ok(());
                 }
-                Compare::mod_revision(machine_key, CompareOp::Equal, record.mod_revision())
+                compare::unchanged(record)
             }
         };
-        let is_unchanged = Compare::mod_revision(
-            keyspace.key::<Claim>(unit),
-            CompareOp::Equal,
-            claim.revision,
-        );
+        let is_unchanged = compare::written_at(keyspace.key::<Claim>(unit), claim.revision);
         let txn = Txn::new()
             .when([self.is_leader(), is_unchanged, is_still_expired])
             .and_then([keyspace.delete::<Claim>(unit)]);

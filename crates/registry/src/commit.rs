@@ -8,14 +8,14 @@
 use std::collections::BTreeSet;
 
 use etcd::{Error, random_u64, txn_records};
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use etcd_client::{KeyValue, Txn, TxnOp};
 use fleet::event::{Event, MAX_UNSUMMARIZED, summarize};
 use fleet::{Change, RecordChange};
 use futures_util::future::try_join_all;
 use unitfile::Hash;
 
 use crate::records::{self, Commit, Epoch, Record};
-use crate::{CommitError, EventBatch, Leadership, MAX_TXN_OPS};
+use crate::{CommitError, EventBatch, Leadership, MAX_TXN_OPS, compare};
 
 const COMMITTING: &str = "committing the schedule";
 
@@ -145,11 +145,7 @@ impl Leadership {
 
     fn commit_txn(&self, batch: Batch, commit: &Commit) -> Txn {
         let keyspace = &self.registry.keyspace;
-        let is_in_order = Compare::mod_revision(
-            keyspace.key::<Commit>(&()),
-            CompareOp::Equal,
-            self.last_commit,
-        );
+        let is_in_order = compare::written_at(keyspace.key::<Commit>(&()), self.last_commit);
         let mut operations: Vec<TxnOp> = batch.writes.into_iter().map(Write::into_op).collect();
         operations.extend(self.put_events(batch.events, batch.is_summarized));
         operations.push(keyspace.put(&(), commit));
@@ -206,11 +202,7 @@ impl Leadership {
     /// deletion.
     async fn delete_file(&self, file: Hash, revision: i64) -> Result<Option<i64>, Error> {
         let keyspace = &self.registry.keyspace;
-        let is_unchanged = Compare::mod_revision(
-            keyspace.key::<records::File>(&file),
-            CompareOp::Equal,
-            revision,
-        );
+        let is_unchanged = compare::written_at(keyspace.key::<records::File>(&file), revision);
         let txn = Txn::new()
             .when([self.is_leader(), is_unchanged])
             .and_then([keyspace.delete::<records::File>(&file)]);

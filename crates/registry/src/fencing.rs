@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use etcd::{Error, LeaseExpired, RangeWatch};
-use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+use etcd_client::{Compare, Txn, TxnOp};
 use fleet::event::{Event, EventKind};
 use fleet::{Cluster, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::records::{Claim, Fencing, Lost};
-use crate::{EventBatch, MAX_TXN_OPS, Membership, Registry};
+use crate::{EventBatch, MAX_TXN_OPS, Membership, Registry, compare};
 
 const FENCING: &str = "fencing a machine";
 
@@ -133,7 +133,7 @@ impl Registry {
         {
             let key = self.keyspace.key::<Claim>(unit);
             let delete = Txn::new()
-                .when([Compare::mod_revision(key, CompareOp::Equal, claim.revision)])
+                .when([compare::written_at(key, claim.revision)])
                 .and_then([self.keyspace.delete::<Claim>(unit)]);
             writes.push(TxnOp::txn(delete));
         }
@@ -156,6 +156,6 @@ impl Registry {
     }
 
     pub(crate) fn is_unlocked(&self, machine: &MachineId) -> Compare {
-        Compare::create_revision(self.keyspace.key::<Fencing>(machine), CompareOp::Equal, 0)
+        compare::absent(self.keyspace.key::<Fencing>(machine))
     }
 }

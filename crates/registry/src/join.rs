@@ -25,13 +25,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd::{Error, LeaseInfo, txn_records};
-use etcd_client::{Compare, CompareOp, Txn, TxnResponse};
+use etcd_client::{Compare, Txn, TxnResponse};
 use fleet::{Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::unit_states::WriteSequence;
-use crate::{JoinError, Membership, RecordKind, Registry, records};
+use crate::{JoinError, Membership, RecordKind, Registry, compare, records};
 
 const JOINING: &str = "registering the machine";
 
@@ -317,11 +317,11 @@ impl Registry {
 
     fn is_unchanged(&self, owner: &Owner) -> Compare {
         let key = self.machine_key(&owner.machine.id);
-        Compare::mod_revision(key, CompareOp::Equal, owner.revision)
+        compare::written_at(key, owner.revision)
     }
 
     pub(crate) fn is_unregistered(&self, id: &MachineId) -> Compare {
-        Compare::create_revision(self.machine_key(id), CompareOp::Equal, 0)
+        compare::absent(self.machine_key(id))
     }
 
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {

@@ -6,7 +6,7 @@ use fleet::MachineId;
 use fleet::event::{Event, EventKind};
 
 use crate::records::{self, Commit, Epoch, Leader};
-use crate::{MemberError, Membership, Registry};
+use crate::{MemberError, Membership, Registry, compare};
 
 const CAMPAIGNING: &str = "campaigning";
 
@@ -94,7 +94,7 @@ impl Membership {
 
     fn campaign_txn(&self) -> Txn {
         let keyspace = &self.registry.keyspace;
-        let is_vacant = Compare::create_revision(keyspace.key::<Leader>(&()), CompareOp::Equal, 0);
+        let is_vacant = compare::absent(keyspace.key::<Leader>(&()));
         let event = Event::new(EventKind::LeaderElected).on_machine(&self.machine.id);
         let event_batch = self.event_batch(vec![event]);
         let reads = [
@@ -127,10 +127,8 @@ impl Registry {
             value = %String::from_utf8_lossy(stale.value()),
             "deleting stale leader record"
         );
-        let is_unchanged =
-            Compare::mod_revision(stale.key(), CompareOp::Equal, stale.mod_revision());
         let txn = Txn::new()
-            .when([is_unchanged])
+            .when([compare::unchanged(stale)])
             .and_then([self.keyspace.delete::<Leader>(&())]);
         self.etcd.txn(CAMPAIGNING, txn).await.map(drop)
     }

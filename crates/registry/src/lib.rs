@@ -25,6 +25,7 @@
 
 mod claims;
 mod commit;
+mod compare;
 mod duplicates;
 mod early_expiry;
 mod epoch;

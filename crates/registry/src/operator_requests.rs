@@ -8,7 +8,7 @@ use fleet::format_time_span;
 use fleet::{Cordon, MachineId};
 use unitfile::UnitName;
 
-use crate::{EventBatch, Registry, records};
+use crate::{EventBatch, Registry, compare, records};
 
 impl Registry {
     /// Cordons a machine or, with `None`, uncordons it. The machine may be lost or unknown. A
@@ -24,7 +24,7 @@ impl Registry {
                 self.keyspace.put(machine, cordon),
             ),
             None => (
-                Compare::create_revision(key, CompareOp::Equal, 0),
+                compare::absent(key),
                 self.keyspace.delete::<Cordon>(machine),
             ),
         };

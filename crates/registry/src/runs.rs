@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use etcd::{Error, Range};
-use etcd_client::{Compare, CompareOp, KeyValue, Txn};
+use etcd_client::{KeyValue, Txn};
 use fleet::MachineId;
 use fleet::run::{RunLog, RunUpdate};
 use unitfile::UnitName;
 
 use crate::records::Unit;
-use crate::{MAX_TXN_OPS, Registry};
+use crate::{MAX_TXN_OPS, Registry, compare};
 
 /// Run logs by unit and machine.
 pub type RunLogs = BTreeMap<UnitName, BTreeMap<MachineId, RunLog>>;
@@ -86,8 +86,8 @@ impl Registry {
                 continue;
             }
             let revision = record.map_or(0, KeyValue::mod_revision);
-            comparisons.push(Compare::create_revision(unit_key, CompareOp::Greater, 0));
-            comparisons.push(Compare::mod_revision(log_key, CompareOp::Equal, revision));
+            comparisons.push(compare::exists(unit_key));
+            comparisons.push(compare::written_at(log_key, revision));
             puts.push(keyspace.put(&id(unit), &log));
             changed.push((unit.clone(), log));
         }

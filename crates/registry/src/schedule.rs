@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use etcd::{RangeUpdate, RangeWatch};
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use etcd_client::{Compare, KeyValue, Txn, TxnOp};
 use fleet::{Assignment, MachineId};
 use unitfile::UnitName;
 
 use crate::records::{self, Keyspace};
-use crate::{Error, MAX_TXN_OPS, MemberError, Membership, Registry};
+use crate::{Error, MAX_TXN_OPS, MemberError, Membership, Registry, compare};
 
 /// The schedule of one machine, as of the last [`changed`](ScheduleWatch::changed). Keeps its
 /// content while etcd is unreachable.
@@ -133,13 +133,10 @@ impl Membership {
 
     /// Deletes orders if all of them are unchanged. Returns whether they were.
     async fn delete_removals(&self, orders: &[(&UnitName, i64)]) -> Result<bool, Error> {
-        let key = |unit: &UnitName| {
-            let id = (self.machine.id.clone(), unit.clone());
-            self.registry.keyspace.key::<records::Assignment>(&id)
-        };
+        let key = |unit: &UnitName| self.assignment_key(unit);
         let unchanged: Vec<Compare> = orders
             .iter()
-            .map(|(unit, revision)| Compare::mod_revision(key(unit), CompareOp::Equal, *revision))
+            .map(|(unit, revision)| compare::written_at(key(unit), *revision))
             .collect();
         let deletions: Vec<TxnOp> = orders
             .iter()

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use etcd::txn_records;
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use etcd_client::{KeyValue, Txn, TxnOp};
 use fleet::UnitState;
 use unitfile::UnitName;
 
-use crate::{EventBatch, MAX_TXN_OPS, MemberError, Membership, Registry, records};
+use crate::{EventBatch, MAX_TXN_OPS, MemberError, Membership, Registry, compare, records};
 
 const PUBLISHING: &str = "publishing unit states";
 
@@ -92,11 +92,8 @@ impl Membership {
                 .store(indeterminate_requests, Relaxed);
         }
         loop {
-            let is_in_sequence = Compare::mod_revision(
-                self.sequence_key(),
-                CompareOp::Equal,
-                sequence.revision.load(Relaxed),
-            );
+            let is_in_sequence =
+                compare::written_at(self.sequence_key(), sequence.revision.load(Relaxed));
             let txn = Txn::new()
                 .when([self.is_registered(), is_in_sequence])
                 .and_then(writes);

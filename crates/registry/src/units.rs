@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use etcd::{Error, txn_records};
-use etcd_client::{Compare, CompareOp, DeleteOptions, KeyValue, Txn, TxnOp};
+use etcd_client::{DeleteOptions, KeyValue, Txn, TxnOp};
 use fleet::{MachineId, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::records::{self, Destroyed, File, MoveRequest, Unit};
-use crate::{MAX_TXN_OPS, MemberError, Membership, Registry};
+use crate::{MAX_TXN_OPS, MemberError, Membership, Registry, compare};
 
 /// Maximum size of the unit files in a transaction. etcd refuses requests of more than 1.5 MiB
 /// (`--max-request-bytes`); the rest is left for keys.
@@ -68,9 +68,8 @@ impl Membership {
                 continue;
             }
             let key = registry.keyspace.key::<File>(&hash);
-            let is_absent = Compare::create_revision(key, CompareOp::Equal, 0);
             let txn = Txn::new()
-                .when([is_absent])
+                .when([compare::absent(key)])
                 .and_then([registry.keyspace.put(&hash, &File::from(file))]);
             registry.etcd.txn("restoring a unit file", txn).await?;
         }
@@ -107,10 +106,8 @@ impl Registry {
                 return Ok(false);
             };
             let runs = self.keyspace.runs_of(name);
-            let is_unchanged =
-                Compare::mod_revision(key.clone(), CompareOp::Equal, record.mod_revision());
             let txn = Txn::new()
-                .when([is_unchanged])
+                .when([compare::unchanged(record)])
                 .and_then([
                     self.keyspace.delete::<Unit>(name),
                     TxnOp::delete(runs.start, Some(DeleteOptions::new().with_range(runs.end))),
@@ -175,10 +172,8 @@ impl Registry {
             let key = self.keyspace.key::<Unit>(name);
             comparisons.extend(match write.precondition {
                 Precondition::None => None,
-                Precondition::Absent => Some(Compare::create_revision(key, CompareOp::Equal, 0)),
-                Precondition::Revision(revision) => {
-                    Some(Compare::mod_revision(key, CompareOp::Equal, revision))
-                }
+                Precondition::Absent => Some(compare::absent(key)),
+                Precondition::Revision(revision) => Some(compare::written_at(key, revision)),
             });
             if let Some(file) = write.file
                 && files.insert(write.record.hash)

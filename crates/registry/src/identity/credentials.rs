@@ -6,8 +6,8 @@ use fleet::UnknownFields;
 use fleet::limits::batches;
 use serde::{Deserialize, Serialize};
 
-use super::{IdentityRecords, decode, is_absent, put};
-use crate::MAX_TXN_OPS;
+use super::{IdentityRecords, decode, put};
+use crate::{MAX_TXN_OPS, compare};
 
 /// What is known about a credential without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +198,7 @@ impl IdentityRecords {
     pub async fn delete_credential(&self, name: &str) -> Result<bool, Error> {
         let values = DeleteOptions::new().with_prefix();
         let txn = Txn::new()
-            .when([is_absent(self.credential_key(name))])
+            .when([compare::absent(self.credential_key(name))])
             .or_else([
                 TxnOp::delete(self.credential_key(name), None),
                 TxnOp::delete(self.credential_value_key(name, ""), Some(values)),

@@ -7,7 +7,8 @@ use etcd_client::{Txn, TxnOp};
 use fleet::MachineId;
 
 use super::values::TokenRecord;
-use super::{AuthorityRecord, IdentityRecords, MemberRecord, decode, is_absent, is_unchanged, put};
+use super::{AuthorityRecord, IdentityRecords, MemberRecord, decode, put};
+use crate::compare;
 
 /// Whether a machine may join with a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl IdentityRecords {
             put(self.member_key(id), member),
         ];
         let txn = Txn::new()
-            .when([is_absent(self.authority_key())])
+            .when([compare::absent(self.authority_key())])
             .and_then(writes)
             .or_else([TxnOp::get(self.authority_key(), None)]);
         let response = self.etcd.txn("creating the cluster", txn).await?;
@@ -94,13 +95,9 @@ impl IdentityRecords {
         member: &MemberRecord,
     ) -> Result<bool, Error> {
         let key = self.member_key(id);
-        let token_exists = etcd_client::Compare::create_revision(
-            permit.token_key.clone(),
-            etcd_client::CompareOp::Greater,
-            0,
-        );
+        let token_exists = compare::exists(permit.token_key.clone());
         let txn = Txn::new()
-            .when([token_exists, is_absent(key.clone())])
+            .when([token_exists, compare::absent(key.clone())])
             .and_then([put(key.clone(), member)])
             .or_else([TxnOp::get(key, None)]);
         let response = self.etcd.txn("adding a member", txn).await?;
@@ -150,7 +147,7 @@ impl IdentityRecords {
                 return Ok(true);
             }
             let txn = Txn::new()
-                .when([is_unchanged(&record)])
+                .when([compare::unchanged(&record)])
                 .and_then([put(key.clone(), &changed)]);
             // if the record has changed in the meantime, it is compared again
             self.etcd.txn("changing a member's address", txn).await?;
@@ -168,7 +165,7 @@ impl IdentityRecords {
     /// Deletes a record. Returns false if there is none.
     pub(super) async fn delete(&self, operation: &'static str, key: String) -> Result<bool, Error> {
         let txn = Txn::new()
-            .when([is_absent(key.clone())])
+            .when([compare::absent(key.clone())])
             .or_else([TxnOp::delete(key, None)]);
         let response = self.etcd.txn(operation, txn).await?;
         Ok(!response.succeeded())

@@ -24,7 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use etcd::{Error, Etcd};
-use etcd_client::{Compare, CompareOp, KeyValue, TxnOp};
+use etcd_client::{KeyValue, TxnOp};
 use fleet::MachineId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -101,16 +101,6 @@ impl IdentityRecords {
     fn token_key(&self, secret_hash: &str) -> String {
         format!("{}token/{secret_hash}", self.prefix)
     }
-}
-
-/// The condition that a record does not exist.
-fn is_absent(key: String) -> Compare {
-    Compare::create_revision(key, CompareOp::Equal, 0)
-}
-
-/// The condition that a record has not changed since it was read.
-fn is_unchanged(record: &KeyValue) -> Compare {
-    Compare::mod_revision(record.key(), CompareOp::Equal, record.mod_revision())
 }
 
 /// The operation that writes a record.

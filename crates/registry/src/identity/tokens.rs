@@ -6,7 +6,8 @@ use etcd::{Error, Range};
 use etcd_client::{DeleteOptions, GetOptions, Txn, TxnOp};
 
 use super::values::TokenRecord;
-use super::{IdentityRecords, decode, is_unchanged, put};
+use super::{IdentityRecords, decode, put};
+use crate::compare;
 
 /// Maximum number of expired tokens that are deleted when a new one is made.
 const MAX_DELETED: usize = 100;
@@ -56,7 +57,7 @@ impl IdentityRecords {
         };
         for record in records.iter().filter(has_expired).take(MAX_DELETED) {
             let txn = Txn::new()
-                .when([is_unchanged(record)])
+                .when([compare::unchanged(record)])
                 .and_then([TxnOp::delete(record.key(), None)]);
             self.etcd.txn("deleting an expired join token", txn).await?;
         }

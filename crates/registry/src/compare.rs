@@ -1,0 +1,23 @@
+//! The comparisons that guard transactions.
+
+use etcd_client::{Compare, CompareOp, KeyValue};
+
+/// The record exists.
+pub(crate) fn exists(key: String) -> Compare {
+    Compare::create_revision(key, CompareOp::Greater, 0)
+}
+
+/// The record does not exist.
+pub(crate) fn absent(key: String) -> Compare {
+    Compare::create_revision(key, CompareOp::Equal, 0)
+}
+
+/// The record was last written at `revision` or, with 0, does not exist.
+pub(crate) fn written_at(key: String, revision: i64) -> Compare {
+    Compare::mod_revision(key, CompareOp::Equal, revision)
+}
+
+/// The record has not changed since it was read.
+pub(crate) fn unchanged(record: &KeyValue) -> Compare {
+    Compare::mod_revision(record.key(), CompareOp::Equal, record.mod_revision())
+}

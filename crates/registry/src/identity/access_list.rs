@@ -27,12 +27,6 @@ pub struct AccessListWatch {
     prefix: Arc<str>,
 }
 
-/// Whom a key belongs to.
-enum Owner {
-    Member(MachineId),
-    User(String),
-}
-
 impl IdentityRecords {
     /// Reads the members and the users.
     ///
@@ -98,26 +92,17 @@ impl AccessListWatch {
 impl AccessList {
     /// Applies a written or deleted record. A malformed one counts as deleted.
     fn apply(&mut self, prefix: &str, record: &KeyValue, deleted: bool) {
-        match owner(prefix, record.key()) {
-            Some(Owner::Member(id)) => {
-                let member = (!deleted).then(|| decode(record)).flatten();
-                set(&mut self.members, id, member);
+        let key = record.key_str().unwrap_or_default();
+        let written = (!deleted).then_some(record);
+        match key.strip_prefix(prefix).and_then(|key| key.split_once('/')) {
+            Some(("member", id)) => {
+                if let Ok(id) = MachineId::parse(id) {
+                    set(&mut self.members, id, written.and_then(decode));
+                }
             }
-            Some(Owner::User(name)) => {
-                let user = (!deleted).then(|| decode(record)).flatten();
-                set(&mut self.users, name, user);
-            }
-            None => {}
+            Some(("user", name)) => set(&mut self.users, name.to_owned(), written.and_then(decode)),
+            _ => {}
         }
-    }
-}
-
-fn owner(prefix: &str, key: &[u8]) -> Option<Owner> {
-    let key = std::str::from_utf8(key).ok()?.strip_prefix(prefix)?;
-    match key.split_once('/')? {
-        ("member", id) => MachineId::parse(id).ok().map(Owner::Member),
-        ("user", name) => Some(Owner::User(name.to_owned())),
-        _ => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Credentials: values that units read at their start. They are encrypted before they get here.
 
 use etcd::{Error, Range};
-use etcd_client::{DeleteOptions, GetOptions, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use fleet::UnknownFields;
 use fleet::limits::batches;
 use serde::{Deserialize, Serialize};
@@ -54,16 +54,10 @@ impl IdentityRecords {
     /// Fails if etcd does not answer in time.
     pub async fn credentials(&self) -> Result<Vec<(String, CredentialRecord)>, Error> {
         let prefix = self.credential_key("");
-        let range = Range::prefix(&prefix);
-        let response = self
-            .etcd
-            .range("reading credentials", &range, GetOptions::new());
-        let mut response = response.await?;
-        let records = response.take_kvs();
-        let credentials = records.iter().filter_map(|record| {
-            let name = std::str::from_utf8(record.key()).ok()?;
-            Some((name.strip_prefix(&prefix)?.to_owned(), decode(record)?))
-        });
+        let records = self.list_below(&prefix, GetOptions::new()).await?;
+        let credentials = records
+            .into_iter()
+            .filter_map(|(name, record)| Some((name, decode(&record)?)));
         Ok(credentials.collect())
     }
 
@@ -72,8 +66,8 @@ impl IdentityRecords {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn credential(&self, name: &str) -> Result<Option<CredentialRecord>, Error> {
-        let record = self.get("reading a credential", self.credential_key(name));
-        Ok(record.await?.and_then(|record| decode(&record)))
+        self.read("reading a credential", self.credential_key(name))
+            .await
     }
 
     /// Returns the encrypted value of a version. `None` if it does not exist.
@@ -128,15 +122,10 @@ impl IdentityRecords {
         // each takes two operations
         for batch in batches(writes, MAX_TXN_OPS / 2, MAX_TXN_BYTES, size) {
             let puts = batch.iter().flat_map(|write| {
-                let CredentialWrite {
-                    name,
-                    record,
-                    value,
-                } = write;
-                let value_key = self.credential_value_key(name, &record.version);
+                let value_key = self.credential_value_key(&write.name, &write.record.version);
                 [
-                    put(self.credential_key(name), record),
-                    TxnOp::put(value_key, value.clone(), None),
+                    put(self.credential_key(&write.name), &write.record),
+                    TxnOp::put(value_key, write.value.clone(), None),
                 ]
             });
             let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
@@ -152,13 +141,9 @@ impl IdentityRecords {
     pub async fn all_credential_versions(&self) -> Result<Vec<(String, String)>, Error> {
         let prefix = format!("{}credential-value/", self.prefix);
         let options = GetOptions::new().with_keys_only();
-        let range = Range::prefix(&prefix);
-        let response = self.etcd.range("reading credentials", &range, options);
-        let mut response = response.await?;
-        let records = response.take_kvs();
-        let versions = records.iter().filter_map(|record| {
-            let key = std::str::from_utf8(record.key()).ok()?;
-            let (name, version) = key.strip_prefix(&prefix)?.split_once('/')?;
+        let records = self.list_below(&prefix, options).await?;
+        let versions = records.iter().filter_map(|(key, _)| {
+            let (name, version) = key.split_once('/')?;
             Some((name.to_owned(), version.to_owned()))
         });
         Ok(versions.collect())
@@ -170,16 +155,9 @@ impl IdentityRecords {
     /// Fails if etcd does not answer in time.
     pub async fn credential_versions(&self, name: &str) -> Result<Vec<String>, Error> {
         let prefix = self.credential_value_key(name, "");
-        let range = Range::prefix(&prefix);
         let options = GetOptions::new().with_keys_only();
-        let response = self.etcd.range("reading credentials", &range, options);
-        let mut response = response.await?;
-        let records = response.take_kvs();
-        let versions = records.iter().filter_map(|record| {
-            let key = std::str::from_utf8(record.key()).ok()?;
-            key.strip_prefix(&prefix).map(str::to_owned)
-        });
-        Ok(versions.collect())
+        let records = self.list_below(&prefix, options).await?;
+        Ok(records.into_iter().map(|(version, _)| version).collect())
     }
 
     /// Deletes the value of a version.
@@ -205,6 +183,21 @@ impl IdentityRecords {
             ]);
         let response = self.etcd.txn("deleting a credential", txn).await?;
         Ok(!response.succeeded())
+    }
+
+    /// Reads the records whose keys begin with `prefix`, each with the rest of its key.
+    async fn list_below(
+        &self,
+        prefix: &str,
+        options: GetOptions,
+    ) -> Result<Vec<(String, KeyValue)>, Error> {
+        let (operation, range) = ("reading credentials", Range::prefix(prefix));
+        let mut response = self.etcd.range(operation, &range, options).await?;
+        let records = response.take_kvs().into_iter().filter_map(|record| {
+            let rest = record.key_str().ok()?.strip_prefix(prefix)?.to_owned();
+            Some((rest, record))
+        });
+        Ok(records.collect())
     }
 
     fn credential_key(&self, name: &str) -> String {

@@ -57,8 +57,7 @@ impl IdentityRecords {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn member(&self, id: &MachineId) -> Result<Option<MemberRecord>, Error> {
-        let record = self.get("reading a member", self.member_key(id)).await?;
-        Ok(record.and_then(|record| decode(&record)))
+        self.read("reading a member", self.member_key(id)).await
     }
 
     /// Checks whether a machine may join with a token. `now` is the time since the Unix epoch.
@@ -72,8 +71,8 @@ impl IdentityRecords {
         id: &MachineId,
     ) -> Result<JoinCheck, Error> {
         let token_key = self.token_key(secret_hash);
-        let record = self.get("reading a join token", token_key.clone()).await?;
-        let token: Option<TokenRecord> = record.and_then(|record| decode(&record));
+        let token: Option<TokenRecord> =
+            self.read("reading a join token", token_key.clone()).await?;
         if token.is_none_or(|token| token.expires <= now.as_secs()) {
             return Ok(JoinCheck::InvalidToken);
         }

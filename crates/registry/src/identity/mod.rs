@@ -77,13 +77,21 @@ impl IdentityRecords {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn authority(&self) -> Result<Option<AuthorityRecord>, Error> {
-        let record = self.get("reading the CA", self.authority_key()).await?;
-        Ok(record.and_then(|record| decode(&record)))
+        self.read("reading the CA", self.authority_key()).await
     }
 
     async fn get(&self, operation: &'static str, key: String) -> Result<Option<KeyValue>, Error> {
         let mut response = self.etcd.get(operation, key).await?;
         Ok(response.take_kvs().pop())
+    }
+
+    /// Reads and decodes a record. A malformed one counts as missing.
+    async fn read<T: DeserializeOwned>(
+        &self,
+        operation: &'static str,
+        key: String,
+    ) -> Result<Option<T>, Error> {
+        Ok(self.get(operation, key).await?.as_ref().and_then(decode))
     }
 
     fn authority_key(&self) -> String {

@@ -5,8 +5,6 @@
 //! in order. Without that, a delayed request that was already repeated could take effect after a
 //! later one, and assign a unit to two machines.
 
-use std::collections::BTreeSet;
-
 use etcd::{Error, random_u64, txn_records};
 use etcd_client::{KeyValue, Txn, TxnOp};
 use fleet::event::{Event, MAX_UNSUMMARIZED, summarize};
@@ -83,7 +81,8 @@ impl Leadership {
     /// [`CommitError::Deposed`] if another machine leads.
     pub async fn begin_epoch(&mut self, number: u64) -> Result<(), CommitError> {
         let mut batch = Batch::new(false);
-        batch.add(vec![self.write_record(&(), Some(Epoch { number }))]);
+        let epoch = self.write_record(&(), Some(Epoch { number }));
+        batch.writes.push(epoch);
         self.write(batch).await?;
         self.epoch = number;
         Ok(())
@@ -118,7 +117,7 @@ impl Leadership {
             let next = Batch::new(batch.is_summarized);
             self.write(std::mem::replace(batch, next)).await?
         };
-        batch.add(writes);
+        batch.writes.extend(writes);
         batch.events.extend(events);
         Ok(revision)
     }
@@ -286,7 +285,6 @@ impl Write {
 /// key twice.
 struct Batch {
     writes: Vec<Write>,
-    keys: BTreeSet<String>,
     events: Vec<Event>,
     is_summarized: bool,
 }
@@ -295,7 +293,6 @@ impl Batch {
     fn new(is_summarized: bool) -> Self {
         Batch {
             writes: Vec::new(),
-            keys: BTreeSet::new(),
             events: Vec::new(),
             is_summarized,
         }
@@ -305,13 +302,7 @@ impl Batch {
     fn has_room_for(&self, writes: &[Write]) -> bool {
         // two further operations write the `commit` record and the events
         let fits = self.writes.len() + writes.len() + 2 <= MAX_TXN_OPS;
-        let has_duplicate = writes.iter().any(|write| self.keys.contains(&write.key));
-        self.writes.is_empty() || (fits && !has_duplicate)
-    }
-
-    fn add(&mut self, writes: Vec<Write>) {
-        self.keys
-            .extend(writes.iter().map(|write| write.key.clone()));
-        self.writes.extend(writes);
+        let is_written = |new: &Write| self.writes.iter().any(|write| write.key == new.key);
+        self.writes.is_empty() || (fits && !writes.iter().any(is_written))
     }
 }

@@ -123,7 +123,8 @@ impl Registry {
         Ok(response.kvs().first().map(|record| Owner {
             machine: match self.keyspace.decode::<Machine>(record) {
                 Some(stored) => stored.into_machine(id.clone()),
-                None => machine_of_unknown_boot(id),
+                // a malformed registration counts as one of an unknown boot
+                None => Machine::new(id.clone()),
             },
             revision: record.mod_revision(),
             lease: record.lease(),
@@ -327,11 +328,6 @@ impl Registry {
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {
         self.keyspace.key::<Machine>(id)
     }
-}
-
-/// Stands in for a malformed registration.
-fn machine_of_unknown_boot(id: &MachineId) -> Machine {
-    Machine::new(id.clone())
 }
 
 fn seconds(seconds: i64) -> Duration {

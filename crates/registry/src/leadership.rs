@@ -103,19 +103,14 @@ impl Membership {
             keyspace.get::<Epoch>(&()),
             keyspace.get::<records::Machine>(&self.machine.id),
         ];
-        let mut operations = vec![keyspace.put_on_lease(&(), &self.leader_record(), self.lease)];
+        let machine = self.machine.id.clone();
+        let mut operations = vec![keyspace.put_on_lease(&(), &Leader { machine }, self.lease)];
         operations.extend(event_batch.map(|batch| batch.put(&self.registry)));
         operations.extend(reads.clone());
         Txn::new()
             .when([is_vacant, self.is_registered()])
             .and_then(operations)
             .or_else(reads)
-    }
-
-    fn leader_record(&self) -> Leader {
-        Leader {
-            machine: self.machine.id.clone(),
-        }
     }
 }
 

@@ -117,10 +117,7 @@ impl Membership {
         &self,
         orders: &BTreeMap<UnitName, i64>,
     ) -> Result<(), MemberError> {
-        let orders: Vec<(&UnitName, i64)> = orders
-            .iter()
-            .map(|(unit, revision)| (unit, *revision))
-            .collect();
+        let orders: Vec<(&UnitName, &i64)> = orders.iter().collect();
         for batch in orders.chunks(MAX_TXN_OPS) {
             if !self.delete_removals(batch).await? && batch.len() > 1 {
                 for order in batch.chunks(1) {
@@ -132,11 +129,11 @@ impl Membership {
     }
 
     /// Deletes orders if all of them are unchanged. Returns whether they were.
-    async fn delete_removals(&self, orders: &[(&UnitName, i64)]) -> Result<bool, Error> {
+    async fn delete_removals(&self, orders: &[(&UnitName, &i64)]) -> Result<bool, Error> {
         let key = |unit: &UnitName| self.assignment_key(unit);
         let unchanged: Vec<Compare> = orders
             .iter()
-            .map(|(unit, revision)| compare::written_at(key(unit), *revision))
+            .map(|&(unit, revision)| compare::written_at(key(unit), *revision))
             .collect();
         let deletions: Vec<TxnOp> = orders
             .iter()

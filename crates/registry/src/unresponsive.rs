@@ -15,13 +15,10 @@ impl Registry {
     /// machines to check. A lease that cannot be read does not count as overdue: while etcd is
     /// unreachable, no machine can renew.
     pub async fn unresponsive(&self, leases: &BTreeMap<MachineId, i64>) -> BTreeSet<MachineId> {
-        let leases: Vec<(&MachineId, i64)> = leases
-            .iter()
-            .map(|(machine, lease)| (machine, *lease))
-            .collect();
+        let leases: Vec<(&MachineId, &i64)> = leases.iter().collect();
         let mut unresponsive = BTreeSet::new();
         for batch in leases.chunks(CONCURRENT_READS) {
-            let reads = batch.iter().map(|&(_, lease)| self.is_overdue(lease));
+            let reads = batch.iter().map(|&(_, lease)| self.is_overdue(*lease));
             for ((machine, _), is_overdue) in batch.iter().zip(join_all(reads).await) {
                 if is_overdue {
                     unresponsive.insert((*machine).clone());

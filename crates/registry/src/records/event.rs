@@ -55,11 +55,6 @@ impl Text for EventId {
     }
 
     fn format(&self) -> String {
-        let EventId {
-            time,
-            machine,
-            number,
-        } = self;
-        format!("{time:014}-{machine}-{number:06}")
+        format!("{:014}-{}-{:06}", self.time, self.machine, self.number)
     }
 }

@@ -73,10 +73,7 @@ impl Etcd {
     pub async fn from_channel(channel: Channel, request_timeout: Duration) -> Result<Self, Error> {
         let client = Client::from_channel(channel, None)
             .await
-            .map_err(|source| Error::Etcd {
-                operation: "connecting to etcd",
-                source: EtcdCause(source),
-            })?;
+            .map_err(|source| Error::etcd("connecting to etcd", source))?;
         Ok(Etcd::new(vec![Server::new(client, None)], request_timeout))
     }
 
@@ -244,28 +241,20 @@ impl Etcd {
     }
 
     /// Makes a call with the usual timeouts.
-    pub(crate) async fn call_default<T, F, Fut>(
+    pub(crate) async fn call_default<T, F: Future<Output = Result<T, EtcdError>>>(
         &self,
         operation: &'static str,
-        request: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(&Server) -> Fut,
-        Fut: Future<Output = Result<T, EtcdError>>,
-    {
+        request: impl Fn(&Server) -> F,
+    ) -> Result<T, Error> {
         self.call(operation, self.timeouts, request).await
     }
 
-    async fn call<T, F, Fut>(
+    async fn call<T, F: Future<Output = Result<T, EtcdError>>>(
         &self,
         operation: &'static str,
         timeouts: Timeouts,
-        request: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(&Server) -> Fut,
-        Fut: Future<Output = Result<T, EtcdError>>,
-    {
+        request: impl Fn(&Server) -> F,
+    ) -> Result<T, Error> {
         let start = Instant::now();
         let cancellation = CountIfDropped(&self.indeterminate_requests);
         let result = self.attempts(operation, timeouts, request).await;
@@ -277,16 +266,12 @@ impl Etcd {
     }
 
     /// Repeats a request until it succeeds, fails permanently, or the timeout is over.
-    async fn attempts<T, F, Fut>(
+    async fn attempts<T, F: Future<Output = Result<T, EtcdError>>>(
         &self,
         operation: &'static str,
         timeouts: Timeouts,
-        request: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(&Server) -> Fut,
-        Fut: Future<Output = Result<T, EtcdError>>,
-    {
+        request: impl Fn(&Server) -> F,
+    ) -> Result<T, Error> {
         let deadline = Instant::now() + timeouts.call;
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
         let mut previous_error = None;
@@ -308,10 +293,7 @@ impl Etcd {
                 }
                 Ok(Err(source)) => {
                     let is_transient = server.is_transient(&source);
-                    let error = Error::Etcd {
-                        operation,
-                        source: EtcdCause(source),
-                    };
+                    let error = Error::etcd(operation, source);
                     if !is_transient {
                         return Err(error);
                     }

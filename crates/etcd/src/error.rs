@@ -3,6 +3,7 @@
 use std::error::Error as _;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tonic::Code;
 
@@ -66,7 +67,24 @@ impl fmt::Display for EtcdCause {
 
 impl std::error::Error for EtcdCause {}
 
+/// Limits a single attempt to `limit`.
+pub(crate) async fn attempt<T>(
+    operation: &'static str,
+    limit: Duration,
+    request: impl Future<Output = Result<T, etcd_client::Error>>,
+) -> Result<T, Error> {
+    match tokio::time::timeout(limit, request).await {
+        Ok(response) => response.map_err(|source| Error::etcd(operation, source)),
+        Err(_) => Err(Error::TimedOut { operation }),
+    }
+}
+
 impl Error {
+    pub(crate) fn etcd(operation: &'static str, source: etcd_client::Error) -> Self {
+        let source = EtcdCause(source);
+        Error::Etcd { operation, source }
+    }
+
     /// Whether no server answered in time, so that the same request may succeed later.
     pub fn is_unreachable(&self) -> bool {
         match self {

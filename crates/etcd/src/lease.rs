@@ -6,7 +6,8 @@ use etcd_client::{Error as EtcdError, LeaseKeepAliveStream, LeaseKeeper, LeaseTi
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::{Backoff, Error, Etcd, EtcdCause};
+use crate::error::attempt;
+use crate::{Backoff, Error, Etcd};
 
 const RENEWING: &str = "renewing a lease";
 
@@ -212,15 +213,7 @@ impl Etcd {
         } else {
             interval * 2
         };
-        match timeout(limit, request).await {
-            Ok(response) => response.map_err(|source| Error::Etcd {
-                operation: RENEWING,
-                source: EtcdCause(source),
-            }),
-            Err(_) => Err(Error::TimedOut {
-                operation: RENEWING,
-            }),
-        }
+        attempt(RENEWING, limit, request).await
     }
 }
 

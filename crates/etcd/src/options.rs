@@ -9,8 +9,8 @@ use etcd_client::{
 use hyper_util::client::legacy::connect::HttpConnector;
 use tonic::transport::Endpoint;
 
+use crate::Error;
 use crate::server::{Credentials, Server};
-use crate::{Error, EtcdCause};
 
 /// Interval of keep-alive probes on an idle connection. etcd closes connections that are probed
 /// more often than every five seconds (its `--grpc-keepalive-min-time`).
@@ -61,10 +61,7 @@ impl Options {
         let tls = self.uses_tls()?.then(|| self.tls()).transpose()?;
         // a server without a quorum fails the watches on it instead of leaving them silent
         let options = ConnectOptions::new().with_require_leader(true);
-        let failed = |source| Error::Etcd {
-            operation: "connecting to etcd",
-            source: EtcdCause(source),
-        };
+        let failed = |source| Error::etcd("connecting to etcd", source);
         let mut servers = Vec::new();
         for endpoint in &self.endpoints {
             let channel = self.channel(endpoint, tls.clone()).map_err(failed)?;

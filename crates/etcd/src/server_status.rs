@@ -7,10 +7,9 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use tokio::time::timeout;
-
+use crate::error::attempt;
 use crate::server::Server;
-use crate::{Error, Etcd, EtcdCause};
+use crate::{Error, Etcd};
 
 const READING_STATUS: &str = "reading the status of a server";
 
@@ -74,11 +73,7 @@ impl Etcd {
     pub(crate) async fn is_restored(&self, server: &Server, key: &[u8]) -> Result<bool, Error> {
         let known = self.known_log().get();
         let read = server.call(Box::pin(server.read(key)));
-        match timeout(self.attempt_timeout(), read).await {
-            Ok(Ok(())) => {}
-            Ok(Err(source)) => return Err(failed(source)),
-            Err(_) => return Err(timed_out()),
-        }
+        attempt(READING_STATUS, self.attempt_timeout(), read).await?;
         let (_, log) = self.status_of(server).await?;
         let is_restored =
             known.is_some_and(|known| known.cluster != log.cluster || log.applied < known.applied);
@@ -92,10 +87,7 @@ impl Etcd {
     async fn status_of(&self, server: &Server) -> Result<(ServerStatus, RaftLog), Error> {
         let mut client = server.maintenance();
         let request = server.call(Box::pin(client.status()));
-        let response = match timeout(self.attempt_timeout(), request).await {
-            Ok(response) => response.map_err(failed)?,
-            Err(_) => return Err(timed_out()),
-        };
+        let response = attempt(READING_STATUS, self.attempt_timeout(), request).await?;
         let header = response.header();
         let log = RaftLog {
             cluster: header.map_or(0, |header| header.cluster_id()),
@@ -109,18 +101,5 @@ impl Etcd {
             errors: response.errors().to_vec(),
         };
         Ok((status, log))
-    }
-}
-
-fn failed(source: etcd_client::Error) -> Error {
-    Error::Etcd {
-        operation: READING_STATUS,
-        source: EtcdCause(source),
-    }
-}
-
-fn timed_out() -> Error {
-    Error::TimedOut {
-        operation: READING_STATUS,
     }
 }

@@ -19,9 +19,10 @@ use etcd_client::{
 use tokio::sync::mpsc;
 
 use super::{KeyChange, RangeUpdate};
+use crate::error::attempt;
 use crate::list::{Listing, list};
 use crate::server::Server;
-use crate::{Backoff, Error, Etcd, EtcdCause, Range, txn_records};
+use crate::{Backoff, Error, Etcd, Range, txn_records};
 
 /// The longest delay between attempts to reconnect.
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(5);
@@ -159,13 +160,7 @@ impl WatchTask {
         let mut client = server.watch();
         // boxed: the client's future is large, and this task may live as long as the process
         let opening = Box::pin(client.watch(self.range.start.clone(), Some(options)));
-        let opening = tokio::time::timeout(self.etcd.attempt_timeout(), server.call(opening));
-        match opening.await {
-            Ok(stream) => stream.map_err(watch_error),
-            Err(_) => Err(Error::TimedOut {
-                operation: WATCHING,
-            }),
-        }
+        attempt(WATCHING, self.etcd.attempt_timeout(), server.call(opening)).await
     }
 
     async fn read_stream(&mut self, mut stream: WatchStream, server: &Server) -> StreamEnd {
@@ -175,7 +170,7 @@ impl WatchTask {
                 Ok(None) => Some(StreamEnd::Failed(Error::TimedOut {
                     operation: WATCHING,
                 })),
-                Err(error) => Some(StreamEnd::Failed(watch_error(error))),
+                Err(error) => Some(StreamEnd::Failed(Error::etcd(WATCHING, error))),
             };
             if let Some(end) = end {
                 return end;
@@ -338,15 +333,8 @@ impl WatchTask {
 async fn canceled(reason: &str, server: &Server) -> StreamEnd {
     let status = tonic::Status::unavailable(format!("the watch was canceled: {reason}"));
     // an expired token is one possible reason, and a new one does no harm in other cases
-    let refresh = server.refresh_token().await;
-    StreamEnd::Failed(watch_error(refresh.err().unwrap_or(status.into())))
-}
-
-fn watch_error(source: etcd_client::Error) -> Error {
-    Error::Etcd {
-        operation: WATCHING,
-        source: EtcdCause(source),
-    }
+    let cause = server.refresh_token().await.err().unwrap_or(status.into());
+    StreamEnd::Failed(Error::etcd(WATCHING, cause))
 }
 
 fn reconnect_backoff() -> Backoff {

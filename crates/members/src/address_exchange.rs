@@ -71,8 +71,8 @@ impl AddressExchange<'_> {
         }
         let request = Request::post(PATH).body(Full::from(serde_json::to_vec(&self.message())?));
         let response = send_on(stream, request.map_err(io::Error::other)?).await?;
-        let body = timeout(TIMEOUT, response.read(MAX_BYTES)).await??;
-        Ok(self.learn(serde_json::from_slice(&body)?))
+        let message: Message = timeout(TIMEOUT, response.json(MAX_BYTES)).await??;
+        Ok(self.learn(message))
     }
 
     /// Answers a member that was not found at its earlier address, or has not found others.

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use axum::http::request::Builder;
 use axum::http::{Request, Response, StatusCode};
 use fleet::MachineId;
 use fleet::v1::ErrorBody;
@@ -11,12 +12,13 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{CurrentAccessList, MemberConnector};
+use super::ClusterHandle;
 
 /// The beginning of the URL of every request. The certificate names the machine, not the address.
 const SERVER: &str = "https://member.fleet.internal";
@@ -50,40 +52,35 @@ impl MemberResponse {
         )
     }
 
-    /// Reads the whole body.
+    /// Reads the whole body as JSON.
     ///
     /// # Errors
-    /// The connection breaks, or the body is larger than `max_bytes`.
-    pub async fn read(self, max_bytes: usize) -> io::Result<Bytes> {
+    /// The connection breaks, or the body is malformed or larger than `max_bytes`.
+    pub async fn json<T: DeserializeOwned>(self, max_bytes: usize) -> io::Result<T> {
         let body = Limited::new(self.body, max_bytes).collect().await;
-        Ok(body.map_err(io::Error::other)?.to_bytes())
+        let bytes = body.map_err(io::Error::other)?.to_bytes();
+        Ok(serde_json::from_slice(&bytes)?)
     }
 }
 
-/// Sends a request to a member, on a connection of its own.
-///
-/// # Errors
-/// The machine is not a member, does not answer in time, or refuses the request.
-pub async fn request_member(
-    connector: &MemberConnector,
-    access_list: &CurrentAccessList,
-    machine: &MachineId,
-    request: Request<Full<Bytes>>,
-) -> io::Result<MemberResponse> {
-    let Some(address) = access_list.address(machine) else {
-        return Err(io::Error::other("not a member of the cluster"));
-    };
-    send(connector, machine, &address, request).await
-}
-
-/// Sends a request to the member at `address`. The URL of the request is a path.
-pub(super) async fn send(
-    connector: &MemberConnector,
-    machine: &MachineId,
-    address: &str,
-    request: Request<Full<Bytes>>,
-) -> io::Result<MemberResponse> {
-    send_on(connector.connect(Some(machine), address).await?, request).await
+impl ClusterHandle {
+    /// Sends a request to a member, on a connection of its own. The URL of the request is a path.
+    ///
+    /// # Errors
+    /// The machine is not a member, does not answer in time, or refuses the request.
+    pub async fn request(
+        &self,
+        machine: &MachineId,
+        head: Builder,
+        body: Vec<u8>,
+    ) -> io::Result<MemberResponse> {
+        let request = head.body(Full::from(body)).map_err(io::Error::other)?;
+        let Some(address) = self.access_list.address(machine) else {
+            return Err(io::Error::other("not a member of the cluster"));
+        };
+        let stream = self.connector.connect(Some(machine), &address).await?;
+        send_on(stream, request).await
+    }
 }
 
 /// Sends a request on a new connection to a member.

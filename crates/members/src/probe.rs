@@ -14,12 +14,11 @@ use axum::response::IntoResponse;
 use fleet::MachineId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use http_body_util::Full;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::{AddressBook, ClusterHandle, CurrentAccessList, request_member};
+use super::{AddressBook, ClusterHandle, CurrentAccessList};
 
 /// The path of the request, without the ID of the machine at its end.
 pub(super) const PATH: &str = "/fleet/v2/cluster/probes/";
@@ -92,15 +91,9 @@ pub(super) async fn ask(
     machine: &MachineId,
 ) -> Reachability {
     let answer = async {
-        let request = Request::post(format!("{PATH}{machine}")).body(Full::default());
-        let response = request_member(
-            &cluster.connector,
-            &cluster.access_list,
-            witness,
-            request.ok()?,
-        );
-        let body = response.await.ok()?.read(MAX_ANSWER_BYTES).await.ok()?;
-        serde_json::from_slice(&body).ok()
+        let request = Request::post(format!("{PATH}{machine}"));
+        let response = cluster.request(witness, request, Vec::new()).await.ok()?;
+        response.json::<Reachability>(MAX_ANSWER_BYTES).await.ok()
     };
     let answer = timeout(ANSWER_TIMEOUT, answer).await;
     answer.ok().flatten().unwrap_or(Reachability::Unknown)

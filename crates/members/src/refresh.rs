@@ -14,7 +14,7 @@ use registry::AccessList;
 use tokio::time::{sleep, timeout};
 
 use super::access_list::SavedAccessList;
-use super::member_request::send;
+use super::member_request::send_on;
 use super::{CurrentAccessList, MemberConnector};
 
 /// The path of the list.
@@ -58,8 +58,9 @@ async fn fetch(
     id: &MachineId,
     address: &str,
 ) -> io::Result<AccessList> {
+    let stream = connector.connect(Some(id), address).await?;
     let request = Request::get(PATH).body(Full::default());
-    let response = send(connector, id, address, request.map_err(io::Error::other)?).await?;
-    let saved: SavedAccessList = serde_json::from_slice(&response.read(MAX_BYTES).await?)?;
+    let response = send_on(stream, request.map_err(io::Error::other)?).await?;
+    let saved: SavedAccessList = response.json(MAX_BYTES).await?;
     Ok(saved.into())
 }

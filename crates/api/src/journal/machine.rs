@@ -11,7 +11,7 @@ use fleet::v2::JournalRequest;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use hyper::body::Bytes;
-use members::{ClusterHandle, request_member};
+use members::ClusterHandle;
 use systemd::{JournalQuery, Tools};
 use tokio::time::{Instant, sleep};
 use tokio_util::io::StreamReader;
@@ -196,12 +196,8 @@ async fn request(
     client: &str,
 ) -> io::Result<Reader> {
     let body = serde_json::to_vec(&to_request(machine, query))?;
-    let request = Request::post("/fleet/v2/journal")
-        .header(CLIENT_HEADER, client)
-        .body(body.into())
-        .map_err(io::Error::other)?;
-    let (connector, access_list) = (&cluster.connector, &cluster.access_list);
-    let response = request_member(connector, access_list, machine, request).await?;
+    let request = Request::post("/fleet/v2/journal").header(CLIENT_HEADER, client);
+    let response = cluster.request(machine, request, body).await?;
     let chunks = response.into_stream().map_err(io::Error::other).boxed();
     Ok(Reader::Member(LineReader::new(StreamReader::new(chunks))))
 }

@@ -13,8 +13,7 @@ use fleet::MachineId;
 use fleet::address::address_of_service;
 use fleet::v2::{FenceOutcome, FenceTest, PoweredOff};
 use futures_util::{StreamExt, stream};
-use http_body_util::Full;
-use members::{Caller, ClusterHandle, request_member};
+use members::{Caller, ClusterHandle};
 use registry::RecordKind;
 
 use super::cluster::CONNECT_TIMEOUT;
@@ -136,11 +135,8 @@ async fn ask_member(
     id: &MachineId,
 ) -> io::Result<FenceTest> {
     let request = Request::post(format!("/fleet/v2/machines/{id}/fence-test"))
-        .header("content-type", "application/json")
-        .body(Full::default())
-        .map_err(io::Error::other)?;
-    let response =
-        request_member(&cluster.connector, &cluster.access_list, member, request).await?;
-    let [test]: [FenceTest; 1] = serde_json::from_slice(&response.read(MAX_BYTES).await?)?;
+        .header("content-type", "application/json");
+    let response = cluster.request(member, request, Vec::new()).await?;
+    let [test]: [FenceTest; 1] = response.json(MAX_BYTES).await?;
     Ok(test)
 }

@@ -11,8 +11,7 @@ use axum::http::{Request, StatusCode, Uri};
 use axum::response::Response;
 use fleet::MachineId;
 use fleet::v2::UnitReport;
-use http_body_util::Full;
-use members::{Caller, ClusterHandle, request_member};
+use members::{Caller, ClusterHandle};
 use unitfile::UnitName;
 
 use crate::Api;
@@ -85,10 +84,7 @@ async fn ask_member(
     uri: Uri,
 ) -> io::Result<UnitReport> {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::get(path)
-        .body(Full::default())
-        .map_err(io::Error::other)?;
-    let (connector, access_list) = (&cluster.connector, &cluster.access_list);
-    let response = request_member(connector, access_list, machine, request).await?;
-    Ok(serde_json::from_slice(&response.read(MAX_BYTES).await?)?)
+    let request = Request::get(path);
+    let response = cluster.request(machine, request, Vec::new()).await?;
+    response.json(MAX_BYTES).await
 }

@@ -12,8 +12,6 @@ use axum::response::Response;
 use fleet::v2::{UnitUsage, Usage};
 use fleet::{Cluster, MachineId};
 use futures_util::{StreamExt, stream};
-use http_body_util::Full;
-use members::request_member;
 use tokio::time::timeout;
 use unitfile::UnitName;
 
@@ -102,10 +100,8 @@ async fn ask_member(api: &Api, machine: &MachineId, query: &str) -> io::Result<V
         return Err(io::Error::other(ApiError::cannot_forward().message));
     };
     let request = Request::get(format!("/fleet/v2/usage?machine={machine}&{query}"));
-    let request = request.body(Full::default()).map_err(io::Error::other)?;
-    let response =
-        request_member(&cluster.connector, &cluster.access_list, machine, request).await?;
-    let mut usage: Usage = serde_json::from_slice(&response.read(MAX_BYTES).await?)?;
+    let response = cluster.request(machine, request, Vec::new()).await?;
+    let mut usage: Usage = response.json(MAX_BYTES).await?;
     if let Some(error) = usage.errors.remove(machine.as_str()) {
         return Err(io::Error::other(error));
     }

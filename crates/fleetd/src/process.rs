@@ -131,26 +131,15 @@ impl Process {
         machine: &Machine,
         member: Option<&ThisMember>,
     ) -> anyhow::Result<EmbeddedStore> {
-        let cluster = match member {
-            Some(member) => {
-                let address = member.own_address.borrow().clone();
-                let max_voters = config.store_voters;
-                // the agent creates the directory, and a reboot deletes it
-                let patience = if self.paths.launched_units.exists() {
-                    RESTART_PATIENCE
-                } else {
-                    BOOT_PATIENCE
-                };
-                Some(cluster_options(
-                    member,
-                    &machine.id,
-                    &address,
-                    max_voters,
-                    patience,
-                ))
-            }
-            None => None,
-        };
+        let cluster = member.map(|member| {
+            // the agent creates the directory, and a reboot deletes it
+            let patience = if self.paths.launched_units.exists() {
+                RESTART_PATIENCE
+            } else {
+                BOOT_PATIENCE
+            };
+            cluster_options(member, &machine.id, config.store_voters, patience)
+        });
         let socket = &self.paths.store_socket;
         let embedded_store = EmbeddedStore::start(config, &machine.id, socket, cluster).await?;
         if let Some(member) = member {

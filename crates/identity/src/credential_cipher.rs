@@ -2,11 +2,10 @@
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::{Error, hex};
+use crate::{Error, hex, random};
 
 /// Separates this key from others that may be derived from the CA's.
 const PURPOSE: &[u8] = b"fleet credentials";
@@ -70,12 +69,6 @@ impl CredentialCipher {
 /// If the operating system returns no random bytes.
 pub fn new_credential_version() -> Result<String, Error> {
     random::<8>().map(|bytes| hex::encode(&bytes))
-}
-
-fn random<const N: usize>() -> Result<[u8; N], Error> {
-    let mut bytes = [0; N];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map(|()| bytes).map_err(|_| Error::Random)
 }
 
 #[cfg(test)]

@@ -5,12 +5,11 @@ use std::str::FromStr;
 
 use ring::digest::{SHA256, digest};
 use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
-use crate::{Error, Fingerprint, hex};
+use crate::{Error, Fingerprint, hex, random};
 
 /// Length of the secret in bytes.
 const SECRET_LENGTH: usize = 16;
@@ -36,12 +35,8 @@ impl JoinToken {
     /// # Errors
     /// If the operating system returns no random bytes.
     pub fn new(ca: Fingerprint) -> Result<Self, Error> {
-        let mut secret = [0; SECRET_LENGTH];
-        SystemRandom::new()
-            .fill(&mut secret)
-            .map_err(|_| Error::Random)?;
         Ok(JoinToken {
-            secret: hex::encode(&secret),
+            secret: hex::encode(&random::<SECRET_LENGTH>()?),
             ca: Some(ca),
         })
     }

@@ -35,6 +35,8 @@ mod subject;
 pub mod tls;
 mod user_file;
 
+use ring::rand::{SecureRandom, SystemRandom};
+
 pub use authority::Authority;
 pub use credential_cipher::{CredentialCipher, new_credential_version};
 pub use error::Error;
@@ -46,3 +48,10 @@ pub use private_file::write_private_file;
 pub use signature::{SIGNATURE_LENGTH, Signer, is_signed_by};
 pub use subject::{CertificateOwner, MEMBER_NAME, Subject, check_user_name, machine_name};
 pub use user_file::UserFile;
+
+/// Returns random bytes for secrets.
+fn random<const N: usize>() -> Result<[u8; N], Error> {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map(|()| bytes).map_err(|_| Error::Random)
+}

@@ -100,13 +100,6 @@ impl CurrentAccessList {
         list.members.values().map(host_and_port).collect()
     }
 
-    /// Returns the addresses of all members but one, as `host:port`.
-    pub fn addresses_of_others(&self, machine: &MachineId) -> Vec<String> {
-        let list = self.list.borrow();
-        let others = list.members.iter().filter(|(id, _)| *id != machine);
-        others.map(|(_, member)| host_and_port(member)).collect()
-    }
-
     /// Returns the address of a member, without the port.
     pub fn host(&self, id: &MachineId) -> Option<String> {
         let list = self.list.borrow();

@@ -108,13 +108,11 @@ impl MemberConnector {
 
     /// The addresses to try, in order.
     fn candidates(&self, machine: Option<&MachineId>, address: &str) -> Vec<String> {
-        let (found, published) = match machine {
-            Some(machine) => (
-                self.addresses.of(machine),
-                self.access_list.address(machine),
-            ),
-            None => (self.addresses.all(), None),
+        let found = match machine {
+            Some(machine) => self.addresses.of(machine),
+            None => self.addresses.all(),
         };
+        let published = machine.and_then(|machine| self.access_list.address(machine));
         let given = (!address.is_empty()).then(|| address.to_owned());
         let mut candidates: Vec<String> = Vec::new();
         for candidate in found.into_iter().chain(given).chain(published) {

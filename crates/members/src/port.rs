@@ -167,10 +167,7 @@ impl ClusterPort {
                 loop {
                     let (stream, address) = axum::serve::Listener::accept(&mut listener).await;
                     let serve = port.clone().serve(stream, address, closing.clone());
-                    let aborting = aborting.clone();
-                    connections.spawn(async move {
-                        aborting.run_until_cancelled(serve).await;
-                    });
+                    connections.spawn(aborting.clone().run_until_cancelled_owned(serve));
                 }
             };
             closing.run_until_cancelled(accept).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::MachineId;
-use members::{OwnAddress, ThisMember};
+use members::ThisMember;
 use store::{ClusterOptions, Connect, Connection, KnownMembers};
 
 /// Describes the cluster for the store. `patience` is the time for the others to answer before this
@@ -13,15 +13,15 @@ use store::{ClusterOptions, Connect, Connection, KnownMembers};
 pub fn cluster_options(
     member: &ThisMember,
     machine: &MachineId,
-    address: &OwnAddress,
     max_voters: usize,
     patience: Duration,
 ) -> ClusterOptions {
-    let known = member.access_list.addresses_of_others(machine);
+    let address = member.own_address.borrow().clone();
+    let known = member.access_list.other_members();
     let join = if known.is_empty() {
         member.identity.members.clone()
     } else {
-        known
+        known.into_iter().map(|(_, address)| address).collect()
     };
     let published = member.access_list.host(machine);
     let reachable = published.or_else(|| join.iter().find_map(|other| address_towards(other)));

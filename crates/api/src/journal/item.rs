@@ -1,10 +1,10 @@
 //! What a journal has next, and how it is written as a line.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use fleet::MachineId;
 use fleet::v2::JournalLine;
 use hyper::body::Bytes;
+
+use crate::clock;
 
 /// What a journal has next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,9 +67,8 @@ pub(super) fn error_line(machine: Option<&MachineId>, error: String) -> Vec<u8> 
 
 /// A line that says that there are currently no further entries.
 pub(super) fn idle_line() -> Vec<u8> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
     encode(&JournalLine {
-        time: now.unwrap_or_default().as_micros().to_string(),
+        time: clock::unix_time().as_micros().to_string(),
         idle: true,
         ..JournalLine::default()
     })

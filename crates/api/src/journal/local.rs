@@ -1,7 +1,7 @@
 //! The journal of this machine, which journalctl reads.
 
 use std::io;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use agent::UnitHistory;
 use futures_util::FutureExt;
@@ -14,6 +14,7 @@ use super::access::AccessFilter;
 use super::item::Item;
 use super::lines::{Line, LineReader};
 use super::readers::Reader;
+use crate::clock;
 
 /// How much of the error messages of journalctl is reported.
 const MAX_ERROR_BYTES: u64 = 1000;
@@ -59,14 +60,14 @@ impl LocalJournal {
             follow: false,
             ..query.clone()
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let started = clock::unix_time();
         Ok(LocalJournal {
             process: Process::start(&tools, &past)?,
             skip_before: past.since.filter(|_| past.selects_last_lines()),
             tools,
             filter,
             query,
-            started: now.unwrap_or_default(),
+            started,
             is_following: false,
             is_idle: false,
             _reader: reader,

@@ -1,7 +1,6 @@
 //! Merges the journals of several machines by time.
 
-use std::cmp::{Ordering, Reverse};
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 
 use fleet::MachineId;
 use futures_util::future::BoxFuture;
@@ -27,15 +26,10 @@ pub(crate) struct Merge {
     waiting: FuturesUnordered<BoxFuture<'static, Arrival>>,
     /// How many of them may have an older entry than all others.
     busy: usize,
-    /// The next entry of all other sources.
-    next_entries: BinaryHeap<Reverse<NextEntry>>,
+    /// The next entry of all other sources, by time and machine. A machine has one source.
+    next_entries: BTreeMap<(u64, Option<MachineId>), (Entry, Source)>,
     /// Whether the client knows that there are currently no entries.
     is_idle: bool,
-}
-
-struct NextEntry {
-    entry: Entry,
-    source: Source,
 }
 
 /// The next item of a source.
@@ -51,7 +45,7 @@ impl Merge {
         let mut merge = Merge {
             waiting: FuturesUnordered::new(),
             busy: 0,
-            next_entries: BinaryHeap::new(),
+            next_entries: BTreeMap::new(),
             is_idle: false,
         };
         for source in sources {
@@ -64,9 +58,9 @@ impl Merge {
     pub(crate) async fn next_line(&mut self) -> Option<Vec<u8>> {
         loop {
             if self.busy == 0 {
-                if let Some(Reverse(next)) = self.next_entries.pop() {
+                if let Some((_, (entry, source))) = self.next_entries.pop_first() {
                     self.is_idle = false;
-                    return Some(self.take_entry(next));
+                    return Some(self.take_entry(&entry, source));
                 }
                 if !std::mem::replace(&mut self.is_idle, true) {
                     return Some(idle_line());
@@ -94,8 +88,7 @@ impl Merge {
     }
 
     /// Formats an entry, and reads on in its journal.
-    fn take_entry(&mut self, next: NextEntry) -> Vec<u8> {
-        let NextEntry { entry, source } = next;
+    fn take_entry(&mut self, entry: &Entry, source: Source) -> Vec<u8> {
         let line = match &source.machine {
             Some(machine) => with_machine(machine, &entry.json),
             None => entry.json.to_vec(),
@@ -114,8 +107,8 @@ impl Merge {
         self.busy -= usize::from(was_busy);
         match item? {
             Item::Entry(entry) => {
-                let next = NextEntry { entry, source };
-                self.next_entries.push(Reverse(next));
+                let key = (entry.time, source.machine.clone());
+                self.next_entries.insert(key, (entry, source));
                 None
             }
             Item::Idle => {
@@ -130,27 +123,6 @@ impl Merge {
         }
     }
 }
-
-impl Ord for NextEntry {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let key = |next: &Self| (next.entry.time, next.source.machine.clone());
-        key(self).cmp(&key(other))
-    }
-}
-
-impl PartialOrd for NextEntry {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for NextEntry {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for NextEntry {}
 
 #[cfg(test)]
 mod tests {

@@ -54,8 +54,7 @@ pub(crate) async fn post(
             sources(&api, request, &client.unwrap_or_default()).await?
         }
     };
-    let journals = Journals(Merge::new(sources));
-    Ok(streaming_response(journals, api.closing.clone()))
+    Ok(streaming_response(Merge::new(sources), api.closing.clone()))
 }
 
 /// The journal of this machine, for another member.
@@ -175,21 +174,16 @@ impl Selection {
         }
         let checked = JOURNAL_UNITS.check(units.len());
         checked.map_err(ApiError::bad_request)?;
-        let place = |unit: &UnitName| {
-            if is_unit(cluster, unit) {
+        let with_place = |unit: UnitName| {
+            let place = if is_unit(cluster, &unit) {
                 Place::Anywhere
             } else {
-                Place::Machines(machines_with_template(cluster, unit))
-            }
+                Place::Machines(machines_with_template(cluster, &unit))
+            };
+            (unit, place)
         };
         Ok(Selection {
-            units: units
-                .into_iter()
-                .map(|unit| {
-                    let place = place(&unit);
-                    (unit, place)
-                })
-                .collect(),
+            units: units.into_iter().map(with_place).collect(),
             machines: select_machines(cluster, members, &request.machines)?,
         })
     }
@@ -262,14 +256,11 @@ fn select_machines(
     Ok(selected)
 }
 
-/// Sends the merged journals.
-struct Journals(Merge);
-
-impl LineSource for Journals {
+impl LineSource for Merge {
     async fn next_lines(&mut self) -> Option<Bytes> {
-        let mut lines = self.0.next_line().await?;
+        let mut lines = self.next_line().await?;
         while lines.len() < CHUNK_SIZE
-            && let Some(Some(line)) = self.0.next_line().now_or_never()
+            && let Some(Some(line)) = self.next_line().now_or_never()
         {
             lines.extend(line);
         }

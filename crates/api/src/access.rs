@@ -6,8 +6,8 @@ use axum::http::Method;
 use fleet::v2::Role;
 use members::{Caller, Denied};
 
-/// The prefix of the requests that manage the cluster.
-const CLUSTER: &str = "/fleet/v2/cluster";
+use crate::routes::CLUSTER;
+
 /// The routes that take the values of credentials.
 const CREDENTIALS: &str = "/fleet/v2/credentials";
 const CREDENTIAL: &str = "/fleet/v2/credentials/{name}";

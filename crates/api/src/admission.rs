@@ -12,13 +12,11 @@ use axum::response::{IntoResponse, Response};
 use fleet::limits::REQUEST_BODY;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
-use members::{AdmittedRequest, ClientLimits, LimitReached, memory};
-
-use super::error::ApiError;
+use members::{ClientLimits, LimitReached, memory};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Paths that are served to every client: systemd and monitoring need them most under load.
-const UNLIMITED: [&str; 3] = ["/metrics", "/livez", "/readyz"];
+use super::error::ApiError;
+use super::routes::MONITORING;
 
 /// The request that has the largest body, a backup. It is not collected in memory.
 const RESTORE: &str = "/fleet/v2/cluster/restore";
@@ -33,27 +31,22 @@ pub(super) struct Nested;
 /// Passes a request on when its client may have another one.
 pub(super) async fn limit(request: Request, next: Next) -> Response {
     let client = request.extensions().get::<Arc<ClientLimits>>().cloned();
-    let is_exempt =
-        UNLIMITED.contains(&request.uri().path()) || request.extensions().get::<Nested>().is_some();
+    let is_exempt = MONITORING.contains(&request.uri().path())
+        || request.extensions().get::<Nested>().is_some();
     let Some(client) = client.filter(|_| !is_exempt) else {
         return next.run(request).await;
     };
     let is_read = *request.method() == Method::GET;
-    let admitted = client.admit(body_bytes(&request)).await;
-    let AdmittedRequest {
-        request: counted,
-        in_progress,
-        body: reserved,
-    } = match admitted {
+    let admitted = match client.admit(body_bytes(&request)).await {
         Ok(admitted) => admitted,
         Err(reached) => return ApiError::too_many(reached).into_response(),
     };
     let response = next.run(request).await;
     // otherwise large requests could wait for one another
-    drop(reserved);
+    drop(admitted.body);
     let (parts, body) = response.into_parts();
     let response = if body.size_hint().exact().is_none() {
-        let _request = counted;
+        let _request = admitted.request;
         Response::from_parts(parts, Body::new(StreamBody { body, _request }))
     } else {
         match hold(&client, body).await {
@@ -63,7 +56,7 @@ pub(super) async fn limit(request: Request, next: Next) -> Response {
             Err((_, body)) => Response::from_parts(parts, body),
         }
     };
-    drop(in_progress);
+    drop(admitted.in_progress);
     response
 }
 

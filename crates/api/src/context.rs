@@ -106,7 +106,7 @@ impl Api {
 
     /// Sets the threshold of mass-failure protection. Simulations must use the engine's value.
     pub fn with_brake_percent(mut self, percent: u32) -> Self {
-        self.mirror = self.mirror.with_brake_percent(percent);
+        self.mirror.brake_percent = percent;
         self
     }
 

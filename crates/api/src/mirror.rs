@@ -23,7 +23,8 @@ pub(super) struct SharedMirror {
     registry: Registry,
     closing: CancellationToken,
     current: Arc<Mutex<Option<MirrorHandle>>>,
-    brake_percent: u32,
+    /// The threshold of mass-failure protection. A running mirror keeps its value.
+    pub(super) brake_percent: u32,
 }
 
 /// A handle to the running mirror, which lives at least as long as its handles.
@@ -32,7 +33,6 @@ pub(super) struct MirrorHandle {
     queries: mpsc::Sender<Query>,
     /// Revision of the mirror's snapshot; 0 until the first one is complete.
     revision: watch::Receiver<i64>,
-    users: Arc<()>,
 }
 
 /// A function to evaluate on the snapshot. The mirror's task runs it, so that nothing is locked.
@@ -52,15 +52,6 @@ impl SharedMirror {
             closing,
             current: Arc::default(),
             brake_percent: PlanContext::default().brake_percent,
-        }
-    }
-
-    /// Sets the threshold of mass-failure protection. Must be called before the first
-    /// [`get`](Self::get).
-    pub(super) fn with_brake_percent(self, brake_percent: u32) -> Self {
-        SharedMirror {
-            brake_percent,
-            ..self
         }
     }
 
@@ -95,7 +86,6 @@ impl SharedMirror {
         MirrorHandle {
             queries: query_sender,
             revision: revision_receiver,
-            users: Arc::new(()),
         }
     }
 }
@@ -173,9 +163,8 @@ impl MirrorTask {
     /// start another mirror.
     fn close_if_unused(&self) -> bool {
         let mut current = lock(&self.current);
-        let is_unused = current
-            .as_ref()
-            .is_none_or(|handle| Arc::strong_count(&handle.users) == 1);
+        // each handle has one receiver
+        let is_unused = current.is_none() || self.revision.receiver_count() == 1;
         if is_unused {
             *current = None;
         }

@@ -14,17 +14,11 @@ use members::Caller;
 
 use super::access::AccessRules;
 use super::error::ApiError;
-use super::routes::{self, Route};
+use super::routes::{self, CLUSTER, MONITORING, Route};
 use super::{Api, admission, health, metrics, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
-
-/// Paths that are served even while this machine is not registered.
-const ALWAYS_SERVED: [&str; 3] = ["/metrics", "/livez", "/readyz"];
-
-/// The beginning of further such paths: they describe and repair a cluster that has no leader.
-const CLUSTER: &str = "/fleet/v2/cluster";
 
 /// Paths that were renamed, with their present names.
 const RENAMED: [(&str, &str); 2] = [
@@ -150,7 +144,8 @@ async fn handle(
         return ApiError::denied(&denied).into_response();
     }
     let path = request.uri().path();
-    let is_always_served = ALWAYS_SERVED.contains(&path) || path.starts_with(CLUSTER);
+    // the paths below `CLUSTER` describe and repair a cluster that has no leader
+    let is_always_served = MONITORING.contains(&path) || path.starts_with(CLUSTER);
     if !is_always_served && !(api.is_connected)() {
         return ApiError::not_connected().into_response();
     }

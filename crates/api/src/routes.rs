@@ -15,6 +15,13 @@ use super::v2::{
 };
 use super::v2::{orphans, rebalance, rollouts, simulate, unit_report, versions, watch, why};
 
+/// Paths that are served without limits, and also while this machine is not registered: systemd and
+/// monitoring need them most under load and during an outage.
+pub(super) const MONITORING: [&str; 3] = ["/metrics", "/livez", "/readyz"];
+
+/// The prefix of the requests that manage the cluster.
+pub(super) const CLUSTER: &str = "/fleet/v2/cluster";
+
 /// A method of a path.
 pub(super) struct Route {
     pub(super) method: Method,

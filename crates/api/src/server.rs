@@ -1,6 +1,5 @@
 //! Accepts the connections of clients.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -119,10 +118,8 @@ async fn accept_connections<L: axum::serve::Listener>(
         while let Ok(permit) = limit.clone().acquire_owned().await {
             let (stream, address) = listener.accept().await;
             let client = clients.get(identify(&stream, &address));
-            let (counted, refusal) = match client.connect() {
-                Ok(counted) => (Some(counted), None),
-                Err(reached) => (None, Some(reached)),
-            };
+            let counted = client.connect();
+            let refusal = counted.as_ref().err().cloned();
             let is_refused = refusal.is_some();
             let service = ConnectionService {
                 router: router.clone(),
@@ -156,28 +153,18 @@ struct ConnectionService {
     refusal: Option<LimitReached>,
 }
 
-impl ConnectionService {
-    async fn answer(&self, request: Request<Incoming>) -> axum::response::Response {
-        let mut request = request.map(Body::new);
-        request.extensions_mut().insert(self.caller.clone());
-        request.extensions_mut().insert(self.client.clone());
-        if let Some(reached) = &self.refusal {
-            request.extensions_mut().insert(reached.clone());
-        }
-        let response = self.router.clone().oneshot(request).await;
-        response.unwrap_or_else(|never: Infallible| match never {})
-    }
-}
-
 async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     service: ConnectionService,
     closing: CancellationToken,
 ) {
-    let service = Arc::new(service);
-    let answer = service_fn(move |request| {
-        let service = service.clone();
-        async move { Ok::<_, Infallible>(service.answer(request).await) }
+    let answer = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(service.caller.clone());
+        request.extensions_mut().insert(service.client.clone());
+        if let Some(reached) = &service.refusal {
+            request.extensions_mut().insert(reached.clone());
+        }
+        service.router.clone().oneshot(request.map(Body::new))
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -40,7 +40,7 @@ pub(crate) async fn put(
     if !api.knows_machine(&machine).await? {
         return Err(ApiError::no_such_machine());
     }
-    write(&api, &id, Some(&cordon)).await
+    write(&api, &machine, Some(&cordon)).await
 }
 
 /// `DELETE /fleet/v2/machines/ID/cordon` lets the machine take units again.
@@ -48,7 +48,8 @@ pub(crate) async fn delete(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    write(&api, &id, None).await
+    let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
+    write(&api, &machine, None).await
 }
 
 fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
@@ -89,9 +90,8 @@ impl Api {
     }
 }
 
-async fn write(api: &Api, id: &str, cordon: Option<&Cordon>) -> Result<StatusCode, ApiError> {
-    let id = MachineId::parse(id).map_err(ApiError::bad_request)?;
-    let written = api.registry.cordon(&id, cordon).await;
+async fn write(api: &Api, id: &MachineId, cordon: Option<&Cordon>) -> Result<StatusCode, ApiError> {
+    let written = api.registry.cordon(id, cordon).await;
     written.map_err(|error| ApiError::registry("cordoning a machine", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }

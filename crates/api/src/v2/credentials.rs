@@ -144,7 +144,7 @@ impl Api {
         for (name, value) in values {
             check_credential(name, value.len()).map_err(ApiError::too_large)?;
         }
-        self.check_units(&credentials, values).await?;
+        self.check_units(values).await?;
         if dry_run {
             return credentials.compare(values).await.map_err(failed);
         }
@@ -163,11 +163,7 @@ impl Api {
     }
 
     /// Checks that the units which use new values can still get all their credentials.
-    async fn check_units(
-        &self,
-        credentials: &Credentials,
-        values: &[(String, Vec<u8>)],
-    ) -> Result<(), ApiError> {
+    async fn check_units(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
         let new: BTreeMap<&str, usize> = values
             .iter()
             .map(|(name, value)| (name.as_str(), value.len()))
@@ -179,7 +175,7 @@ impl Api {
         if units.is_empty() {
             return Ok(());
         }
-        let sizes = self.credential_sizes(credentials).await?;
+        let sizes = self.credential_sizes().await?;
         for (unit, used) in units {
             let size = |it: &UsedCredential| {
                 let new = new.get(it.name.as_str()).copied();
@@ -192,17 +188,11 @@ impl Api {
     }
 
     /// Returns the size of the latest value of each credential.
-    async fn credential_sizes(
-        &self,
-        credentials: &Credentials,
-    ) -> Result<BTreeMap<String, usize>, ApiError> {
-        let all = credentials
-            .records
-            .credentials()
-            .await
-            .map_err(|error| ApiError::registry("reading credentials", &error))?;
-        let sizes = all.into_iter();
-        Ok(sizes
+    async fn credential_sizes(&self) -> Result<BTreeMap<String, usize>, ApiError> {
+        let all = self.cluster()?.records.credentials().await;
+        Ok(all
+            .map_err(|error| ApiError::registry("reading credentials", &error))?
+            .into_iter()
             .map(|(name, record)| (name, usize::try_from(record.size).unwrap_or(usize::MAX)))
             .collect())
     }
@@ -216,7 +206,7 @@ impl Api {
         if self.cluster.is_none() || files.all(|file| used_credentials(file).is_empty()) {
             return Ok(BTreeMap::new());
         }
-        self.credential_sizes(&self.credentials()?).await
+        self.credential_sizes().await
     }
 
     /// Returns the units that name credentials, with these.

@@ -102,14 +102,16 @@ fn parse_kind(value: &str) -> Result<EventKind, String> {
 }
 
 impl EventFilter {
-    /// Returns the events of a record that match.
-    fn apply(&self, record: &EventRecord) -> Vec<Event> {
-        record
-            .events
-            .iter()
-            .map(|event| Event::new(event, record.time, record.revision))
-            .filter(|event| self.matches(event))
-            .collect()
+    /// Returns the events of these records that match.
+    fn apply(&self, records: &[EventRecord]) -> Vec<Event> {
+        let events = records.iter().flat_map(|record| {
+            let (time, revision) = (record.time, record.revision);
+            record
+                .events
+                .iter()
+                .map(move |event| Event::new(event, time, revision))
+        });
+        events.filter(|event| self.matches(event)).collect()
     }
 
     fn matches(&self, event: &Event) -> bool {
@@ -148,10 +150,7 @@ async fn stored_events(
     while count < max_events
         && let Some(records) = list.next_page().await?
     {
-        let batch: Vec<Event> = records
-            .iter()
-            .flat_map(|record| request.filter.apply(record))
-            .collect();
+        let batch = request.filter.apply(&records);
         count += batch.len();
         batches.push(batch);
     }
@@ -175,10 +174,7 @@ impl LineSource for EventFollower {
         }
         loop {
             let records = self.watch.next().await;
-            let events: Vec<Event> = records
-                .iter()
-                .flat_map(|record| self.filter.apply(record))
-                .collect();
+            let events = self.filter.apply(&records);
             if !events.is_empty() {
                 return Some(json::encode_lines(events.iter()).into());
             }

@@ -28,13 +28,10 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
     .await??;
     let (cluster, context) = api.planner_input().await?;
     let simulation = worker::plan(move || {
-        check_machines(&cluster, &hypotheses)?;
-        Ok(simulate(&cluster, &hypotheses, &context))
+        check_machines(&cluster, &hypotheses).map_err(ApiError::bad_request)?;
+        Ok::<_, ApiError>(simulate(&cluster, &hypotheses, &context))
     });
-    let simulation = simulation
-        .await?
-        .map_err(|error: String| ApiError::bad_request(error))?;
-    Ok(json::response(&simulation))
+    Ok(json::response(&simulation.await??))
 }
 
 /// Translates a request. Units are validated like those of a `PUT`.

@@ -333,7 +333,7 @@ impl<S: Systemd> Daemon<S> {
 
     /// Watches over an external etcd. Returns what is wrong with it.
     fn start_etcd_monitor(&self, config: &Config) -> watch::Receiver<EtcdProblems> {
-        let problems = Arc::new(watch::Sender::default());
+        let problems = watch::Sender::default();
         let receiver = problems.subscribe();
         if self.registry.is_external() {
             let monitor = EtcdMonitor {
@@ -390,7 +390,7 @@ impl<S: Systemd> Daemon<S> {
             may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
             registration: self.registration.subscribe(),
             own_units: self.agent.own_units(),
-            membership: Arc::new(membership),
+            membership,
         };
         self.components
             .membership

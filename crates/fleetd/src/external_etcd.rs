@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::EtcdProblems;
@@ -31,7 +30,7 @@ pub(crate) struct EtcdMonitor {
     pub(crate) retention: Duration,
     /// Whether this machine leads: only one compacts the history.
     pub(crate) engine_status: watch::Receiver<engine::Status>,
-    pub(crate) problems: Arc<watch::Sender<EtcdProblems>>,
+    pub(crate) problems: watch::Sender<EtcdProblems>,
 }
 
 impl EtcdMonitor {

@@ -32,7 +32,7 @@ impl<S: Systemd> ComponentMetrics<S> {
         page.gauge(
             "fleet_member",
             "1 while this machine is a member of the cluster",
-            f64::from(u8::from(is_member)),
+            f64::from(is_member),
         );
     }
 }
@@ -88,7 +88,7 @@ fn write_engine(page: &Page, status: &engine::Status) {
     page.gauge(
         "fleet_engine_mass_failure",
         "1 while this machine leads and mass-failure protection keeps units on lost machines",
-        f64::from(u8::from(status.mass_failure)),
+        f64::from(status.mass_failure),
     );
     page.gauge(
         "fleet_engine_pending_units",
@@ -181,16 +181,12 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
             .iter()
             .map(|(name, state)| ([name.as_str()], f64::from(state.restarts))),
     );
-    let addresses: Vec<(String, f64)> = agent
-        .addresses()
-        .into_iter()
-        .map(|(ip, is_there)| (ip.to_string(), f64::from(u8::from(is_there))))
-        .collect();
+    let addresses = agent.addresses().into_iter();
     page.gauges(
         "fleet_agent_address",
         "1 for each address of a unit on this machine that the machine has, 0 while it waits for it",
         &["address"],
-        addresses.iter().map(|(ip, is_there)| ([ip.as_str()], *is_there)),
+        addresses.map(|(ip, is_there)| ([ip.to_string()], f64::from(is_there))),
     );
     page.gauge(
         "fleet_agent_unpublished_units",

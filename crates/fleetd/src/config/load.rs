@@ -57,27 +57,13 @@ pub enum ConfigError {
 }
 
 /// An option with an invalid value.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{origin}: option {option}: invalid value {value:?}: {problem}")]
 pub struct InvalidValue {
     origin: Origin,
     option: String,
     value: String,
     problem: String,
-}
-
-impl fmt::Display for InvalidValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let InvalidValue {
-            origin,
-            option,
-            value,
-            problem,
-        } = self;
-        write!(
-            f,
-            "{origin}: option {option}: invalid value {value:?}: {problem}"
-        )
-    }
 }
 
 /// Where an option was set.
@@ -233,22 +219,8 @@ impl Loader {
 
 /// Returns the option with the most similar name, if that is at most three edits away.
 fn similar_option(name: &str) -> Option<&'static str> {
-    let candidates = OPTIONS.iter().map(|option| option.name);
-    let candidates = candidates.map(|option| (edit_distance(name, option), option));
-    let (distance, option) = candidates.min()?;
+    let name = name.as_bytes().to_vec();
+    let edits = |option: &str| strsim::generic_levenshtein(&name, &option.as_bytes().to_vec());
+    let (distance, option) = OPTIONS.iter().map(|it| (edits(it.name), it.name)).min()?;
     (distance <= 3).then_some(option)
-}
-
-/// The Levenshtein distance, computed row by row.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, byte_a) in a.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, byte_b) in b.bytes().enumerate() {
-            let substitution = diagonal + usize::from(byte_a != byte_b);
-            diagonal = row[j + 1];
-            row[j + 1] = substitution.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -3,7 +3,6 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent::OwnUnits;
@@ -71,7 +70,7 @@ pub(crate) struct MembershipKeeper {
     pub(crate) registration: watch::Receiver<Registration>,
     /// The units that the agent refuses because of their names.
     pub(crate) own_units: watch::Receiver<OwnUnits>,
-    pub(crate) membership: Arc<watch::Sender<Option<Membership>>>,
+    pub(crate) membership: watch::Sender<Option<Membership>>,
 }
 
 impl MembershipKeeper {

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::error::Error;
-use std::future::Future;
 use std::time::Duration;
 
 use registry::Backoff;

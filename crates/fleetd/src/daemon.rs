@@ -147,13 +147,10 @@ impl<S: Systemd> Daemon<S> {
             api_socket: listeners.iter().find_map(Listener::path),
             api_closing: components.api.closing(),
         };
+        let registration = Registration::new(machine, config.agent_ttl, &registry);
         let daemon = Daemon {
             agent,
-            registration: watch::Sender::new(Registration::new(
-                machine,
-                config.agent_ttl,
-                &registry,
-            )),
+            registration: watch::Sender::new(registration),
             registry: registry.clone(),
             memberships: membership.subscribe(),
             engine_status: watch::Sender::default(),
@@ -353,22 +350,15 @@ impl<S: Systemd> Daemon<S> {
     /// Keeps the records of members and users in agreement with this machine.
     fn follow_identity_records(&self, parts: ClusterParts) {
         let parts = Arc::new(parts);
-        self.components
-            .membership
-            .spawn_supervised("identity", move || {
-                let parts = parts.clone();
-                async move {
-                    let ClusterParts {
-                        cluster,
-                        directory,
-                        address,
-                        ..
-                    } = &*parts;
-                    follow_identity_records(cluster, directory, address)
-                        .await
-                        .map(|never| match never {})
-                }
-            });
+        let run = move || {
+            let parts = parts.clone();
+            async move {
+                follow_identity_records(&parts.cluster, &parts.directory, &parts.address)
+                    .await
+                    .map(|never| match never {})
+            }
+        };
+        self.components.membership.spawn_supervised("identity", run);
     }
 
     fn start_membership(&self, config: &Config, membership: watch::Sender<Option<Membership>>) {
@@ -419,10 +409,8 @@ impl<S: Systemd> Daemon<S> {
         config: &Config,
         cluster: Option<&ClusterParts>,
     ) -> Option<Arc<FenceAgent>> {
-        let (program, directory) = (
-            config.fence_command.clone()?,
-            config.fence_directory.clone(),
-        );
+        let program = config.fence_command.clone()?;
+        let directory = config.fence_directory.clone();
         let cluster = cluster.map(|parts| parts.cluster.clone());
         let agent = Arc::new(FenceAgent::new(program, directory, cluster));
         let fencer = Fencer {

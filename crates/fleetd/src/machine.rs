@@ -130,10 +130,11 @@ impl MachineFacts {
     fn detect_address(&self) -> Option<String> {
         let routes = read(&self.routes).ok()?;
         let interface = default_interface(&routes)?;
-        let addresses = addresses_of(interface);
-        let address = addresses
-            .iter()
-            .find(|address| is_global_unicast(address))?;
+        let address = getifaddrs()
+            .ok()?
+            .filter(|entry| entry.interface_name == interface)
+            .filter_map(|entry| Some(entry.address?.as_sockaddr_in()?.ip()))
+            .find(is_global_unicast)?;
         Some(address.to_string())
     }
 }
@@ -172,15 +173,6 @@ fn total_memory(meminfo: &str) -> Option<u64> {
         .find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
-}
-
-fn addresses_of(interface: &str) -> Vec<Ipv4Addr> {
-    let Ok(all) = getifaddrs() else {
-        return Vec::new();
-    };
-    all.filter(|entry| entry.interface_name == interface)
-        .filter_map(|entry| Some(entry.address?.as_sockaddr_in()?.ip()))
-        .collect()
 }
 
 /// Classifies addresses like Go, and so fleet 1.0: private ones are global, link-local ones are

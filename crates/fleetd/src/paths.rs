@@ -3,7 +3,7 @@
 //!
 //! A user's paths follow the XDG base directory specification, next to those of systemd.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 
@@ -61,26 +61,15 @@ impl Paths {
         let config_home = environment("XDG_CONFIG_HOME").unwrap_or_else(|| home.join(".config"));
         let state_home = environment("XDG_STATE_HOME").unwrap_or_else(|| home.join(".local/state"));
         let defaults = Config::default();
-        let replace_default = |option: &mut PathBuf, default: &Path, path: PathBuf| {
-            if option == default {
-                *option = path;
-            }
-        };
-        replace_default(
-            &mut config.units_directory,
-            &defaults.units_directory,
-            config_home.join("systemd/user"),
-        );
-        replace_default(
-            &mut config.state_directory,
-            &defaults.state_directory,
-            state_home.join("fleet/units"),
-        );
-        replace_default(
-            &mut config.store_dir,
-            &defaults.store_dir,
-            state_home.join("fleet/store"),
-        );
+        if config.units_directory == defaults.units_directory {
+            config.units_directory = config_home.join("systemd/user");
+        }
+        if config.state_directory == defaults.state_directory {
+            config.state_directory = state_home.join("fleet/units");
+        }
+        if config.store_dir == defaults.store_dir {
+            config.store_dir = state_home.join("fleet/store");
+        }
         Ok(Paths {
             lock: runtime_dir.join("fleet/fleetd.lock"),
             api_socket: runtime_dir.join("fleet.sock"),
@@ -103,6 +92,8 @@ pub fn from_environment(variable: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::path::Path;
+
     use super::*;
 
     fn environment(variable: &str) -> Option<PathBuf> {

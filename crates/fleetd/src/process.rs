@@ -108,7 +108,9 @@ impl Process {
                 notify::stopping();
                 // the store reports its failure once more
                 _ = stop(daemon, servers, Shutdown::KeepUnits).await;
-                EmbeddedStore::clean_up(&config.store_dir, &error)?;
+                if error.discards_records() {
+                    EmbeddedStore::discard_records(&config.store_dir)?;
+                }
                 return Err(error.into());
             }
             () = machine_id_changed(&machine_id) => {

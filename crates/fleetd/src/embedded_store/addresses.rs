@@ -16,10 +16,8 @@ impl EmbeddedStore {
     pub fn follow_addresses(&self, member: &ThisMember, machine: &MachineId) {
         let book = member.connector.addresses().clone();
         let (store, machine) = (self.store.clone(), machine.clone());
-        let (list, own_address) = (
-            member.access_list.subscribe(),
-            member.own_address.subscribe(),
-        );
+        let list = member.access_list.subscribe();
+        let own_address = member.own_address.subscribe();
         let follow = async move {
             tokio::select! {
                 never = follow_leader(&store, &book) => match never {},

@@ -72,7 +72,7 @@ pub enum StoreError {
 impl StoreError {
     /// Whether the store's directory must not be used any more. Then the machine needs a new copy of
     /// the records.
-    fn discards_records(&self) -> bool {
+    pub(crate) fn discards_records(&self) -> bool {
         match self {
             StoreError::LeftBehind(_) => true,
             StoreError::Failed(error) => matches!(**error, store::Error::Restored { .. }),
@@ -114,7 +114,7 @@ impl EmbeddedStore {
         let store = match Store::open(options.clone()).await {
             Err(error @ store::Error::Damaged { .. }) if has_others => {
                 tracing::error!(%error, "copying the cluster's store from another member");
-                set_aside(&dir).map_err(unusable)?;
+                EmbeddedStore::discard_records(&dir)?;
                 Store::open(options).await.map_err(unusable)?
             }
             opened => opened.map_err(unusable)?,
@@ -164,27 +164,19 @@ impl EmbeddedStore {
         }
     }
 
-    /// Keeps the records under another name, because the cluster of this machine has others.
+    /// Keeps the records under another name, because they are damaged or the cluster has others.
     ///
     /// # Errors
     /// The directory of the store cannot be renamed.
     pub fn discard_records(dir: &Path) -> Result<(), StoreError> {
-        set_aside(dir).map_err(|source| StoreError::Open {
+        let kept = store::set_aside(dir).map_err(|source| StoreError::Open {
             dir: dir.to_owned(),
             source,
-        })
-    }
-
-    /// Prepares the next start of fleetd, after the store was closed because of `error`.
-    ///
-    /// # Errors
-    /// The directory of the store cannot be renamed.
-    pub fn clean_up(dir: &Path, error: &StoreError) -> Result<(), StoreError> {
-        if error.discards_records() {
-            EmbeddedStore::discard_records(dir)
-        } else {
-            Ok(())
+        })?;
+        if let Some(kept) = kept {
+            tracing::warn!(kept = %kept.display(), "the previous store of this machine is kept");
         }
+        Ok(())
     }
 
     /// Closes the store. All acknowledged writes are on the disk then.
@@ -204,14 +196,6 @@ fn previous_records(dir: &Path) -> Option<PathBuf> {
         return None;
     }
     store::last_set_aside(dir).filter(|kept| store::superseded_by(kept).is_some())
-}
-
-/// Keeps a store under another name.
-fn set_aside(dir: &Path) -> Result<(), store::Error> {
-    if let Some(kept) = store::set_aside(dir)? {
-        tracing::warn!(kept = %kept.display(), "the previous store of this machine is kept");
-    }
-    Ok(())
 }
 
 /// Returns 0 if the store does not answer. [`EmbeddedStore::ended`] reports that error.

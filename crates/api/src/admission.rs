@@ -76,8 +76,10 @@ fn body_bytes(request: &Request) -> usize {
     if request.uri().path() == RESTORE || request.body().is_end_stream() {
         return 0;
     }
-    let length = request.headers().get(header::CONTENT_LENGTH);
-    let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let length = request
+        .headers()
+        .get(header::CONTENT_LENGTH)
+        .and_then(|length| length.to_str().ok()?.parse().ok());
     length.unwrap_or(REQUEST_BODY.max).min(REQUEST_BODY.max)
 }
 

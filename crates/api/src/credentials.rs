@@ -90,9 +90,10 @@ impl Credentials {
                 });
                 continue;
             };
-            let stored = latest_values.next().flatten();
-            let stored =
-                stored.map(|stored| cipher.decrypt(&label(name, &record.version), &stored));
+            let stored = latest_values
+                .next()
+                .flatten()
+                .map(|stored| cipher.decrypt(&label(name, &record.version), &stored));
             let changed = stored.transpose()?.as_ref() != Some(value);
             let version = if changed {
                 self.earlier_version(cipher, name, value, record).await?

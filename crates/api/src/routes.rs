@@ -212,9 +212,12 @@ mod tests {
             .flat_map(|(prefix, routes)| routes.into_iter().map(move |it| row(prefix, &it)))
             .collect();
         let page = include_str!("../../../docs/reference/api.md");
-        let documented = page.lines().filter(|line| line.contains("` | "));
-        let documented = documented.filter(|line| line.contains(" /fleet/v"));
-        let documented: BTreeSet<String> = documented.map(str::to_owned).collect();
+        let documented: BTreeSet<String> = page
+            .lines()
+            .filter(|line| line.contains("` | "))
+            .filter(|line| line.contains(" /fleet/v"))
+            .map(str::to_owned)
+            .collect();
         let differences: Vec<_> = rows.symmetric_difference(&documented).collect();
         assert!(differences.is_empty(), "{differences:#?}");
     }

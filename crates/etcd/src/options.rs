@@ -65,8 +65,9 @@ impl Options {
         let mut servers = Vec::new();
         for endpoint in &self.endpoints {
             let channel = self.channel(endpoint, tls.clone()).map_err(failed)?;
-            let client = Client::from_channel(Channel::Tonic(channel), Some(options.clone()));
-            let client = client.await.map_err(failed)?;
+            let client = Client::from_channel(Channel::Tonic(channel), Some(options.clone()))
+                .await
+                .map_err(failed)?;
             servers.push(Server::new(client, self.credentials()));
         }
         Ok(servers)

@@ -137,8 +137,7 @@ impl<S: Systemd> Daemon<S> {
             let records = parts.cluster.records.clone();
             Arc::new(Credentials { records }) as Arc<dyn CredentialSource>
         });
-        let agent = Agent::new(registry.clone(), systemd, directories, credentials);
-        let agent = agent.await?;
+        let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
         let components = Components::default();
         let liveness = Liveness {
             agent: agent.clone(),

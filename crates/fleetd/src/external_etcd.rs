@@ -41,8 +41,9 @@ impl EtcdMonitor {
         loop {
             let statuses = self.registry.server_statuses().await;
             let servers = self.servers.iter().map(String::as_str);
-            let answers = servers.zip(&statuses);
-            let answers = answers.filter_map(|(server, status)| Some((server, status.as_ref()?)));
+            let answers = servers
+                .zip(&statuses)
+                .filter_map(|(server, status)| Some((server, status.as_ref()?)));
             self.publish(find_problems(answers));
             if !self.retention.is_zero() {
                 self.compact(&mut revisions).await;

@@ -80,8 +80,7 @@ impl AddressBook {
 
     /// The addresses of all machines.
     pub(super) fn all(&self) -> Vec<String> {
-        let machines = self.machines();
-        machines
+        self.machines()
             .values()
             .flat_map(Addresses::all)
             .cloned()

@@ -10,13 +10,13 @@ use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
 use axum::response::IntoResponse;
 use fleet::MachineId;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::access_list::join_port;
-use super::member_request::send_on;
+use super::member_request::{read_json, send_on};
 use super::{AddressBook, Caller, CurrentAccessList, MemberConnector};
 
 /// The path of the request.
@@ -82,12 +82,8 @@ impl AddressExchange<'_> {
         client: IpAddr,
         request: Request<Incoming>,
     ) -> Response<Body> {
-        let body = Limited::new(request.into_body(), MAX_BYTES).collect();
-        let message: Option<Message> = match timeout(TIMEOUT, body).await {
-            Ok(Ok(body)) => serde_json::from_slice(&body.to_bytes()).ok(),
-            _ => None,
-        };
-        let Some(message) = message else {
+        let read = read_json::<Message>(request.into_body(), MAX_BYTES);
+        let Ok(Ok(message)) = timeout(TIMEOUT, read).await else {
             return (StatusCode::BAD_REQUEST, "malformed addresses\n").into_response();
         };
         if message.port != 0 {

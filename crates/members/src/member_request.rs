@@ -57,9 +57,7 @@ impl MemberResponse {
     /// # Errors
     /// The connection breaks, or the body is malformed or larger than `max_bytes`.
     pub async fn json<T: DeserializeOwned>(self, max_bytes: usize) -> io::Result<T> {
-        let body = Limited::new(self.body, max_bytes).collect().await;
-        let bytes = body.map_err(io::Error::other)?.to_bytes();
-        Ok(serde_json::from_slice(&bytes)?)
+        read_json(self.body, max_bytes).await
     }
 }
 
@@ -115,14 +113,20 @@ pub(super) async fn send_on(
 /// The message of an unsuccessful response.
 async fn refusal(response: Response<Incoming>) -> String {
     let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_ERROR_BYTES);
-    let body = body.collect().await.map(|body| body.to_bytes());
-    let error: Option<ErrorBody> = body
-        .ok()
-        .and_then(|body| serde_json::from_slice(&body).ok());
+    let error = read_json::<ErrorBody>(response.into_body(), MAX_ERROR_BYTES).await;
     match error.map(|body| body.error.message) {
-        Some(message) if !message.is_empty() => message,
+        Ok(message) if !message.is_empty() => message,
         _ if status == StatusCode::NOT_FOUND => "its fleetd is too old for this request".to_owned(),
         _ => status.to_string(),
     }
+}
+
+/// Reads a body of up to `max_bytes` as JSON.
+pub(super) async fn read_json<T: DeserializeOwned>(
+    body: Incoming,
+    max_bytes: usize,
+) -> io::Result<T> {
+    let collected = Limited::new(body, max_bytes).collect().await;
+    let bytes = collected.map_err(io::Error::other)?.to_bytes();
+    Ok(serde_json::from_slice(&bytes)?)
 }

@@ -78,8 +78,10 @@ impl Registry {
         for (unit, updates) in batch {
             let [unit_key, log_key] = keys(unit);
             let record = find(&log_key);
-            let stored = record.and_then(|record| keyspace.decode::<RunLog>(record));
-            let stored = stored.map(|stored| stored.value).unwrap_or_default();
+            let stored = record
+                .and_then(|record| keyspace.decode::<RunLog>(record))
+                .map(|stored| stored.value)
+                .unwrap_or_default();
             let mut log = stored.clone();
             updates.iter().for_each(|update| log.apply(update));
             if log == stored || find(&unit_key).is_none() {

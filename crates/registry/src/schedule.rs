@@ -84,8 +84,10 @@ impl ScheduleWatch {
         } else if let Some(machine) = keyspace.id::<records::ScheduleHeader>(record.key())
             && machine == self.machine
         {
-            let header = (!deleted).then(|| keyspace.decode::<records::ScheduleHeader>(record));
-            let header = header.flatten().map(|header| header.value);
+            let header = (!deleted)
+                .then(|| keyspace.decode::<records::ScheduleHeader>(record))
+                .flatten()
+                .map(|header| header.value);
             self.generation = header.as_ref().map(|header| header.generation);
             self.epoch = header.map_or(0, |header| header.epoch);
         }

@@ -92,8 +92,10 @@ impl Origin {
         let is_systemd = self.pid == "1" || !self.by_user_systemd.is_null();
         let systemd = [&self.by_systemd, &self.by_user_systemd];
         let root = [&self.object, &self.core_dump];
-        let trusted = systemd.into_iter().filter(move |_| is_systemd);
-        let trusted = trusted.chain(root.into_iter().filter(|_| self.uid == "0"));
+        let trusted = systemd
+            .into_iter()
+            .filter(move |_| is_systemd)
+            .chain(root.into_iter().filter(|_| self.uid == "0"));
         let all = [&self.unit, &self.user_unit].into_iter().chain(trusted);
         all.flat_map(|value| match value {
             Value::Array(values) => values.as_slice(),

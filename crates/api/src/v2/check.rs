@@ -48,8 +48,11 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
     let (_, tools) = api.this_machine()?;
     // fails only if the semaphore is closed, which never happens
     let _permit = CHECKS.acquire().await;
-    let files = request.files.into_iter();
-    let files = files.map(|file| (file.path, file.text)).collect();
+    let files = request
+        .files
+        .into_iter()
+        .map(|file| (file.path, file.text))
+        .collect();
     let output = tools.verify(&units, &files).await.map_err(|error| {
         let message = format!("this machine cannot run systemd-analyze: {error}");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, message)

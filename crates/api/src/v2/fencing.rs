@@ -109,8 +109,11 @@ pub(crate) async fn test(
             message,
         }
     };
-    let tests = stream::iter(machines.into_keys()).map(test_on);
-    let tests: Vec<FenceTest> = tests.buffered(CONCURRENT_TESTS).collect().await;
+    let tests: Vec<FenceTest> = stream::iter(machines.into_keys())
+        .map(test_on)
+        .buffered(CONCURRENT_TESTS)
+        .collect()
+        .await;
     Ok(json::response(&tests))
 }
 

@@ -60,8 +60,10 @@ pub(crate) async fn post(
 /// The journal of this machine, for another member.
 fn own_source(api: &Api, request: &JournalRequest, client: &str) -> Result<Source, ApiError> {
     let (machine, tools) = api.this_machine()?;
-    let units = request.units.iter().map(|unit| UnitName::parse(unit));
-    let units: Vec<UnitName> = units
+    let units: Vec<UnitName> = request
+        .units
+        .iter()
+        .map(|unit| UnitName::parse(unit))
         .collect::<Result<_, _>>()
         .map_err(ApiError::bad_request)?;
     if units.is_empty() || request.machines != [machine.as_str()] {
@@ -95,8 +97,11 @@ async fn sources(
     let Selection { units, machines } = selection?;
     let mut sources = Vec::with_capacity(machines.len());
     for (machine, is_online) in machines {
-        let on_machine = units.iter().filter(|(_, place)| place.includes(&machine));
-        let on_machine: Vec<UnitName> = on_machine.map(|(unit, _)| unit.clone()).collect();
+        let on_machine: Vec<UnitName> = units
+            .iter()
+            .filter(|(_, place)| place.includes(&machine))
+            .map(|(unit, _)| unit.clone())
+            .collect();
         if on_machine.is_empty() {
             continue;
         }
@@ -230,8 +235,9 @@ fn is_unit(cluster: &Cluster, name: &UnitName) -> bool {
 /// The machines that have a template, or that of an instance, from the cluster.
 fn machines_with_template(cluster: &Cluster, unit: &UnitName) -> BTreeSet<MachineId> {
     let template = unit.template().unwrap_or_else(|| unit.clone());
-    let schedules = cluster.schedule.iter();
-    schedules
+    cluster
+        .schedule
+        .iter()
         .filter(|(_, units)| units.contains_key(&template))
         .map(|(machine, _)| machine.clone())
         .collect()

@@ -23,8 +23,10 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
         RecordKind::Machines,
         RecordKind::Metadata,
     ];
-    let machines = api.list(&kinds, summaries).await?.into_iter();
-    let mut machines: BTreeMap<String, MachineSummary> = machines
+    let mut machines: BTreeMap<String, MachineSummary> = api
+        .list(&kinds, summaries)
+        .await?
+        .into_iter()
         .map(|machine| (machine.machine_id.clone(), machine))
         .collect();
     for (id, member) in api.members() {

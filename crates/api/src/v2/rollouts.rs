@@ -22,8 +22,11 @@ pub(crate) async fn list(
     State(api): State<Arc<Api>>,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
-    let services = query.iter().filter(|(name, _)| name == "service");
-    let services: Arc<[String]> = services.map(|(_, service)| service.clone()).collect();
+    let services: Arc<[String]> = query
+        .iter()
+        .filter(|(name, _)| name == "service")
+        .map(|(_, service)| service.clone())
+        .collect();
     let cluster = api
         .read_records(&[RecordKind::Rollouts, RecordKind::Targets])
         .await?;
@@ -46,8 +49,9 @@ pub(crate) async fn list(
 /// The rollouts of these services, or of all if there are none, with the revisions of their records.
 fn select(cluster: &Cluster, services: &[String]) -> Vec<(i64, Rollout)> {
     let is_selected = |service: &str| services.is_empty() || services.iter().any(|s| s == service);
-    let rollouts = cluster.rollouts.iter();
-    rollouts
+    cluster
+        .rollouts
+        .iter()
         .filter(|(service, _)| is_selected(service.as_str()))
         .map(|(service, rollout)| {
             let machine_of = |unit: &str| cluster.targets.get(unit);

@@ -107,8 +107,7 @@ pub(crate) async fn put(
         rollout,
         start,
     };
-    let written = api.write_units(valid_requests, &mode).await?;
-    let mut written = written.into_iter();
+    let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
     let mut results = Vec::new();
     for (name, request) in names.into_iter().zip(requests) {
         let result = match request {

@@ -40,8 +40,8 @@ pub fn cluster_options(
 fn others(member: &ThisMember) -> KnownMembers {
     let list = member.access_list.clone();
     Arc::new(move || {
-        let others = list.other_members().into_iter();
-        others
+        list.other_members()
+            .into_iter()
             .map(|(id, address)| (id.to_string(), address))
             .collect()
     })
@@ -49,8 +49,9 @@ fn others(member: &ThisMember) -> KnownMembers {
 
 /// The address with which this machine connects to another one.
 fn address_towards(other: &str) -> Option<String> {
-    let socket = UdpSocket::bind("[::]:0").or_else(|_| UdpSocket::bind("0.0.0.0:0"));
-    let socket = socket.ok()?;
+    let socket = UdpSocket::bind("[::]:0")
+        .or_else(|_| UdpSocket::bind("0.0.0.0:0"))
+        .ok()?;
     // this only chooses a route: nothing is sent
     socket.connect(other).ok()?;
     let address = socket.local_addr().ok()?;

@@ -120,8 +120,7 @@ fn put<T: Serialize>(key: String, value: &T) -> TxnOp {
 
 /// Decodes a record. Logs a malformed one and returns `None`.
 fn decode<T: DeserializeOwned>(record: &KeyValue) -> Option<T> {
-    let decoded = serde_json::from_slice(record.value());
-    decoded
+    serde_json::from_slice(record.value())
         .inspect_err(|error| {
             let key = String::from_utf8_lossy(record.key());
             tracing::warn!(key = key.trim_start_matches('\0'), %error, "ignoring malformed record");

@@ -48,10 +48,11 @@ impl IdentityRecords {
 
     async fn delete_expired_tokens(&self, now: Duration) -> Result<(), Error> {
         let tokens = Range::prefix(&self.token_key(""));
-        let options = GetOptions::new();
-        let response = self.etcd.range("reading join tokens", &tokens, options);
-        let mut response = response.await?;
-        let records = response.take_kvs();
+        let records = self
+            .etcd
+            .range("reading join tokens", &tokens, GetOptions::new())
+            .await?
+            .take_kvs();
         let has_expired = |record: &&etcd_client::KeyValue| {
             decode::<TokenRecord>(record).is_none_or(|token| token.expires <= now.as_secs())
         };

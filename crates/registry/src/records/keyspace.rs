@@ -135,8 +135,7 @@ impl Keyspace {
 
     /// Decodes a record of a known kind. Logs a malformed one and returns `None`.
     pub(crate) fn decode<R: Record>(&self, record: &KeyValue) -> Option<Stored<R>> {
-        let decoded = Stored::decode(record);
-        decoded
+        Stored::decode(record)
             .inspect_err(|error| self.report_malformed(record, error))
             .ok()
     }

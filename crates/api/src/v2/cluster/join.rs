@@ -85,9 +85,8 @@ async fn check(
 ) -> Result<JoinCheck, ApiError> {
     // fails only if the semaphore is closed, which never happens
     let _permit = CHECKS.acquire().await;
-    let hash = secret_hash(&request.secret);
-    let check = cluster.records.check_join(&hash, clock::unix_time(), id);
-    let check = check.await;
+    let (hash, now) = (secret_hash(&request.secret), clock::unix_time());
+    let check = cluster.records.check_join(&hash, now, id).await;
     check.map_err(|error| ApiError::registry("checking a join token", &error))
 }
 

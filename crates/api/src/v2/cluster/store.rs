@@ -82,9 +82,11 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
         }));
     }
     let missing = missing_voters(cluster, &status).await;
-    let members = status.members.values();
-    let voters = members.filter(|member| member.role == StoreRole::Voter);
-    let voters = voters.count();
+    let voters = status
+        .members
+        .values()
+        .filter(|member| member.role == StoreRole::Voter)
+        .count();
     let present = voters - missing.len();
     // a machine that was removed does not vote any more
     if voters > 1 && present > voters / 2 && status.removed_by.is_none() {

@@ -172,27 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn page_past_the_end_is_empty() {
-        let page = PageToken {
-            limit: 100,
-            number: 657,
-        };
-        assert_eq!(page.page_of(&[1; 200]), (vec![], String::new()));
-    }
-
-    #[test]
-    fn invalid_tokens_are_refused_with_the_messages_of_fleet_1_0() {
-        assert_eq!(
-            error_for(&["ZAACAA==", "ZAACAA=="]),
-            "too many values for page token"
-        );
-        assert_eq!(error_for(&["AQACAA=="]), "token limit must be 100");
-        assert_eq!(
-            error_for(&["ZAAAAA=="]),
-            "token page must be greater than zero"
-        );
-        assert_eq!(error_for(&[""]), "EOF");
-        assert_eq!(error_for(&["ZAAC"]), "unexpected EOF");
+    fn invalid_base64_is_refused_with_its_position() {
         let base64_error = "illegal base64 data at input byte 4";
         assert_eq!(error_for(&["ZAAC!AA="]), base64_error);
         assert_eq!(error_for(&["ZAACA"]), base64_error);

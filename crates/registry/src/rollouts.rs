@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcd::{Error, Range, txn_records};
-use etcd_client::{Compare, CompareOp, KeyValue, Txn, TxnOp};
+use etcd_client::{KeyValue, Txn, TxnOp};
 use fleet::rollout::RolloutStep;
 use fleet::{Rollout, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::records::{self, File, Unit};
-use crate::{EventBatch, Leadership, Registry};
+use crate::{EventBatch, Leadership, Registry, compare};
 
 const ADVANCING: &str = "advancing a rollout";
 
@@ -68,7 +68,7 @@ impl Registry {
         writes.push(self.keyspace.put(service, rollout));
         let key = self.keyspace.key::<Rollout>(service);
         let txn = Txn::new()
-            .when([Compare::mod_revision(key, CompareOp::Equal, revision)])
+            .when([compare::written_at(key, revision)])
             .and_then(writes)
             .or_else([self.keyspace.get::<Rollout>(service)]);
         let response = self.etcd.txn("writing a rollout", txn).await?;
@@ -87,7 +87,7 @@ impl Leadership {
     pub async fn advance_rollout(&self, step: &RolloutStep) -> Result<Option<i64>, Error> {
         let keyspace = &self.registry.keyspace;
         let rollout_key = keyspace.key::<Rollout>(&step.service);
-        let is_current = Compare::mod_revision(rollout_key, CompareOp::Equal, step.revision);
+        let is_current = compare::written_at(rollout_key, step.revision);
         let mut comparisons = vec![self.is_leader(), is_current];
         let mut writes = vec![match &step.rollout {
             Some(rollout) => keyspace.put(&step.service, rollout),
@@ -102,7 +102,7 @@ impl Leadership {
                 return Ok(None);
             };
             let key = keyspace.key::<Unit>(unit);
-            comparisons.push(Compare::mod_revision(key, CompareOp::Equal, revision));
+            comparisons.push(compare::written_at(key, revision));
             writes.push(keyspace.put(unit, &Unit::from(&changed)));
         }
         let events = EventBatch::new(&self.registry, &self.machine, step.events.clone());

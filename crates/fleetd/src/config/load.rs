@@ -219,8 +219,7 @@ impl Loader {
 
 /// Returns the option with the most similar name, if that is at most three edits away.
 fn similar_option(name: &str) -> Option<&'static str> {
-    let name = name.as_bytes().to_vec();
-    let edits = |option: &str| strsim::generic_levenshtein(&name, &option.as_bytes().to_vec());
+    let edits = |option| strsim::levenshtein(name, option);
     let (distance, option) = OPTIONS.iter().map(|it| (edits(it.name), it.name)).min()?;
     (distance <= 3).then_some(option)
 }

@@ -3,7 +3,7 @@
 use fleet::{RecordChange, Rollout};
 use unitfile::UnitName;
 
-use super::{DecodeError, Record, Stored};
+use super::{DecodedChange, Record, Stored};
 
 /// Written by the API, and by the leader, which records the progress and the outcome. The leader
 /// deletes it when none of the units exists any more.
@@ -13,10 +13,7 @@ impl Record for Rollout {
     const PREFIX: &'static str = "rollout/";
     type Id = UnitName;
 
-    fn change(
-        service: UnitName,
-        record: Option<Stored<Self>>,
-    ) -> Result<Option<RecordChange>, DecodeError> {
+    fn change(service: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
         let rollout = record.map(Stored::into_rollout);
         Ok(Some(RecordChange::Rollout(service, rollout)))
     }

@@ -71,7 +71,7 @@ async fn calls_and_watches_survive_the_loss_of_one_server() {
         .await
         .unwrap();
 
-    let leader = soon("a leader", leader(&members)).await;
+    let leader = soon("a leader", Box::pin(leader(&members))).await;
     members[leader].kill();
     registry
         .put_units(&[write("b.service", &text, Precondition::Absent)])

@@ -204,17 +204,6 @@ impl CredentialSource for Credentials {
     }
 }
 
-impl CredentialError {
-    /// Whether another attempt may succeed.
-    pub(crate) fn is_unreachable(&self) -> bool {
-        match self {
-            CredentialError::Records(error) => error.is_unreachable(),
-            CredentialError::NoAuthority => true,
-            CredentialError::Cipher(_) => false,
-        }
-    }
-}
-
 /// What the encryption binds a value to, so that values cannot be exchanged in the records.
 fn label(name: &str, version: &str) -> String {
     format!("{name}/{version}")

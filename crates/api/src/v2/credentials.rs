@@ -268,12 +268,15 @@ impl Api {
 }
 
 fn failed(error: CredentialError) -> ApiError {
-    let is_unreachable = error.is_unreachable();
-    let error = anyhow::Error::new(error);
-    tracing::error!("API: accessing a credential failed: {error:#}");
-    if is_unreachable {
-        ApiError::not_connected()
-    } else {
-        ApiError::conflict(format!("{error:#}"))
+    match error {
+        CredentialError::Records(error) if error.is_unreachable() || error.is_out_of_space() => {
+            ApiError::registry("accessing a credential", &error)
+        }
+        CredentialError::NoAuthority => ApiError::not_connected(),
+        other => {
+            let error = anyhow::Error::new(other);
+            tracing::error!("API: accessing a credential failed: {error:#}");
+            ApiError::conflict(format!("{error:#}"))
+        }
     }
 }

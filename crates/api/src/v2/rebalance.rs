@@ -2,27 +2,24 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::Response;
 use fleet::v2::{self, PlannedMove};
-use serde::Deserialize;
 
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
+use crate::request::QueryParameters;
 use crate::worker;
-
-#[derive(Deserialize)]
-pub(crate) struct Parameters {
-    /// Maximum number of moves.
-    max: Option<usize>,
-}
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
-    Query(parameters): Query<Parameters>,
+    query: QueryParameters,
 ) -> Result<Response, ApiError> {
-    let max_moves = parameters.max.unwrap_or(usize::MAX);
+    let max_moves = query.first("max").map_or(Ok(usize::MAX), |max| {
+        max.parse()
+            .map_err(|_| ApiError::bad_request(format!("max must be a number, not {max:?}")))
+    })?;
     let (cluster, context) = api.planner_input().await?;
     let plan = worker::plan(move || scheduler::rebalance(&cluster, max_moves, &context)).await?;
     let moves = plan.moves.into_iter().map(|(unit, from, to)| PlannedMove {

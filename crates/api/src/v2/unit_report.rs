@@ -42,7 +42,7 @@ pub(crate) async fn get(
         // the machine may have a unit of its own with this name
         Ok(not_found(&unit))
     } else if machine == *this_machine {
-        let output = tools.status(&unit, query.first("color").is_some()).await;
+        let output = tools.status(&unit, query.is_on("color")).await;
         output.map(report)
     } else if is_member {
         return Err(ApiError::no_such_machine());

@@ -47,7 +47,7 @@ pub(crate) async fn delete(
         let message = "a machine cannot remove itself: run the command on another member";
         return Err(ApiError::conflict(message));
     }
-    if query.first("force").is_none() {
+    if !query.is_on("force") {
         check_offline(&api, cluster, &id).await?;
     }
     let removed = cluster

@@ -168,11 +168,11 @@ impl Selection {
     ) -> Result<Self, ApiError> {
         let mut units = BTreeSet::new();
         for pattern in &request.units {
-            let before = units.len();
-            units.extend(matching_units(cluster, pattern));
-            if units.len() == before {
+            let matching = matching_units(cluster, pattern);
+            if matching.is_empty() {
                 return Err(ApiError::not_found(&format!("no unit matches {pattern}")));
             }
+            units.extend(matching);
         }
         if units.is_empty() {
             return Err(ApiError::bad_request("units: expected at least one"));
@@ -254,12 +254,12 @@ fn select_machines(
     if ids.is_empty() {
         return Ok(all);
     }
-    let mut selected = BTreeMap::new();
-    for id in ids {
-        let machine = all.remove_entry(id.as_str());
-        selected.extend([machine.ok_or_else(ApiError::no_such_machine)?]);
-    }
-    Ok(selected)
+    ids.iter()
+        .map(|id| match all.get_key_value(id.as_str()) {
+            Some((id, is_online)) => Ok((id.clone(), *is_online)),
+            None => Err(ApiError::no_such_machine()),
+        })
+        .collect()
 }
 
 impl LineSource for Merge {

@@ -353,3 +353,12 @@ async fn units_of_the_machine_are_not_read() {
         assert!(!response.body.contains("_SYSTEMD_UNIT"), "{response:?}");
     }
 }
+
+#[tokio::test]
+async fn units_and_machines_may_be_selected_twice() {
+    let (first, _second) = two_members().await;
+    log(&first.machine, &[1]);
+    let mut twice = request(&["web*", "web.service"]);
+    twice.machines = vec!["m1".to_owned(); 2];
+    assert_eq!(summaries(&read(&first, &twice).await), ["m1 1"]);
+}

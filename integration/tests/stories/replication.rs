@@ -204,6 +204,8 @@ fn a_backup_brings_the_cluster_back_on_a_new_machine() -> Result<()> {
     run_story("backup-s", 1, Backing::EmbeddedStore, |cluster| {
         start_test_unit(cluster, "kept.service")?;
         cluster.fleetctl("cluster user add alice --role viewer --file /root/alice.json")?;
+        let at_once = "seq 8 | xargs -P8 -I{} fleetctl cluster backup /root/{}.backup";
+        cluster.fleetctl_machine()?.read(["sh", "-c", at_once])?;
         cluster.fleetctl("cluster backup /root/fleet.backup")?;
         // as on a machine that was installed again, there are neither records nor certificates
         let machine = cluster.machine("m1")?;

@@ -1,6 +1,6 @@
 //! The embedded store as the cluster API shows and controls it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
@@ -11,9 +11,10 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use members::{StoreControl, StoreMember, StoreStatus};
 use store::{MemberStatus, NewCluster, Role, Store};
+use tempfile::{NamedTempFile, TempPath};
 use tokio::fs::File;
 use tokio::io::{AsyncWriteExt, BufWriter};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +26,8 @@ struct Control {
     dir: PathBuf,
     has_new_records: CancellationToken,
     previous_records: Option<PathBuf>,
+    /// Held while a backup is written: all have the same temporary name.
+    backup_file: Mutex<()>,
 }
 
 impl EmbeddedStore {
@@ -34,6 +37,7 @@ impl EmbeddedStore {
             store: self.store.clone(),
             dir: self.dir.clone(),
             has_new_records: self.has_new_records.clone(),
+            backup_file: Mutex::default(),
             previous_records: self.previous_records.clone(),
         }
     }
@@ -65,6 +69,7 @@ impl StoreControl for Control {
 
     fn backup(&self) -> BoxFuture<'_, anyhow::Result<Body>> {
         Box::pin(async move {
+            let _exclusive = self.backup_file.lock().await;
             let path = self.dir.with_extension("backup");
             self.store.backup(&path).await?;
             let file = File::open(&path).await?;
@@ -80,8 +85,7 @@ impl StoreControl for Control {
 
     fn restore(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
-            let path = self.dir.with_extension("upload");
-            write(backup, &path).await?;
+            let path = receive(backup, self.dir.parent().unwrap_or(&self.dir)).await?;
             let checked = store::check_backup(&path).await;
             checked.map_err(|error| match error {
                 store::Error::Damaged { reason, .. } => {
@@ -91,8 +95,7 @@ impl StoreControl for Control {
             })?;
             // otherwise they would go on with the present records; they join again by themselves
             self.store.remove_others().await?;
-            self.replace(store::restore(&path, &self.dir)).await?;
-            Ok(tokio::fs::remove_file(&path).await?)
+            self.replace(store::restore(&path, &self.dir)).await
         })
     }
 
@@ -126,16 +129,17 @@ impl Control {
     }
 }
 
-async fn write(body: Body, path: &PathBuf) -> anyhow::Result<()> {
-    let mut options = File::options();
-    let options = options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = BufWriter::new(options.open(path).await?);
+/// Writes an upload to a file that only this user can read. The file is removed with its path.
+async fn receive(body: Body, directory: &Path) -> anyhow::Result<TempPath> {
+    let (file, path) = NamedTempFile::with_prefix_in("upload-", directory)?.into_parts();
+    let mut file = BufWriter::new(File::from_std(file));
     let mut parts = body.into_data_stream();
     while let Some(part) = parts.next().await {
         let part = part.context("receiving the backup")?;
         file.write_all(&part).await?;
     }
-    Ok(file.flush().await?)
+    file.flush().await?;
+    Ok(path)
 }
 
 fn describe(member: &MemberStatus) -> StoreMember {

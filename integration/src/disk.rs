@@ -1,6 +1,7 @@
 //! Full, small and read-only disks, simulated by mounts over a directory.
 
 use anyhow::Result;
+use nix::sys::signal::Signal;
 
 use crate::Machine;
 
@@ -51,13 +52,17 @@ impl Machine {
         self.run_with_fleetd_suspended(REPLACE, &[directory, "256k", "full"])
     }
 
-    /// Moves one of fleetd's directories to a disk of the given size.
+    /// Moves one of fleetd's directories to a disk of the given size, and kills fleetd, which has
+    /// files on the old disk open.
     ///
     /// # Errors
     /// As [`fill_disk`](Self::fill_disk).
     pub fn give_small_disk(&self, directory: &str, megabytes: u32) -> Result<()> {
         let size = format!("{megabytes}m");
-        self.run_with_fleetd_suspended(REPLACE, &[directory, &size, "roomy"])
+        // what fleetd wrote after the copy would be lost
+        self.freeze("fleetd")?;
+        self.read(["sh", "-euc", REPLACE, "swap", directory, &size, "roomy"])?;
+        self.signal("fleetd", Signal::SIGKILL).map(drop)
     }
 
     /// Grows a disk that [`give_small_disk`](Self::give_small_disk) has created.

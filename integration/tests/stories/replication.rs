@@ -8,12 +8,12 @@ use nix::sys::signal::Signal;
 
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{
-    RunningUnits, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl, fleet, run_story,
-    running_units, start_jobs, start_test_unit, wait_until_moved,
+    RunningUnits, SLEEP, ensure_failed_with, ensure_undisturbed, fleet, run_story, running_units,
+    start_jobs, start_test_unit, wait_until_moved, write_megabytes,
 };
 
 /// Maximum time for the machines to agree on new voters, or to copy the records.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `fleetctl cluster status` contains a text.
 fn wait_for_status(cluster: &Cluster, text: &str) -> Result<()> {
@@ -159,14 +159,9 @@ fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
         wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
         let full = cluster.machine("m3")?;
         full.give_small_disk("/var/lib/fleet/store", 8)?;
-        // the running fleetd still has the file on the old disk open
-        full.signal("fleetd", Signal::SIGKILL)?;
-        let stuffing = "x".repeat(100_000);
         wait_for("the status to say so", TIMEOUT, || {
             // fails while the leader changes
-            let stuffed: Result<Vec<_>> = (0..10)
-                .map(|_| etcdctl(cluster, &["put", "/stuffing", &stuffing]).map(drop))
-                .collect();
+            let stuffed = write_megabytes(cluster, 2);
             match cluster.fleetctl("cluster status") {
                 Ok(status) if status.contains("No failure tolerated") => Ok(()),
                 other => Err(format!("{other:?} {stuffed:?}")),

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
-use nix::sys::signal::Signal;
 
 use crate::eventually::wait_until_destroyed;
 use crate::support::{
     KEY_PREFIX, SLEEP, TTL, ensure_undisturbed, etcdctl, run_story, running_units, start_jobs,
-    start_test_unit,
+    start_test_unit, write_megabytes,
 };
+
 /// The store stops, and fleetd with it. systemd restarts fleetd until the disk has space again.
 #[test]
 fn fleetd_recovers_when_the_full_disk_of_its_store_has_space_again() -> Result<()> {
@@ -20,8 +20,6 @@ fn fleetd_recovers_when_the_full_disk_of_its_store_has_space_again() -> Result<(
         let machine = cluster.machine("m1")?;
         let first = machine.main_pid("fleet.service")?;
         machine.give_small_disk(STORE, 8)?;
-        // the running fleetd still has the file on the old disk open
-        machine.signal("fleetd", Signal::SIGKILL)?;
         wait_for("another fleetd", Duration::from_secs(20), || {
             let pid = machine.main_pid("fleet.service");
             match pid.map_err(|error| format!("{error:#}"))? {
@@ -31,9 +29,8 @@ fn fleetd_recovers_when_the_full_disk_of_its_store_has_space_again() -> Result<(
         })?;
         cluster.wait_for_members(2)?;
 
-        let stuffing = "x".repeat(100_000);
-        wait_for("fleetd to say so", Duration::from_secs(30), || {
-            let stuffed = etcdctl(cluster, &["put", "/stuffing", &stuffing]).map(drop);
+        wait_for("fleetd to say so", Duration::from_secs(120), || {
+            let stuffed = write_megabytes(cluster, 8);
             let words = [
                 "the embedded store failed",
                 STORE,

@@ -229,3 +229,9 @@ pub(crate) fn active_since(cluster: &Cluster, machine: &str, unit: &str) -> Resu
     let micros: f64 = text.parse().with_context(|| format!("{unit}: {text:?}"))?;
     Ok(micros / 1e6)
 }
+
+/// Makes the store's history grow. Ends with the first write that fails.
+pub(crate) fn write_megabytes(cluster: &Cluster, megabytes: u32) -> Result<()> {
+    let value = "x".repeat(100_000);
+    (0..megabytes * 10).try_for_each(|_| etcdctl(cluster, &["put", "/stuffing", &value]).map(drop))
+}

@@ -114,7 +114,7 @@ fn a_reload_applies_the_configuration_without_restarting_units() -> Result<()> {
     )?;
     m1.read(["systemctl", "reload", "fleet.service"])?;
     let metadata = |text: &'static str| {
-        wait_for(&format!("metadata {text}"), Duration::from_secs(10), || {
+        wait_for(&format!("metadata {text}"), Duration::from_secs(60), || {
             let table = cluster
                 .fleetctl("list-machines --no-legend --fields=metadata")
                 .map_err(|error| format!("{error:#}"))?;

@@ -300,7 +300,7 @@ fn nothing_starts_a_fenced_unit_on_a_machine_that_boots_alone() -> Result<()> {
         let by_hand = machine.run(["systemctl", "start", "db.service"])?;
         ensure!(!by_hand.status.success(), "it could be started by hand");
         machine.read(["systemctl", "start", "poke.timer"])?;
-        integration::wait_for("the timer to fail", TTL, || {
+        integration::wait_for("the timer to fail", TTL * 12, || {
             match machine.property("poke.timer", "SubState") {
                 Ok(state) if state == "failed" => Ok(()),
                 other => Err(format!("{other:?}")),

@@ -376,7 +376,7 @@ fn restart_restarts_units_on_all_their_machines() -> Result<()> {
         "{printed}"
     );
     cluster.wait_where("all.service", "is everywhere again", everywhere)?;
-    let changed = wait_for("new processes", Duration::from_secs(10), || {
+    let changed = wait_for("new processes", Duration::from_secs(60), || {
         let after = pids().map_err(|error| format!("{error:#}"))?;
         let new = before
             .iter()

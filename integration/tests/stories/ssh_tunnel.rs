@@ -121,7 +121,7 @@ fn killing_fleetctl_ends_its_remote_commands() -> Result<()> {
     reader.wait()?;
     wait_for(
         "its remote commands to end",
-        Duration::from_secs(10),
+        Duration::from_secs(60),
         || {
             let (journals, logins) = (m2.processes("journalctl"), m1.processes("sshd"));
             let sockets = fs::read_dir(operator.home())

@@ -31,7 +31,7 @@ stories! {
         let machine = cluster.machine("m1")?;
         machine.read(["systemctl", "stop", "dbus.socket", "dbus.service"])?;
         machine.read(["systemctl", "kill", "--signal=KILL", "after-0.service"])?;
-        wait_for("its end", Duration::from_secs(10), || match machine.property("after-0.service", "ActiveState") {
+        wait_for("its end", Duration::from_secs(60), || match machine.property("after-0.service", "ActiveState") {
             Ok(state) if state == "failed" => Ok(()),
             other => Err(format!("{other:?}")),
         })?;

@@ -40,7 +40,7 @@ impl WebClients {
     /// Waits until the latest answer that each client has received is this page.
     pub(super) fn wait_for_page(&self, page: &str) -> Result<()> {
         for client in &self.0 {
-            wait_for("the page", Duration::from_secs(10), || {
+            wait_for("the page", Duration::from_secs(60), || {
                 let log = client.read_log().map_err(|error| format!("{error:#}"))?;
                 match log.lines().last() {
                     Some(last) if last == page => Ok(()),

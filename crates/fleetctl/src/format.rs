@@ -1,6 +1,7 @@
 //! How machines and lists of names are written in messages and tables.
 
 use std::collections::HashMap;
+use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 pub(crate) use fleet::text::{duration, names, unit_count};
@@ -12,9 +13,12 @@ use crate::escape;
 /// The names of machines by ID. People read them instead of IDs.
 static MACHINE_NAMES: OnceLock<HashMap<String, String>> = OnceLock::new();
 
-/// Shows machines by their names from now on, apart from names that several machines have. Only
-/// for a terminal: scripts depend on the IDs.
+/// Shows machines by their names from now on, apart from names that several machines have. Changes
+/// nothing unless stdout is a terminal: scripts depend on the IDs.
 pub(crate) fn use_machine_names(machines: Vec<MachineSummary>) {
+    if !std::io::stdout().is_terminal() {
+        return;
+    }
     let mut counts: HashMap<String, usize> = HashMap::new();
     for machine in &machines {
         *counts.entry(machine.hostname.clone()).or_default() += 1;

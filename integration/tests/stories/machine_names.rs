@@ -29,6 +29,8 @@ fn machines_are_known_by_their_names_even_without_power() -> Result<()> {
         ensure!(has(&machines, "m2 ", " cordoned"), "{machines}");
         let in_pipe = cluster.fleetctl("list-machines --no-legend --fields=machine")?;
         ensure!(!in_pipe.contains('m'), "not only IDs: {in_pipe}");
+        let in_pipe = cluster.fleetctl("cluster status")?;
+        ensure!(!in_pipe.contains("m2"), "not only IDs: {in_pipe}");
 
         cluster.machine("m3")?.kill()?;
         wait_for("the loss of m3", TIMEOUT, || {

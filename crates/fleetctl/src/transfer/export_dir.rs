@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
+use tempfile::{NamedTempFile, TempPath};
 use unitfile::{UnitFile, UnitName};
 
 use super::{ImportCandidate, TransferredUnit};
@@ -15,6 +16,8 @@ use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 /// Name of the manifest. It is not a valid unit name.
 const MANIFEST: &str = "fleet-export.json";
+/// Prefix of the files that an export has written and not renamed yet.
+const STAGED_PREFIX: &str = ".fleet-export-";
 /// Version of the manifest format.
 const VERSION: u32 = 1;
 
@@ -39,29 +42,33 @@ struct ManifestEntry {
 
 /// Writes units to a directory, and deletes the files of an earlier export that are not among them.
 ///
-/// The manifest is written last: an interrupted export has none.
+/// All files are written before the first one is replaced, so a full disk leaves the earlier export
+/// unchanged. The manifest is replaced last, and never names a missing file.
 ///
 /// # Errors
 /// If the directory has other files, or cannot be written.
 pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
-    let previous = previous_export(directory)?;
-    let manifest_path = directory.join(MANIFEST);
-    if previous.is_some() {
-        remove(&manifest_path)?;
-    }
-    let mut names = BTreeSet::new();
-    for unit in units {
-        write_atomically(&directory.join(unit.name.as_str()), &unit.file.to_string())?;
-        names.insert(unit.name.as_str());
-    }
+    let previous = read_manifest(directory)?;
+    let files = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
+    // left by an export that was killed
+    let abandoned: Vec<&PathBuf> = files.iter().filter(|path| is_staged(path)).collect();
+    ensure!(
+        previous.is_some() || files.is_empty() || !abandoned.is_empty(),
+        "{directory:?} is not empty and does not contain an export; use a new directory"
+    );
+    let texts = units
+        .iter()
+        .map(|unit| (unit.name.as_str(), unit.file.to_string()));
+    replace_files(directory, texts.chain([(MANIFEST, format_manifest(units))]))?;
+    let names: BTreeSet<&str> = units.iter().map(|unit| unit.name.as_str()).collect();
     for entry in previous.into_iter().flat_map(|manifest| manifest.units) {
         // an invalid name was never written, and might be a path outside the directory
         if !names.contains(entry.name.as_str()) && UnitName::parse(&entry.name).is_ok() {
             remove(&directory.join(entry.name))?;
         }
     }
-    write_atomically(&manifest_path, &format_manifest(units))
+    abandoned.into_iter().try_for_each(|path| remove(path))
 }
 
 /// Reads the units of an export.
@@ -108,16 +115,15 @@ fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit,
     })
 }
 
-/// The manifest of the export that the directory contains. `None` if the directory is empty.
-fn previous_export(directory: &Path) -> Result<Option<Manifest>> {
-    let manifest = read_manifest(directory)?;
-    let mut files =
-        fs::read_dir(directory).with_context(|| format!("cannot read {directory:?}"))?;
-    ensure!(
-        manifest.is_some() || files.next().is_none(),
-        "{directory:?} is not empty and does not contain an export; use a new directory"
-    );
-    Ok(manifest)
+fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect()
+}
+
+fn is_staged(path: &Path) -> bool {
+    path.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with(STAGED_PREFIX))
 }
 
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>> {
@@ -151,19 +157,31 @@ fn format_manifest(units: &[TransferredUnit]) -> String {
     serde_json::to_string_pretty(&manifest).unwrap_or_default() + "\n"
 }
 
-fn write_atomically(path: &Path, text: &str) -> Result<()> {
-    let failed = || format!("cannot write {path:?}");
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(directory).with_context(failed)?;
-    file.write_all(text.as_bytes()).with_context(failed)?;
-    let world_readable = fs::Permissions::from_mode(0o644);
-    file.as_file()
-        .set_permissions(world_readable)
-        .with_context(failed)?;
-    match file.persist(path) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(error.error).with_context(failed),
+/// Writes all texts to temporary files, then gives the files their names, in this order.
+fn replace_files<'a>(
+    directory: &Path,
+    texts: impl Iterator<Item = (&'a str, String)>,
+) -> Result<()> {
+    let mut staged = Vec::new();
+    for (name, text) in texts {
+        let path = directory.join(name);
+        let file = stage(directory, &text).with_context(|| format!("cannot write {path:?}"))?;
+        staged.push((file, path));
     }
+    for (file, path) in staged {
+        file.persist(&path)
+            .map_err(|error| error.error)
+            .with_context(|| format!("cannot write {path:?}"))?;
+    }
+    Ok(())
+}
+
+fn stage(directory: &Path, text: &str) -> io::Result<TempPath> {
+    let (mut file, path) = NamedTempFile::with_prefix_in(STAGED_PREFIX, directory)?.into_parts();
+    file.write_all(text.as_bytes())?;
+    let world_readable = fs::Permissions::from_mode(0o644);
+    file.set_permissions(world_readable)?;
+    Ok(path)
 }
 
 fn remove(path: &Path) -> Result<()> {

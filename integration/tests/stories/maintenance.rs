@@ -89,7 +89,8 @@ stories! {
         ensure!(running_units(cluster)? == before, "without --apply no unit moves");
         let applied = cluster.fleetctl("rebalance --max-moves 1 --apply")?;
         ensure!(applied.matches(" launched on ").count() == 1, "{applied}");
-        cluster.fleetctl("rebalance --apply")?;
+        let plan: serde_json::Value = serde_json::from_str(&cluster.fleetctl("rebalance --apply -o json 2>/dev/null")?)?;
+        ensure!(plan["moves"].as_array().map(Vec::len) == Some(2), "{plan}");
         let after = running_units(cluster)?;
         let moved: Vec<&String> = after.keys().filter(|unit| after[*unit].0 == "m2").collect();
         ensure!(moved.len() == 3 && after["db.service"] == before["db.service"], "{after:?}");

@@ -49,13 +49,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         request_move(client, &unit, &machine.id).await?;
         output::print(&format!("Triggered unit {unit} move"));
     } else {
-        move_and_wait(client, &unit, &machine.id).await?;
+        output::print(&move_and_wait(client, &unit, &machine.id).await?);
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Moves a unit, and waits until it has reached its desired state on the new machine. Only waits if
-/// the unit is there already: it may have followed another unit.
+/// the unit is there already: it may have followed another unit. Returns the message for the user.
 ///
 /// # Errors
 /// If the unit fails or does not get to the machine, or a request fails.
@@ -63,7 +63,7 @@ pub(super) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     let mut moving = MovingUnit::watch(client, unit).await?;
     let previous_machine = moving.status.machine_id.clone();
     let mut is_reassigned = previous_machine == machine_id;
@@ -83,10 +83,7 @@ pub(super) async fn move_and_wait(
                     "Unit {unit} failed after the move: {problem}{}",
                     still_running_note(status)
                 ),
-                Some(_) => {
-                    output::print(&success_message(status));
-                    return Ok(());
-                }
+                Some(_) => return Ok(success_message(status)),
                 None => {}
             }
         } else if is_reassigned || status.machine_id != previous_machine {

@@ -46,7 +46,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     if options.apply {
         for planned in &plan.moves {
-            move_and_wait(client, &planned.unit, &planned.to).await?;
+            let message = move_and_wait(client, &planned.unit, &planned.to).await?;
+            match options.output {
+                OutputFormat::Json => output::eprint(&message),
+                OutputFormat::Text => output::print(&message),
+            }
         }
     }
     Ok(ExitCode::SUCCESS)

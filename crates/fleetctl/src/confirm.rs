@@ -6,11 +6,11 @@ use anyhow::{Context, ensure};
 
 use crate::output;
 
-/// Asks a question on the terminal. Returns whether the answer is yes.
+/// Asks a question on the terminal.
 ///
 /// # Errors
-/// If stdin is not a terminal.
-pub(crate) fn ask(question: &str) -> anyhow::Result<bool> {
+/// If stdin is not a terminal, or the answer is not yes.
+pub(crate) fn ask(question: &str) -> anyhow::Result<()> {
     let stdin = std::io::stdin();
     ensure!(
         stdin.is_terminal(),
@@ -21,7 +21,8 @@ pub(crate) fn ask(question: &str) -> anyhow::Result<bool> {
     stdin
         .read_line(&mut answer)
         .context("cannot read the answer")?;
-    Ok(is_yes(&answer))
+    ensure!(is_yes(&answer), "Cancelled; the cluster is unchanged");
+    Ok(())
 }
 
 /// Whether the answer is yes.

@@ -48,8 +48,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let id = format::machine_id(&status.machine_id, false);
     let question =
         format!("Continue with machine {id}'s copy of the cluster's store as a new cluster?");
-    if !options.yes && !confirm::ask(&question)? {
-        return Ok(());
+    if !options.yes {
+        confirm::ask(&question)?;
     }
     let recovered = client.recover().await;
     recovered.context("Unable to recover the cluster")?;

@@ -30,8 +30,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let backup = std::fs::read(&options.file).with_context(|| format!("cannot read {path}"))?;
     let question = format!("Replace the cluster's store with {path}?");
     output::eprint("Users and machines that were removed after the backup return with it.");
-    if !options.yes && !confirm::ask(&question)? {
-        return Ok(());
+    if !options.yes {
+        confirm::ask(&question)?;
     }
     let response = client.restore(backup).await;
     response.context("Unable to restore the backup")?;

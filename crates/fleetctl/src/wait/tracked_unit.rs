@@ -27,10 +27,8 @@ pub(crate) struct TrackedUnit {
     hash: Option<String>,
     /// How long the unit must be active without a crash; zero if the end of its start counts.
     pub(crate) settle_time: Duration,
-    /// Whether the request changes the unit file or the desired state.
+    /// Whether the request changes the unit file or the desired state, or starts the unit again.
     is_change: bool,
-    /// Whether the request starts a unit again that is down although it is launched.
-    starts_again: bool,
     /// What machines reported before the request.
     states_before: Vec<MachineUnitState>,
     /// Whether the cluster's records have shown the request.
@@ -62,7 +60,6 @@ impl TrackedUnit {
     #[must_use]
     pub(crate) fn starting_again(mut self) -> Self {
         self.is_change = true;
-        self.starts_again = true;
         self
     }
 
@@ -74,7 +71,6 @@ impl TrackedUnit {
             goal,
             settle_time: Duration::ZERO,
             is_change: hash.is_some() || before.desired_state != goal.desired_state().as_str(),
-            starts_again: false,
             hash,
             states_before: before.states.clone(),
             confirmed: !matches!(phase, Phase::Superseded(_)),
@@ -152,10 +148,11 @@ impl TrackedUnit {
         self.phase_since.elapsed() < CONFIRMATION_LIMIT
     }
 
-    /// Whether the machine has not reported yet what has become of another start.
+    /// Whether the machine has not reported yet what has become of the requested start.
     fn is_outdated(&self) -> bool {
         let is_unchanged = !self.acted && self.status.states == self.states_before;
-        self.starts_again && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
+        let is_start = self.is_change && self.goal == Goal::Started;
+        is_start && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
     }
 
     /// A service that must settle must not exit, unless it is a job.
@@ -312,6 +309,17 @@ mod tests {
             let mut launched_already = start(&status("launched", state_before()));
             assert!(outcome_of(&mut launched_already, state_before()).is_some());
         }
+    }
+
+    #[test]
+    fn an_earlier_failure_does_not_count_while_the_leader_is_slow() {
+        let failed = || state("launched", "failed", false);
+        let mut unit = start(&status("loaded", failed()));
+        unit.update(status("launched", failed()));
+        unit.phase_since -= 2 * SETTLE_TIME;
+        assert_eq!(unit.outcome(false), None);
+        unit.phase_since -= CONFIRMATION_LIMIT;
+        assert!(matches!(unit.outcome(false), Some(Err(_))));
     }
 
     #[test]

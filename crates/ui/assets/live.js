@@ -40,6 +40,15 @@ function patch(old, fresh) {
   olds.slice(freshes.length).forEach((node) => node.remove());
 }
 
+// A new row shifts the links below it to other nodes. The focus follows its link.
+function patchView(fresh) {
+  const { href, textContent } = document.activeElement;
+  const isSame = (link) => link.href === href && link.textContent === textContent;
+  patch(main, fresh);
+  if (!href || isSame(document.activeElement)) return;
+  [...document.links].find(isSame)?.focus({ preventScroll: true });
+}
+
 let journal;
 
 // Follows the journal of the view while the tab is visible: browsers allow only six connections.
@@ -79,7 +88,7 @@ async function update() {
   address.searchParams.set("update", "true");
   const fresh = localize(parse(await load(address, "text/html")));
   document.title = fresh.title;
-  patch(main, fresh.querySelector("main"));
+  patchView(fresh.querySelector("main"));
 }
 
 async function followCluster() {

@@ -83,6 +83,17 @@ fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
             .contains("exec sleep infinity")
     );
 
+    // the focus stays on its link when a row appears above it
+    browser.open("/units")?;
+    browser.focus("web@1.service")?;
+    cluster.write_unit("api.service", SLEEP)?;
+    cluster.fleetctl("start api")?;
+    browser.sees("td", "api.service")?;
+    let focused = browser.evaluate("document.activeElement.innerText")?;
+    ensure!(focused == "web@1.service", "the focus is on {focused}");
+    cluster.fleetctl("destroy api")?;
+    browser.activate("Overview")?;
+
     // the first address in the user's file is that of m1
     cluster.machine("m1")?.kill()?;
     browser.sees("#problems", "lost m1")?;

@@ -132,13 +132,17 @@ impl Browser {
         })
     }
 
+    /// Moves the focus to the first link or button with this text.
+    pub(super) fn focus(&self, text: &str) -> Result<()> {
+        let all = "[...document.querySelectorAll('a, button')]";
+        let focus = format!("{all}.find(it => it.innerText === {text:?}).focus()");
+        wait_for(text, TIMEOUT, || self.evaluate(&focus).map(drop))
+    }
+
     /// Follows the first link or button with this text, by keyboard, and waits for the next view.
     pub(super) fn activate(&self, text: &str) -> Result<()> {
-        let all = "[...document.querySelectorAll('a, button')]";
-        let focus = format!(
-            "{all}.find(it => it.innerText === {text:?}).focus(), document.isPrevious = true"
-        );
-        wait_for(text, TIMEOUT, || self.evaluate(&focus))?;
+        self.focus(text)?;
+        self.evaluate("document.isPrevious = true")?;
         let value = fantoccini::key::Key::Enter.into();
         let keys = KeyActions::new("keyboard".to_owned())
             .then(KeyAction::Down { value })

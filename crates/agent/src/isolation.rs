@@ -37,7 +37,7 @@ impl<S: Systemd> Agent<S> {
         let units: Vec<UnitName> = batch.starts.keys().cloned().collect();
         tracing::warn!(
             ?units,
-            "cannot reach the records: starting the units that can run on no other machine"
+            "cannot reach the cluster's store: starting the units that can run on no other machine"
         );
         let mut prepared = Box::pin(batch.apply(self)).await;
         for unit in units {

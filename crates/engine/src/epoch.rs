@@ -46,7 +46,7 @@ pub(crate) async fn begin(
     tracing::warn!(
         epoch,
         ?settle_time,
-        "records were lost or rolled back; units keep running while machines report them"
+        "the cluster's store was lost or rolled back; units keep running while machines report them"
     );
     let noticed_at = mirror.cluster().revision;
     let settled = Instant::now() + settle_time;
@@ -81,7 +81,7 @@ async fn cancel_rollouts(
         if rollout.is_active() && rollout.revision <= noticed_at {
             let deletion = RolloutStep::deletion(service, rollout.revision);
             leadership.advance_rollout(&deletion).await?;
-            tracing::warn!(%service, "cancelled a rollout of the restored records");
+            tracing::warn!(%service, "cancelled a rollout of the restored store");
         }
     }
     Ok(())

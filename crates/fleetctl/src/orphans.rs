@@ -23,8 +23,8 @@ pub(crate) fn describe(orphans: &[Orphan]) -> Option<String> {
         .map(|(unit, machines)| format!("{unit} on {}", machines.join(", ")))
         .collect();
     Some(format!(
-        "Orphaned units are on machines although the cluster's records do not have them: {}.\n\
-         \"fleetctl import --from-machines\" writes them back to the records, \
+        "Orphaned units are on machines although the cluster's store does not have them: {}.\n\
+         \"fleetctl import --from-machines\" writes them back to the store, \
          \"fleetctl destroy\" stops and removes them.",
         units.join("; ")
     ))

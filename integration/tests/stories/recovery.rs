@@ -115,7 +115,7 @@ fn machines_whose_power_returns_join_the_recovered_cluster() -> Result<()> {
         cluster.wait_for_members(3)?;
         wait_for_status(
             cluster.machine("m2")?,
-            "Its previous records are in /var/lib/fleet/store.old-1",
+            "Its previous store is in /var/lib/fleet/store.old-1",
         )?;
         wait_for_status(survivor, "Any 1 of 3 machines may fail")?;
         ensure_each_runs_once(cluster)?;

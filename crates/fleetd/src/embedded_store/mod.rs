@@ -57,7 +57,7 @@ pub enum StoreError {
     NewRecords,
     /// The other members have continued as a new cluster.
     #[error(
-        "the cluster continues without the records of this machine: joining the member at {0} again, units \
+        "the cluster continues without this machine's store: joining the member at {0} again, units \
          keep running"
     )]
     LeftBehind(String),

@@ -227,7 +227,7 @@ impl<'a> Update<'a> {
         Some(RolloutFailure {
             unit: id.unit.clone(),
             machine: None,
-            reason: "the new unit file is missing in the records".to_owned(),
+            reason: "the new unit file is missing in the cluster's store".to_owned(),
         })
     }
 

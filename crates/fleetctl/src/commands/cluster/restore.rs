@@ -36,6 +36,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let response = client.restore(backup).await;
     response.context("Unable to restore the backup")?;
     new_records::wait(client).await?;
-    output::print(&format!("Records restored from {path}"));
+    output::print(&format!("Store restored from {path}"));
     Ok(())
 }

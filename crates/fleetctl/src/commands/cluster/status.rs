@@ -78,7 +78,7 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
     }
     if !status.previous_records.is_empty() {
         text.push_str(&format!(
-            "\nThe cluster had continued without this machine, which has joined again. Its previous records are \
+            "\nThe cluster had continued without this machine, which has joined again. Its previous store is \
              in {}.\n",
             status.previous_records
         ));

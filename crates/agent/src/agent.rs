@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use fleet::UnitState;
@@ -14,9 +13,11 @@ use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
+use crate::counters::Counters;
 use crate::credentials::CredentialSource;
 use crate::failure::with_causes;
 use crate::fence::Fence;
+use crate::jobs::Jobs;
 use crate::liveness::Liveness;
 use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;
@@ -47,19 +48,6 @@ pub struct Agent<S> {
     pub(crate) addresses: Arc<Addresses<S>>,
     pub(crate) counters: Counters,
     pub(crate) liveness: Liveness,
-}
-
-/// What an agent has done since it was created.
-#[derive(Debug, Default)]
-pub struct Counters {
-    /// Start jobs.
-    pub starts: AtomicU64,
-    /// Stop jobs.
-    pub stops: AtomicU64,
-    /// daemon-reloads.
-    pub reloads: AtomicU64,
-    /// Failed operations on units.
-    pub failures: AtomicU64,
 }
 
 /// Why an agent cannot start.
@@ -162,6 +150,27 @@ impl<S: Systemd> Agent<S> {
     /// Returns the agent's systemd.
     pub fn systemd(&self) -> &S {
         &self.systemd
+    }
+
+    /// Whether the cluster's records answer.
+    pub async fn reaches_records(&self) -> bool {
+        self.registry.ping().await.is_ok()
+    }
+
+    /// Whether fenced units may be running that this agent or an earlier one has started.
+    pub fn may_run_fenced(&self) -> bool {
+        let files = self.files.scan().unwrap_or_default();
+        let mut launched = files.iter().filter(|(_, file)| file.phase.is_launched());
+        self.fence.has_claims() || launched.any(|(name, _)| self.files.fenced_file(name).is_some())
+    }
+
+    pub(crate) fn jobs(&self) -> Jobs<'_, S> {
+        Jobs {
+            systemd: &self.systemd,
+            files: &self.files,
+            runs: &self.runs,
+            counters: &self.counters,
+        }
     }
 
     /// Returns the status of units. Waits until systemd answers, and omits units that it refuses to

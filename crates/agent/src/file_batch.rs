@@ -18,6 +18,7 @@ use crate::agent::Agent;
 use crate::failure::Failure;
 use crate::runs::{Resumed, resume};
 use crate::start_gate::StartGate;
+use write::FileWriter;
 
 /// Unit files to remove and to write, and the units to start afterwards.
 #[derive(Debug, Default)]
@@ -66,25 +67,39 @@ impl FileBatch {
     }
 
     /// Puts all files in place and prepares the starts. A failure affects only its own unit.
-    pub(crate) async fn apply<S: Systemd>(mut self, agent: &Arc<Agent<S>>) -> PreparedBatch {
+    pub(crate) async fn apply<S: Systemd>(mut self, agent: &Agent<S>) -> PreparedBatch {
+        let Agent {
+            files,
+            registry,
+            fence,
+            ..
+        } = agent;
+        let systemd = agent.systemd();
         // an operator may have deleted the file of a unit to start
         for (name, assignment) in &self.starts {
-            if !agent.files.path(name).exists() {
+            if !files.path(name).exists() {
                 self.writes.insert(name.clone(), assignment.hash);
             }
         }
-        let mut changes = remove::remove_files(agent, self.removals).await;
-        changes.extend(write::write_files(agent, &self.writes, &self.known_files).await);
-        let new_links = install::create_links(agent, &mut changes).await;
+        let mut changes = remove::remove_files(systemd, files, &agent.runs, self.removals).await;
+        let writer = FileWriter {
+            files,
+            registry,
+            own_units: &agent.own_units,
+            credentials: agent.credentials.as_deref(),
+        };
+        changes.extend(writer.write(&self.writes, &self.known_files).await);
+        let new_links =
+            install::create_links(systemd, files, agent.in_unit_path, &mut changes).await;
 
         let requirements: BTreeMap<UnitName, Requirements> = self
             .starts
             .keys()
-            .map(|name| (name.clone(), agent.files.requirements(name)))
+            .map(|name| (name.clone(), files.requirements(name)))
             .collect();
         let mut start_blockers = self
             .start_gate
-            .blockers(&agent.files, &agent.registry, &requirements)
+            .blockers(files, registry, &requirements)
             .await;
         let mut claimed_units = Vec::new();
         for (name, assignment) in &self.starts {
@@ -93,16 +108,23 @@ impl FileBatch {
             if !is_ready || !requirements[name].fence {
                 continue;
             }
-            match agent.fence.claim_before_start(name, assignment).await {
+            match fence.claim_before_start(name, assignment).await {
                 Ok(true) => claimed_units.push(name.clone()),
                 Ok(false) => {}
                 Err(failure) => drop(start_blockers.insert(name.clone(), failure)),
             }
         }
 
-        let must_reload = (!claimed_units.is_empty() && agent.fence.needs_reload())
+        let must_reload = (!claimed_units.is_empty() && fence.needs_reload())
             || changes.values().any(must_reload);
-        let reloaded = reload::reload_if_needed(agent, &mut changes, &new_links, must_reload);
+        let reloaded = reload::reload_if_needed(
+            systemd,
+            fence,
+            &agent.counters,
+            &mut changes,
+            &new_links,
+            must_reload,
+        );
         if let Err(failure) = reloaded.await {
             // without the reload, systemd would not stop these units with the lease
             start_blockers.extend(
@@ -121,15 +143,15 @@ impl FileBatch {
         self.starts.retain(|name, _| {
             is_member && changes[name].is_ok() && !start_blockers.contains_key(name)
         });
-        let Agent {
+        let stamps = systemd.timer_stamps();
+        let Resumed { finished, blocked } = Box::pin(resume(
+            &self.starts,
             files,
             registry,
-            run_writer,
-            ..
-        } = &**agent;
-        let stamps = agent.systemd.timer_stamps();
-        let Resumed { finished, blocked } =
-            Box::pin(resume(&self.starts, files, registry, stamps, run_writer)).await;
+            stamps,
+            &agent.run_writer,
+        ))
+        .await;
         start_blockers.extend(blocked);
         PreparedBatch {
             changes,

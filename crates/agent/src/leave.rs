@@ -1,23 +1,24 @@
 //! Stops all units of a machine that leaves the cluster.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::handover::HandoverState;
 use fleet::{ActiveState, MachineId};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use registry::Registry;
 use systemd::{Status, Systemd};
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::time::{Instant, sleep, timeout};
 use unitfile::UnitName;
 
-use crate::agent::{Agent, AgentError};
+use crate::addresses::Addresses;
 use crate::failure::Failure;
-use crate::file_batch::{FileBatch, FileChange};
+use crate::fence::Fence;
 use crate::handover::{CHECK_INTERVAL, handover_states, is_leader_unaware};
-use crate::jobs;
+use crate::jobs::Jobs;
+use crate::runs::RunWriter;
 
 /// Time for releasing the claim on a fenced unit that is down. If it is not released, it ends some
 /// time after the lease.
@@ -63,32 +64,26 @@ impl LeaveLimits {
 
 type StopResult = (UnitName, Result<Status, Failure>);
 
-impl<S: Systemd> Agent<S> {
-    /// Stops all units within `limits`, and removes their files. Call this after [`Agent::run`] has
-    /// ended.
-    ///
-    /// Running jobs may end, and units with `MoveOrder=start-first` run on until another machine has
-    /// started them. The latter needs the id of this machine; it is none if the machine is not a member
-    /// of the cluster. `on_stopped` is called for each unit as soon as it is down.
-    ///
-    /// Returns the units that did not stop in time. Their files stay, and the next agent deals with
-    /// them.
-    ///
-    /// # Errors
-    /// The notes about unit files cannot be read.
-    pub async fn leave(
-        self: &Arc<Self>,
+/// The parts of an agent that stop its units and release what they hold.
+pub(crate) struct Departure<'a, S> {
+    pub(crate) jobs: Jobs<'a, S>,
+    pub(crate) registry: &'a Registry,
+    pub(crate) fence: &'a Fence<S>,
+    pub(crate) addresses: &'a Addresses<S>,
+    pub(crate) run_writer: &'a RunWriter,
+}
+
+impl<S: Systemd> Departure<'_, S> {
+    /// Stops units within `limits`, and calls `on_stopped` for each as soon as it is down.
+    pub(crate) async fn stop(
+        &self,
         machine: Option<&MachineId>,
+        units: BTreeSet<UnitName>,
         limits: LeaveLimits,
         mut on_stopped: impl FnMut(&UnitName),
-    ) -> Result<BTreeSet<UnitName>, AgentError> {
-        let files = self.files.scan()?.into_keys();
-        // the files of templates are removed with those of the units
-        let (templates, units): (BTreeSet<UnitName>, BTreeSet<UnitName>) =
-            files.partition(UnitName::is_template);
-        let mut stopped = Vec::from_iter(templates);
+    ) {
         let (results, mut stop_results) = mpsc::unbounded_channel();
-        let (mut jobs, others) = self.split_running_jobs(units.clone()).await;
+        let (mut jobs, others) = self.split_running_jobs(units).await;
         for (_, wait) in &mut jobs {
             *wait = limits.jobs.min(*wait);
         }
@@ -115,7 +110,6 @@ impl<S: Systemd> Agent<S> {
                             records_as = matches!(flushed, Ok(Ok(()))).then_some(machine);
                         }
                         on_stopped(&name);
-                        stopped.push(name.clone());
                         releases.push(async move {
                             let releases = async {
                                 tokio::join!(
@@ -142,24 +136,9 @@ impl<S: Systemd> Agent<S> {
             tracing::warn!(timeout = ?stop_timeout, "some units did not stop in time");
         }
         if let Some(machine) = records_as {
-            let flush = self.run_writer.flush_with_lines(machine, self.systemd());
+            let flush = self.run_writer.flush_with_lines(machine, self.jobs.systemd);
             let _ = timeout(RECORD_TIMEOUT, Box::pin(flush)).await;
         }
-        let batch = FileBatch {
-            removals: stopped,
-            ..FileBatch::default()
-        };
-        let changes = Box::pin(batch.apply(self)).await.changes;
-        let is_removed =
-            |name: &UnitName| matches!(changes.get(name), Some(Ok(FileChange::Removed)));
-        Ok(units.into_iter().filter(|name| !is_removed(name)).collect())
-    }
-
-    /// Whether fenced units may be running that this agent or an earlier one has started.
-    pub fn may_run_fenced(&self) -> bool {
-        let files = self.files.scan().unwrap_or_default();
-        let mut launched = files.iter().filter(|(_, file)| file.phase.is_launched());
-        self.fence.has_claims() || launched.any(|(name, _)| self.files.fenced_file(name).is_some())
     }
 
     async fn stop_all(
@@ -172,11 +151,16 @@ impl<S: Systemd> Agent<S> {
     ) {
         let start_first: Vec<UnitName> = units
             .iter()
-            .filter(|name| machine.is_some() && self.files.requirements(name).start_first)
+            .filter(|name| machine.is_some() && self.jobs.files.requirements(name).start_first)
             .cloned()
             .collect();
         // units that are down, or whose status is unknown, need no handover
-        let status = self.systemd.status(&start_first).await.unwrap_or_default();
+        let status = self
+            .jobs
+            .systemd
+            .status(&start_first)
+            .await
+            .unwrap_or_default();
         let needs_handover = |name: &UnitName| status.get(name).is_some_and(Status::is_up);
         let (handed_over, others): (BTreeSet<UnitName>, BTreeSet<UnitName>) =
             units.into_iter().partition(needs_handover);
@@ -200,7 +184,7 @@ impl<S: Systemd> Agent<S> {
         mut units: BTreeSet<UnitName>,
     ) -> (Vec<(UnitName, Duration)>, BTreeSet<UnitName>) {
         let jobs = units.iter().filter_map(|name| {
-            let wait = self.files.job_wait(name)?;
+            let wait = self.jobs.files.job_wait(name)?;
             Some((name.clone(), wait))
         });
         let mut jobs: Vec<(UnitName, Duration)> = jobs.collect();
@@ -213,7 +197,7 @@ impl<S: Systemd> Agent<S> {
 
     /// Returns which of these jobs are running.
     async fn running_jobs(&self, names: &[UnitName]) -> BTreeSet<UnitName> {
-        let status = self.systemd.status(names).await.unwrap_or_default();
+        let status = self.jobs.systemd.status(names).await.unwrap_or_default();
         let running = status
             .into_iter()
             .filter(|(_, status)| status.active_state() == ActiveState::Activating);
@@ -237,7 +221,9 @@ impl<S: Systemd> Agent<S> {
 
     async fn stop_units(&self, units: BTreeSet<UnitName>, results: UnboundedSender<StopResult>) {
         let report = |name, result| drop(results.send((name, result)));
-        jobs::stop_units(self, units.into_iter().collect(), report).await;
+        self.jobs
+            .stop_units(units.into_iter().collect(), report)
+            .await;
     }
 
     /// Stops each unit when another machine has started it, and all that are left after
@@ -257,10 +243,10 @@ impl<S: Systemd> Agent<S> {
             let units: Vec<UnitName> = waiting.iter().cloned().collect();
             let check = async {
                 sleep(CHECK_INTERVAL).await;
-                let status = self.systemd.status(&units).await.unwrap_or_default();
-                let states = handover_states(&self.registry, machine, units.clone());
+                let status = self.jobs.systemd.status(&units).await.unwrap_or_default();
+                let states = handover_states(self.registry, machine, units.clone());
                 let answers =
-                    async { tokio::join!(states, is_leader_unaware(&self.registry, machine)) };
+                    async { tokio::join!(states, is_leader_unaware(self.registry, machine)) };
                 let answers = timeout(HANDOVER_CHECK_TIMEOUT, answers).await;
                 (answers.unwrap_or_default(), status)
             };

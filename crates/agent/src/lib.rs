@@ -6,8 +6,8 @@
 //! touch those that run as they should. [`Agent::leave`] stops all units when the machine leaves
 //! the cluster.
 //!
-//! [`Agent`] holds the parts. Only its entry points (`run`, `leave`, `isolation`), the reconciler and
-//! the steps see it; every other module gets the parts that it needs.
+//! [`Agent`] holds the parts. Only its entry points (`run`), the reconciler and `FileBatch::apply`
+//! see it; every other module gets the parts that it needs.
 //!
 //! | module | |
 //! |---|---|
@@ -25,10 +25,12 @@
 //! | `liveness` | whether the reconciler still works, for systemd's watchdog |
 //! | `credentials` | the values that units read at their start |
 //! | `last_schedule`, `isolation` | units that start although the cluster is out of reach |
+//! | `leave` | the order in which units stop when the machine leaves |
 //! | `publisher` | unit states and events on their way to etcd |
 
 mod addresses;
 mod agent;
+mod counters;
 mod credentials;
 mod event_queue;
 mod failure;
@@ -53,7 +55,8 @@ mod templates;
 mod unit;
 mod unit_files;
 
-pub use agent::{Agent, AgentError, Counters};
+pub use agent::{Agent, AgentError};
+pub use counters::Counters;
 pub use credentials::{CredentialResult, CredentialSource};
 pub use leave::LeaveLimits;
 pub use own_units::OwnUnits;

@@ -6,12 +6,14 @@ use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::{FileChange, FileChanges};
-use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
+use crate::unit_files::UnitFiles;
 
 /// Creates the links of all files that were written, and returns those that are new.
-pub(super) async fn create_links<S: Systemd>(
-    agent: &Agent<S>,
+pub(super) async fn create_links(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
+    in_unit_path: bool,
     changes: &mut FileChanges,
 ) -> Vec<PathBuf> {
     let written: Vec<UnitName> = changes
@@ -19,23 +21,24 @@ pub(super) async fn create_links<S: Systemd>(
         .filter(|(_, change)| matches!(change, Ok(FileChange::Written { .. })))
         .map(|(name, _)| name.clone())
         .collect();
-    if !agent.in_unit_path {
-        link_into_unit_path(agent, changes, &written).await;
+    if !in_unit_path {
+        link_into_unit_path(systemd, files, changes, &written).await;
     }
     let installable: Vec<UnitName> = written
         .into_iter()
-        .filter(|name| !name.is_template() && agent.files.has_install_section(name))
+        .filter(|name| !name.is_template() && files.has_install_section(name))
         .collect();
-    enable(agent.systemd(), changes, &installable).await
+    enable(systemd, changes, &installable).await
 }
 
-async fn link_into_unit_path<S: Systemd>(
-    agent: &Agent<S>,
+async fn link_into_unit_path(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
     changes: &mut FileChanges,
     written: &[UnitName],
 ) {
     for name in written {
-        if let Err(error) = agent.systemd.link(&[agent.files.path(name)]).await {
+        if let Err(error) = systemd.link(&[files.path(name)]).await {
             let failure = Failure::of_systemd("link", &error);
             changes.insert(name.clone(), Err(failure));
         }

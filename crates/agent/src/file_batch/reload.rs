@@ -13,14 +13,17 @@ use systemd::{Systemd, SystemdError};
 use unitfile::UnitName;
 
 use super::{FileChanges, all_failed};
-use crate::agent::Agent;
+use crate::counters::Counters;
 use crate::failure::Failure;
+use crate::fence::Fence;
 use crate::templates::resolve_templates;
 
 /// Reloads systemd if `must_reload` is true or the changes need it. If that fails, all changes have
 /// failed.
 pub(super) async fn reload_if_needed<S: Systemd>(
-    agent: &Agent<S>,
+    systemd: &S,
+    fence: &Fence<S>,
+    counters: &Counters,
     changes: &mut FileChanges,
     new_links: &[PathBuf],
     must_reload: bool,
@@ -31,12 +34,12 @@ pub(super) async fn reload_if_needed<S: Systemd>(
         .map(|(name, _)| name.clone())
         .collect();
     let reloaded = async {
-        let loaded = resolve_templates(agent.systemd(), changed.clone()).await?;
-        if must_reload || needs_reload(agent.systemd(), &loaded, new_links).await? {
+        let loaded = resolve_templates(systemd, changed.clone()).await?;
+        if must_reload || needs_reload(systemd, &loaded, new_links).await? {
             tracing::info!("reloading systemd");
-            agent.counters.reloads.fetch_add(1, Relaxed);
-            agent.systemd.reload().await?;
-            agent.fence.reloaded();
+            counters.reloads.fetch_add(1, Relaxed);
+            systemd.reload().await?;
+            fence.reloaded();
         }
         Ok(())
     };

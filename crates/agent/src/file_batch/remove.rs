@@ -4,55 +4,65 @@ use systemd::{Status, Systemd};
 use unitfile::UnitName;
 
 use super::{FileChange, FileChanges, all_failed};
-use crate::agent::Agent;
 use crate::failure::{Failure, with_causes};
+use crate::runs::RunObserver;
 use crate::templates::remove_template;
+use crate::unit_files::UnitFiles;
 
-pub(super) async fn remove_files<S: Systemd>(
-    agent: &Agent<S>,
+pub(super) async fn remove_files(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
+    runs: &RunObserver,
     names: Vec<UnitName>,
 ) -> FileChanges {
     let (templates, names): (Vec<_>, Vec<_>) = names.into_iter().partition(UnitName::is_template);
-    let mut changes = remove_unit_files(agent, names).await;
+    let mut changes = remove_unit_files(systemd, files, runs, names).await;
     for template in templates {
-        let removed = remove_template(agent.systemd(), &agent.files, &template).await;
+        let removed = remove_template(systemd, files, &template).await;
         changes.insert(template, removed.map(|()| FileChange::Removed));
     }
     changes
 }
 
-async fn remove_unit_files<S: Systemd>(agent: &Agent<S>, names: Vec<UnitName>) -> FileChanges {
+async fn remove_unit_files(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
+    runs: &RunObserver,
+    names: Vec<UnitName>,
+) -> FileChanges {
     if names.is_empty() {
         return FileChanges::new();
     }
-    let status = match agent.systemd.status(&names).await {
+    let status = match systemd.status(&names).await {
         Ok(status) => status,
         Err(error) => return all_failed(names, &Failure::of_systemd("remove", &error)),
     };
-    remove_links(agent.systemd(), &names).await;
+    remove_links(systemd, &names).await;
     let mut changes = FileChanges::new();
     for name in names {
-        let removed = remove_file(agent, &name, status.get(&name)).await;
+        let removed = remove_file(systemd, files, runs, &name, status.get(&name)).await;
         changes.insert(name, removed.map(|()| FileChange::Removed));
     }
     changes
 }
 
-async fn remove_file<S: Systemd>(
-    agent: &Agent<S>,
+async fn remove_file(
+    systemd: &impl Systemd,
+    files: &UnitFiles,
+    runs: &RunObserver,
     name: &UnitName,
     status: Option<&Status>,
 ) -> Result<(), Failure> {
     if status.is_some_and(Status::is_up) {
-        agent.systemd.changes().push(name.clone());
+        systemd.changes().push(name.clone());
         return Err(Failure::transient(
             "the unit was started again before its file could be removed",
         ));
     }
     tracing::info!(unit = %name, "removing unit file");
-    agent.files.remove(name)?;
-    agent.runs.forget(name);
-    let reset = agent.systemd.reset_failed(name).await;
+    files.remove(name)?;
+    runs.forget(name);
+    let reset = systemd.reset_failed(name).await;
     reset.map_err(|error| Failure::of_systemd("reset-failed", &error))
 }
 

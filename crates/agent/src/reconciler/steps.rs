@@ -8,7 +8,6 @@ use unitfile::UnitName;
 use super::{Reconciler, endings};
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
-use crate::jobs;
 use crate::lifecycle::{self, Phase, Scheduled, Step};
 use crate::start_gate::StartGate;
 use crate::task_result::TaskResult;
@@ -107,7 +106,7 @@ impl<S: Systemd> Reconciler<S> {
         let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
         self.tasks.spawn(async move {
             let report = |name, result| drop(results.send(TaskResult::Stopped(name, result)));
-            jobs::stop_units(&agent, names, report).await;
+            agent.jobs().stop_units(names, report).await;
         });
     }
 
@@ -153,7 +152,8 @@ impl<S: Systemd> Reconciler<S> {
             unit.start_requested(self.lease_expiries);
         }
         let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-        self.tasks.spawn(jobs::start_unit(agent, name, results));
+        self.tasks
+            .spawn(async move { agent.jobs().start_unit(name, results).await });
     }
 
     fn begin_operation(&mut self, name: &UnitName) {

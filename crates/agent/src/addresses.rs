@@ -120,10 +120,10 @@ impl<S: Systemd> Addresses<S> {
     fn write_grant(&self, ip: IpAddr) -> Result<(), Failure> {
         // the lock keeps a grant that is being revoked from being written again
         let granted = self.granted();
-        let written = granted
+        granted
             .get(&ip)
-            .map_or(Ok(()), |it| self.files.grant(&it.grant()));
-        written.map_err(|error| Failure::transient(format!("cannot grant {ip}: {error}")))
+            .map_or(Ok(()), |it| self.files.grant(&it.grant()))
+            .map_err(|error| Failure::transient(format!("cannot grant {ip}: {error}")))
     }
 
     /// Returns the addresses that the units of this machine need, and whether the machine has them.

@@ -119,7 +119,9 @@ impl<S: Systemd> Jobs<'_, S> {
     async fn queue_start(&self, name: &UnitName) -> Result<Job, Failure> {
         tracing::info!(unit = %name, "starting unit");
         self.counters.starts.fetch_add(1, Relaxed);
-        let job = self.systemd.start(name).await;
-        job.map_err(|error| Failure::of_systemd("start", &error))
+        self.systemd
+            .start(name)
+            .await
+            .map_err(|error| Failure::of_systemd("start", &error))
     }
 }

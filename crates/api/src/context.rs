@@ -186,8 +186,10 @@ impl Api {
     /// The mirror and streams wait for the registry without end. Handlers call this first, so that
     /// clients get a 503 early.
     pub(super) async fn check_registry(&self) -> Result<i64, ApiError> {
-        let revision = self.registry.ping().await;
-        revision.map_err(|error| ApiError::registry("reaching the registry", &error))
+        self.registry
+            .ping()
+            .await
+            .map_err(|error| ApiError::registry("reaching the registry", &error))
     }
 
     /// Reads all records of these kinds at one revision.
@@ -195,14 +197,16 @@ impl Api {
         &self,
         kinds: &[RecordKind],
     ) -> Result<fleet::Cluster, ApiError> {
-        let cluster = self.wait_for(self.registry.snapshot(kinds)).await?;
-        cluster.map_err(|error| ApiError::registry("reading the registry", &error))
+        self.wait_for(self.registry.snapshot(kinds))
+            .await?
+            .map_err(|error| ApiError::registry("reading the registry", &error))
     }
 
     /// Reads all records of these units at one revision.
     pub(super) async fn read_units(&self, names: &[UnitName]) -> Result<UnitSnapshot, ApiError> {
-        let units = self.wait_for(self.registry.unit_snapshot(names)).await?;
-        units.map_err(|error| ApiError::registry("reading units", &error))
+        self.wait_for(self.registry.unit_snapshot(names))
+            .await?
+            .map_err(|error| ApiError::registry("reading units", &error))
     }
 
     /// Builds a list from the records of these kinds.
@@ -236,8 +240,10 @@ impl Api {
         let mut mirror = self.mirror.get();
         // in an external etcd, the revision also counts changes to other keys
         let _ = timeout(MAX_LAG, mirror.wait_for_revision(revision)).await;
-        let result = mirror.query(query).await;
-        result.map_err(|MirrorClosed| ApiError::not_connected())
+        mirror
+            .query(query)
+            .await
+            .map_err(|MirrorClosed| ApiError::not_connected())
     }
 
     /// Returns a copy of the cluster and the context to plan with, for work that takes long.

@@ -31,8 +31,11 @@ pub(crate) async fn histories(
     let jobs = api
         .query(move |it| selected_jobs(it.cluster(), &units))
         .await?;
-    let logs = api.registry.run_logs(&Vec::from_iter(jobs)).await;
-    let mut logs = logs.map_err(|error| ApiError::registry("reading runs", &error))?;
+    let mut logs = api
+        .registry
+        .run_logs(&Vec::from_iter(jobs))
+        .await
+        .map_err(|error| ApiError::registry("reading runs", &error))?;
     for logs in logs.values_mut() {
         logs.retain(|machine, _| selection.has_machine(machine));
     }

@@ -182,8 +182,10 @@ impl Api {
         units: &[UnitName],
     ) -> Result<BTreeMap<UnitName, StoredRollout>, ApiError> {
         let services: BTreeSet<UnitName> = units.iter().map(Rollout::service).collect();
-        let rollouts = self.registry.rollouts(services).await;
-        rollouts.map_err(|error| ApiError::registry("reading rollouts", &error))
+        self.registry
+            .rollouts(services)
+            .await
+            .map_err(|error| ApiError::registry("reading rollouts", &error))
     }
 
     /// Requests a rollout for each service. Returns the id of the rollout for each change.

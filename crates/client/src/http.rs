@@ -96,8 +96,10 @@ impl Http {
             .send(method, path, body, self.timeout + extra_time)
             .await?;
         let status = response.status();
-        let received = response.into_body().collect().await;
-        let body = received
+        let body = response
+            .into_body()
+            .collect()
+            .await
             .map_err(|error| self.broken(connection.server, error))?
             .to_bytes();
         if let Ok(mut idle) = self.idle.lock() {

@@ -32,8 +32,9 @@ impl Parameters {
                     .await
                     .map_err(|it| it.to_string()),
             };
-            let parameters = text.and_then(|text| Self::parse(&text));
-            return parameters.map_err(|problem| FenceError::Parameters { path, problem });
+            return text
+                .and_then(|text| Self::parse(&text))
+                .map_err(|problem| FenceError::Parameters { path, problem });
         }
         let problem = "no such file; create it with the parameters of the fence agent".to_owned();
         Err(FenceError::Parameters { path, problem })

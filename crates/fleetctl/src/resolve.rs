@@ -124,8 +124,11 @@ impl Resolver<'_> {
         if let Some(file) = self.templates.get(name) {
             return Ok(file.clone());
         }
-        let response = self.client.unit(name.as_str()).await;
-        let unit = response.with_context(|| request_failed(name.as_str()))?;
+        let unit = self
+            .client
+            .unit(name.as_str())
+            .await
+            .with_context(|| request_failed(name.as_str()))?;
         let file = unit.and_then(|unit| unit_file(&unit).ok());
         self.templates.insert(name.clone(), file.clone());
         Ok(file)

@@ -172,8 +172,10 @@ impl Ssh {
     /// Starts ssh and waits for the login, after which ssh runs `echo` locally.
     async fn start_master(&self, mut command: Command) -> Result<Child, SshError> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let spawned = command.kill_on_drop(true).spawn();
-        let mut ssh = spawned.map_err(io_error("run ssh"))?;
+        let mut ssh = command
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(io_error("run ssh"))?;
         let messages = SshStderr::default();
         let end_of_messages = ssh.stderr.take().map(|stderr| messages.read(stderr));
         let mut stdout = ssh.stdout.take();
@@ -264,8 +266,9 @@ impl Ssh {
         known_hosts::create_directory(&self.known_hosts)
             .map_err(io_error("create the directory of --known-hosts-file"))?;
         let lookup = known_hosts::address_entry(&self.known_hosts, destination);
-        let found = timeout(self.timeout, lookup).await;
-        found.map_err(|_| SshError::TimedOut)
+        timeout(self.timeout, lookup)
+            .await
+            .map_err(|_| SshError::TimedOut)
     }
 }
 

@@ -56,8 +56,11 @@ impl CredentialCipher {
         let mut sealed = sealed.to_vec();
         let label = Aad::from(label.as_bytes());
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let value = self.0.open_in_place(nonce, label, &mut sealed);
-        let length = value.map_err(|_| Error::Credential)?.len();
+        let length = self
+            .0
+            .open_in_place(nonce, label, &mut sealed)
+            .map_err(|_| Error::Credential)?
+            .len();
         sealed.truncate(length);
         Ok(sealed)
     }

@@ -88,15 +88,15 @@ pub(super) async fn send_on(
 ) -> io::Result<MemberResponse> {
     let url = format!("{SERVER}{}", request.uri());
     *request.uri_mut() = url.parse().map_err(io::Error::other)?;
-    let handshake = http2::Builder::new(TokioExecutor::new())
+    let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(WINDOW)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)
         .handshake(TokioIo::new(stream))
-        .await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
+        .await
+        .map_err(io::Error::other)?;
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let response = timeout(RESPONSE_TIMEOUT, sender.send_request(request))
         .await?
@@ -126,7 +126,10 @@ pub(super) async fn read_json<T: DeserializeOwned>(
     body: Incoming,
     max_bytes: usize,
 ) -> io::Result<T> {
-    let collected = Limited::new(body, max_bytes).collect().await;
-    let bytes = collected.map_err(io::Error::other)?.to_bytes();
+    let bytes = Limited::new(body, max_bytes)
+        .collect()
+        .await
+        .map_err(io::Error::other)?
+        .to_bytes();
     Ok(serde_json::from_slice(&bytes)?)
 }

@@ -126,9 +126,10 @@ impl Mirror {
             self.event_records_written += u64::from(!deleted);
             return;
         }
-        let record_change = match deleted {
-            true => self.keyspace.deleted(record.key()),
-            false => match self.decode(record, &self.cluster) {
+        let record_change = if *deleted {
+            self.keyspace.deleted(record.key())
+        } else {
+            match self.decode(record, &self.cluster) {
                 Ok(change) => change,
                 Err(Malformed) => {
                     let last_known = self.keyspace.last_known(record.key(), &self.cluster);
@@ -137,7 +138,7 @@ impl Mirror {
                         None => self.keyspace.deleted(record.key()),
                     }
                 }
-            },
+            }
         };
         if let Some(record_change) = record_change {
             self.update_leases(&record_change, record.lease());

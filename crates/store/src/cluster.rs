@@ -232,8 +232,7 @@ impl Store {
             // fails only if the store has stopped
             _ = leadership.wait_for(|it| it.decides_alone).await;
         };
-        let removed = timeout(REMOVAL_TIMEOUT, removed).await;
-        removed.map_err(|_| {
+        timeout(REMOVAL_TIMEOUT, removed).await.map_err(|_| {
             tonic::Status::deadline_exceeded(
                 "the other members did not give up their votes in time",
             )

@@ -281,8 +281,9 @@ impl Node {
 
     /// Hands work to the raft loop.
     pub(crate) fn request(&self, request: Request) -> Result<(), ProposeError> {
-        let sent = self.requests.send(request);
-        sent.map_err(|_| ProposeError::Stopped)
+        self.requests
+            .send(request)
+            .map_err(|_| ProposeError::Stopped)
     }
 
     /// Waits for an answer of the raft loop. Other members may be unreachable, so the time for them

@@ -126,8 +126,10 @@ fn answer_until(closing: CancellationToken, routes: Routes) -> Service {
             if ended {
                 return Err(refused().into());
             }
-            let answer = answering.oneshot(request).await;
-            answer.map_err(|never: Infallible| match never {})
+            answering
+                .oneshot(request)
+                .await
+                .map_err(|never: Infallible| match never {})
         }
     }))
 }

@@ -106,8 +106,10 @@ impl<S: Systemd> Fence<S> {
             return Ok(());
         }
         self.files.remove_token(name)?;
-        let released = self.membership()?.release(name).await;
-        released.map_err(|error| Failure::transient(with_causes(&error)))?;
+        self.membership()?
+            .release(name)
+            .await
+            .map_err(|error| Failure::transient(with_causes(&error)))?;
         self.lock().releasing.remove(name);
         Ok(())
     }

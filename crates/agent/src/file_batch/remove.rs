@@ -62,8 +62,10 @@ async fn remove_file(
     tracing::info!(unit = %name, "removing unit file");
     files.remove(name)?;
     runs.forget(name);
-    let reset = systemd.reset_failed(name).await;
-    reset.map_err(|error| Failure::of_systemd("reset-failed", &error))
+    systemd
+        .reset_failed(name)
+        .await
+        .map_err(|error| Failure::of_systemd("reset-failed", &error))
 }
 
 /// Removes the `[Install]` links. A failure is only logged, because systemd ignores dangling links.

@@ -63,8 +63,9 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
 
 /// Checks that each path is that of a unit file or a drop-in. Returns the units.
 fn check_paths(files: &[CheckedFile]) -> Result<Vec<UnitName>, String> {
-    let checked = CHECKED_FILES.check(files.len());
-    checked.map_err(|exceeded| exceeded.to_string())?;
+    CHECKED_FILES
+        .check(files.len())
+        .map_err(|exceeded| exceeded.to_string())?;
     let mut units = Vec::new();
     for CheckedFile { path, .. } in files {
         let is_plain = |name: &str| !name.starts_with('.') && !name.contains(['/', '\0', '\n']);

@@ -58,6 +58,7 @@ async fn sign(
     certificate_request: String,
     subject: Subject,
 ) -> Result<String, ApiError> {
-    let signed = worker::decode(move || authority.sign(&certificate_request, &subject)).await?;
-    signed.map_err(ApiError::bad_request)
+    worker::decode(move || authority.sign(&certificate_request, &subject))
+        .await?
+        .map_err(ApiError::bad_request)
 }

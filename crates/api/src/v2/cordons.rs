@@ -91,7 +91,9 @@ impl Api {
 }
 
 async fn write(api: &Api, id: &MachineId, cordon: Option<&Cordon>) -> Result<StatusCode, ApiError> {
-    let written = api.registry.cordon(id, cordon).await;
-    written.map_err(|error| ApiError::registry("cordoning a machine", &error))?;
+    api.registry
+        .cordon(id, cordon)
+        .await
+        .map_err(|error| ApiError::registry("cordoning a machine", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -260,8 +260,10 @@ impl Api {
             .collect();
         for version in versions.iter().filter(|version| !used.contains(version)) {
             let (name, version) = version;
-            let deleted = records.delete_credential_version(name, version).await;
-            deleted.map_err(error)?;
+            records
+                .delete_credential_version(name, version)
+                .await
+                .map_err(error)?;
         }
         Ok(())
     }

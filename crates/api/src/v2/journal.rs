@@ -177,8 +177,9 @@ impl Selection {
         if units.is_empty() {
             return Err(ApiError::bad_request("units: expected at least one"));
         }
-        let checked = JOURNAL_UNITS.check(units.len());
-        checked.map_err(ApiError::bad_request)?;
+        JOURNAL_UNITS
+            .check(units.len())
+            .map_err(ApiError::bad_request)?;
         let with_place = |unit: UnitName| {
             let place = if is_unit(cluster, &unit) {
                 Place::Anywhere

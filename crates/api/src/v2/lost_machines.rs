@@ -53,8 +53,10 @@ pub(crate) async fn delete(
     if !cluster.lost_machines.contains_key(&id) || cluster.machines.contains_key(&id) {
         return Err(ApiError::not_found("machine is not lost"));
     }
-    let written = api.registry.forget(&id).await;
-    written.map_err(|error| ApiError::registry("forgetting a machine", &error))?;
+    api.registry
+        .forget(&id)
+        .await
+        .map_err(|error| ApiError::registry("forgetting a machine", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

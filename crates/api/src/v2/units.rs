@@ -161,8 +161,10 @@ pub(crate) async fn put_machine(
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine))
         .await??;
-    let written = api.registry.request_move(&unit, &machine).await;
-    written.map_err(|error| ApiError::registry("moving a unit", &error))?;
+    api.registry
+        .request_move(&unit, &machine)
+        .await
+        .map_err(|error| ApiError::registry("moving a unit", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -22,8 +22,11 @@ pub(crate) async fn get(
     let unit = snapshot.cluster.units.get(&name);
     let record = UnitRecord::from(unit.ok_or_else(ApiError::no_such_unit)?);
     let hashes: Vec<Hash> = record.unit_files().collect();
-    let files = api.registry.files(&hashes).await;
-    let files = files.map_err(|error| ApiError::registry("reading unit files", &error))?;
+    let files = api
+        .registry
+        .files(&hashes)
+        .await
+        .map_err(|error| ApiError::registry("reading unit files", &error))?;
     let known = record.versions.as_deref();
     let version = |hash: &Hash| {
         let version = known.and_then(|versions| versions.iter().find(|known| known.hash == *hash));

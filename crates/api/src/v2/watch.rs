@@ -41,8 +41,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
 
 pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
     let WatchUnits { units } = read_json(body).await?;
-    let checked = WATCHED_UNITS.check(units.len());
-    checked.map_err(ApiError::bad_request)?;
+    WATCHED_UNITS
+        .check(units.len())
+        .map_err(ApiError::bad_request)?;
     api.check_registry().await?;
     let watch = UnitWatch {
         mirror: api.mirror.get(),

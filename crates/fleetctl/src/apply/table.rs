@@ -95,12 +95,16 @@ fn reason(unit: &PlannedUnit, stored_files: &HashMap<String, UnitFile>) -> Strin
         let stored = stored_files.get(&current.hash);
         return stored.map_or_else(String::new, |stored| difference(stored, file));
     }
-    match current.desired_state == state.as_str() {
-        _ if change.is_retry && current.failed => "has failed".to_owned(),
-        _ if change.is_retry => "is down".to_owned(),
-        false => format!("is {}", current.desired_state),
-        true if current.set.is_empty() => "belongs to no set".to_owned(),
-        true => format!("belongs to the set {}", current.set),
+    if change.is_retry && current.failed {
+        "has failed".to_owned()
+    } else if change.is_retry {
+        "is down".to_owned()
+    } else if current.desired_state != state.as_str() {
+        format!("is {}", current.desired_state)
+    } else if current.set.is_empty() {
+        "belongs to no set".to_owned()
+    } else {
+        format!("belongs to the set {}", current.set)
     }
 }
 

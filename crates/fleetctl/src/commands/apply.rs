@@ -87,8 +87,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(set) => set.clone(),
         None => default_set(path)?,
     };
-    let response = client.unit_summaries().await;
-    let existing = response.context("Error retrieving list of units")?;
+    let existing = client
+        .unit_summaries()
+        .await
+        .context("Error retrieving list of units")?;
     let plan_options = PlanOptions {
         set: &set,
         is_set_given: options.set.is_some(),

@@ -27,8 +27,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         bail!("One unit file must be provided")
     };
     let name = find_argument(client, argument).await.name;
-    let response = client.unit(&name).await;
-    let Some(unit) = response.with_context(|| format!("Error retrieving Unit {name}"))? else {
+    let Some(unit) = client
+        .unit(&name)
+        .await
+        .with_context(|| format!("Error retrieving Unit {name}"))?
+    else {
         return Err(with_similar_units(client, &name, &format!("Unit {name} not found")).await);
     };
     let file = unit_file(&unit)

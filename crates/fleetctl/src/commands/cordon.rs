@@ -66,8 +66,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut succeeded = selection.complete;
     for machine in &selection.machines {
         let cordon = new_cordon(options, cordons.get(&machine.id));
-        let response = client.cordon(&machine.id, &cordon).await;
-        let result = response.with_context(|| format!("Unable to cordon {machine}"));
+        let result = client
+            .cordon(&machine.id, &cordon)
+            .await
+            .with_context(|| format!("Unable to cordon {machine}"));
         match report_failure(result)? {
             Some(()) => output::print(&format!("Machine {machine} cordoned{}", describe(&cordon))),
             None => succeeded = false,

@@ -101,8 +101,10 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
         }
     );
     check_credential(name, value.len()).with_context(|| format!("Unable to set {name}"))?;
-    let response = client.set_credential(name, value, "", false).await;
-    let change = response.with_context(|| format!("Unable to set {name}"))?;
+    let change = client
+        .set_credential(name, value, "", false)
+        .await
+        .with_context(|| format!("Unable to set {name}"))?;
     output::print(&if change.changed {
         format!("Credential {name} set")
     } else {
@@ -119,11 +121,11 @@ fn read_value(options: &CredentialSet) -> anyhow::Result<Vec<u8>> {
         if std::io::stdin().is_terminal() {
             output::eprint("Reading the value from the terminal; end it with Ctrl-D");
         }
-        let value = local_file::read_stdin(CREDENTIAL.max);
-        return value.with_context(|| format!("cannot read {}", local_file::stdin_name()));
+        return local_file::read_stdin(CREDENTIAL.max)
+            .with_context(|| format!("cannot read {}", local_file::stdin_name()));
     };
-    let value = local_file::read(path, CREDENTIAL.max);
-    value.with_context(|| format!("cannot read {}", path.display()))
+    local_file::read(path, CREDENTIAL.max)
+        .with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// The files of all units that name another version of a credential, with the given version.
@@ -156,16 +158,20 @@ async fn outdated_files(
 
 async fn delete(client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
     for name in names {
-        let response = client.delete_credential(name).await;
-        response.with_context(|| format!("Unable to delete {name}"))?;
+        client
+            .delete_credential(name)
+            .await
+            .with_context(|| format!("Unable to delete {name}"))?;
         output::print(&format!("Credential {name} deleted"));
     }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode> {
-    let response = client.credentials().await;
-    let credentials = response.context("Unable to list the credentials")?;
+    let credentials = client
+        .credentials()
+        .await
+        .context("Unable to list the credentials")?;
     let header = ["CREDENTIAL", "SIZE", "SET", "AUTHOR", "UNITS"];
     let rows = credentials.iter().map(row);
     match format {

@@ -73,8 +73,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         }
         return Ok(exit_code(succeeded));
     }
-    let waited = wait(client, options.deadline, &drains).await;
-    let remaining = waited.context("Error waiting for units")?;
+    let remaining = wait(client, options.deadline, &drains)
+        .await
+        .context("Error waiting for units")?;
     remaining.report();
     for drain in &drains {
         if remaining.affects(drain) {
@@ -109,8 +110,10 @@ impl Drain {
             sticky: options.sticky,
             grace: before.cordon.map_or(0, |cordon| cordon.grace),
         };
-        let response = client.cordon(&machine.id, &cordon).await;
-        response.with_context(failed)?;
+        client
+            .cordon(&machine.id, &cordon)
+            .await
+            .with_context(failed)?;
         Ok(Drain {
             machine,
             cordon,
@@ -124,8 +127,10 @@ impl Drain {
             drain: Some(u32::MAX),
             ..self.cordon.clone()
         };
-        let response = client.cordon(&self.machine.id, &unlimited).await;
-        response.with_context(|| format!("Unable to drain {}", self.machine))
+        client
+            .cordon(&self.machine.id, &unlimited)
+            .await
+            .with_context(|| format!("Unable to drain {}", self.machine))
     }
 }
 

@@ -25,8 +25,10 @@ Example:
   fleetctl export backup && fleetctl import --dry-run backup";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let response = client.units().await;
-    let units = response.context("Error retrieving list of units from repository")?;
+    let units = client
+        .units()
+        .await
+        .context("Error retrieving list of units from repository")?;
     let mut exported = Vec::with_capacity(units.len());
     for candidate in units.iter().map(ImportCandidate::new) {
         match candidate.unit {

@@ -26,8 +26,9 @@ pub(crate) async fn run(options: &Options) -> anyhow::Result<ExitCode> {
             path.display()
         )
     })?;
-    let result = forward(socket).await;
-    result.context("Encountered error during copy")?;
+    forward(socket)
+        .await
+        .context("Encountered error during copy")?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -68,8 +68,11 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         output::print("No orphaned units");
         return Ok(ExitCode::SUCCESS);
     }
-    let response = cluster.client.units().await;
-    let existing = response.context("Error retrieving list of units from repository")?;
+    let existing = cluster
+        .client
+        .units()
+        .await
+        .context("Error retrieving list of units from repository")?;
     let new_state = match options.state {
         NewState::Keep => None,
         NewState::Inactive => Some(DesiredState::Inactive),
@@ -97,8 +100,11 @@ async fn candidates(
     let arguments = options.arguments.as_slice();
     let (all, selected) = match (&options.from, arguments) {
         _ if options.from_machines => {
-            let response = cluster.client.orphans().await;
-            let orphans = response.context("Error retrieving orphaned units")?;
+            let orphans = cluster
+                .client
+                .orphans()
+                .await
+                .context("Error retrieving orphaned units")?;
             (orphans::import_candidates(orphans), arguments)
         }
         (Some(endpoint), _) => {
@@ -134,8 +140,10 @@ async fn units_of_other_cluster(
     let source = Servers::at(global, endpoint)
         .and_then(|servers| Ok(connect::new_client(global, servers, cluster.ssh.clone())?))
         .context("Unable to initialize client of --from")?;
-    let response = source.units().await;
-    let units = response.context("Error retrieving list of units of --from")?;
+    let units = source
+        .units()
+        .await
+        .context("Error retrieving list of units of --from")?;
     Ok(units
         .iter()
         .map(ImportCandidate::from_other_cluster)

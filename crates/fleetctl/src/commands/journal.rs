@@ -99,8 +99,11 @@ async fn check_units(client: &Client, names: &[String]) -> anyhow::Result<Option
     let mut stopped = None;
     let is_unit = |name: &&String| UnitName::parse(name).is_ok_and(|name| !name.is_template());
     for name in names.iter().filter(is_unit) {
-        let response = client.unit(name).await;
-        let Some(unit) = response.with_context(|| format!("Error retrieving unit {name}"))? else {
+        let Some(unit) = client
+            .unit(name)
+            .await
+            .with_context(|| format!("Error retrieving unit {name}"))?
+        else {
             return Err(unit_not_found(client, name).await);
         };
         if names.len() == 1 && unit.desired_state == "inactive" {

@@ -57,8 +57,9 @@ pub(crate) async fn run(
     };
     let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
-    let resolved = resolve(client, &arguments, replace_up_to).await;
-    let (units, watch) = resolved.context(Goal::Submitted.error_prefix())?;
+    let (units, watch) = resolve(client, &arguments, replace_up_to)
+        .await
+        .context(Goal::Submitted.error_prefix())?;
     refuse_templates(&units).context(goal.error_prefix())?;
     let changes: Vec<UnitChange> = units
         .into_iter()

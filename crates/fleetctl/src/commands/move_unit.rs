@@ -43,8 +43,9 @@ const TICK: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let unit = find_argument(client, &options.unit).await.name;
-    let found = machines::find_live(client, &options.machine).await;
-    let machine = found.context("Unable to move")?;
+    let machine = machines::find_live(client, &options.machine)
+        .await
+        .context("Unable to move")?;
     if options.no_block {
         request_move(client, &unit, &machine.id).await?;
         output::print(&format!("Triggered unit {unit} move"));
@@ -92,8 +93,7 @@ pub(super) async fn move_and_wait(
         if is_reassigned {
             moving.next_status().await?;
         } else {
-            let next_status = timeout(REASSIGNMENT_LIMIT, moving.next_status()).await;
-            next_status.map_err(|_| {
+            timeout(REASSIGNMENT_LIMIT, moving.next_status()).await.map_err(|_| {
                 anyhow!("Unit {unit} was not moved: the leader did not reassign it within {}s; see \"fleetctl why {unit}\"", REASSIGNMENT_LIMIT.as_secs())
             })??;
         }
@@ -101,8 +101,10 @@ pub(super) async fn move_and_wait(
 }
 
 async fn request_move(client: &Client, unit: &str, machine_id: &str) -> anyhow::Result<()> {
-    let response = client.move_unit(unit, machine_id).await;
-    response.with_context(|| format!("Unable to move {unit}"))
+    client
+        .move_unit(unit, machine_id)
+        .await
+        .with_context(|| format!("Unable to move {unit}"))
 }
 
 /// A unit that is being moved.

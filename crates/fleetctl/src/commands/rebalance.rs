@@ -37,8 +37,10 @@ Examples:
   fleetctl rebalance --max-moves 10 --apply";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let response = client.rebalance(options.max_moves).await;
-    let plan = response.context("Unable to plan a rebalance")?;
+    let plan = client
+        .rebalance(options.max_moves)
+        .await
+        .context("Unable to plan a rebalance")?;
     let addresses = MachineAddresses::new(client.machines().await?);
     match options.output {
         OutputFormat::Json => output::print_json(&plan)?,

@@ -44,8 +44,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let resolved = resolve(client, &arguments, None).await;
-    let (units, _) = resolved.context(Goal::Submitted.error_prefix())?;
+    let (units, _) = resolve(client, &arguments, None)
+        .await
+        .context(Goal::Submitted.error_prefix())?;
     let (new, existing): (Vec<ResolvedUnit>, Vec<ResolvedUnit>) = units
         .into_iter()
         .partition(|unit| matches!(unit.file, FileAction::Submit(_)));

@@ -39,8 +39,10 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let template = parse_template(client, &options.template).await?;
-    let response = client.unit_summaries().await;
-    let existing = response.context("Error retrieving list of units")?;
+    let existing = client
+        .unit_summaries()
+        .await
+        .context("Error retrieving list of units")?;
     let Some(stored) = existing.iter().find(|unit| unit.name == template.as_str()) else {
         bail!(
             "the cluster has no template {template}; submit it with \"fleetctl submit {template}\""

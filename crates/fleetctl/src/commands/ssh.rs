@@ -48,8 +48,10 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
     let Connection { client, ssh } = cluster;
     let (machine, words) = find_target(client, options).await?;
     let destination = remote::ssh_destination(&machine, options.port.ssh_port)?;
-    let connected = ssh.connect(&destination, options.forward_agent).await;
-    let connection = connected.context("Failed building SSH client")?;
+    let connection = ssh
+        .connect(&destination, options.forward_agent)
+        .await
+        .context("Failed building SSH client")?;
     let command_line = (!words.is_empty()).then(|| quote::with_signals(&words.join(" ")));
     let terminal = match command_line {
         Some(_) => remote::has_terminal(),
@@ -131,8 +133,9 @@ async fn find_by_unit(client: &Client, text: &str) -> anyhow::Result<MachineRef>
         unit.name,
         machines.len()
     );
-    let machine = machines.pop();
-    machine.with_context(|| format!("unit {} is not scheduled", unit.name))
+    machines
+        .pop()
+        .with_context(|| format!("unit {} is not scheduled", unit.name))
 }
 
 #[cfg(test)]

@@ -196,8 +196,7 @@ fn report_no_machine(unit: &v1::Unit) -> anyhow::Result<u8> {
 
 /// Requests a unit, which must be loaded.
 async fn loaded_unit(client: &Client, name: &str) -> anyhow::Result<v1::Unit> {
-    let response = client.unit(name).await;
-    let Some(unit) = response.context("Error retrieving unit")? else {
+    let Some(unit) = client.unit(name).await.context("Error retrieving unit")? else {
         return Err(unit_not_found(client, name).await);
     };
     if unit.desired_state == "inactive" && !is_global(&unit) {

@@ -38,8 +38,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let arguments = resolve_former_names(client, arguments).await;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
-    let resolved = resolve(client, &arguments, replace_up_to).await;
-    let (units, _) = resolved.context(goal.error_prefix())?;
+    let (units, _) = resolve(client, &arguments, replace_up_to)
+        .await
+        .context(goal.error_prefix())?;
     let changes: Vec<UnitChange> = units.into_iter().filter_map(UnitChange::submit).collect();
     let sent = send_changes(client, goal, &changes).await?;
     Ok(exit_code(sent.refused.is_empty()))

@@ -32,8 +32,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             output::print(&format!("Machine {machine} is not cordoned"));
             continue;
         }
-        let response = client.uncordon(&machine.id).await;
-        let result = response.with_context(|| format!("Unable to uncordon {machine}"));
+        let result = client
+            .uncordon(&machine.id)
+            .await
+            .with_context(|| format!("Unable to uncordon {machine}"));
         match report_failure(result)? {
             Some(()) => output::print(&format!("Machine {machine} uncordoned")),
             None => succeeded = false,

@@ -281,8 +281,10 @@ pub(crate) async fn send_changes(
             rollout,
             start: changes.iter().any(|change| change.start_again),
         };
-        let response = client.put_units_with(&request).await;
-        let results = response.context(goal.error_prefix())?;
+        let results = client
+            .put_units_with(&request)
+            .await
+            .context(goal.error_prefix())?;
         for (change, result) in changes.into_iter().zip(results) {
             sent.add(goal, change, result);
         }

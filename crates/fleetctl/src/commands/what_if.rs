@@ -73,8 +73,10 @@ Examples:
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let live_machines = client.machines().await?;
     let request = build_request(client, options, &live_machines).await?;
-    let response = client.simulate(&request).await;
-    let simulation = response.context("Simulation failed")?;
+    let simulation = client
+        .simulate(&request)
+        .await
+        .context("Simulation failed")?;
     let addresses = MachineAddresses::new(live_machines);
     match options.output {
         OutputFormat::Json => output::print_json(&simulation)?,
@@ -99,8 +101,10 @@ async fn build_request(
         ..SimulationRequest::default()
     };
     for text in &options.lose {
-        let found = machines::find_known(client, text).await;
-        let id = found.with_context(|| text.clone())?.id;
+        let id = machines::find_known(client, text)
+            .await
+            .with_context(|| text.clone())?
+            .id;
         let is_live = live_machines.iter().any(|machine| machine.id == id);
         if !is_live {
             warn_if_lost(client, &id).await?;

@@ -37,8 +37,10 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let name = find_argument(client, &options.unit).await.name;
-    let response = client.explain(&name).await;
-    let found = response.with_context(|| format!("Error explaining unit {name}"))?;
+    let found = client
+        .explain(&name)
+        .await
+        .with_context(|| format!("Error explaining unit {name}"))?;
     let Some(explanation) = found else {
         let mut orphans = client.orphans().await.unwrap_or_default();
         orphans.retain(|orphan| orphan.name == name);

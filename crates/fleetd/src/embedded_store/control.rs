@@ -86,13 +86,14 @@ impl StoreControl for Control {
     fn restore(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
             let path = receive(backup, self.dir.parent().unwrap_or(&self.dir)).await?;
-            let checked = store::check_backup(&path).await;
-            checked.map_err(|error| match error {
-                store::Error::Damaged { reason, .. } => {
-                    anyhow!("the file is damaged, or not a backup ({reason})")
-                }
-                other => other.into(),
-            })?;
+            store::check_backup(&path)
+                .await
+                .map_err(|error| match error {
+                    store::Error::Damaged { reason, .. } => {
+                        anyhow!("the file is damaged, or not a backup ({reason})")
+                    }
+                    other => other.into(),
+                })?;
             // otherwise they would go on with the present records; they join again by themselves
             self.store.remove_others().await?;
             self.replace(store::restore(&path, &self.dir)).await

@@ -77,8 +77,12 @@ pub(super) fn make(path: &Path, content: NewFile<'_>) -> Result<(), Error> {
     }
     // the database keeps the mode of an empty file
     let mut options = fs::OpenOptions::new();
-    let created = options.write(true).create_new(true).mode(0o600).open(path);
-    created.map_err(|error| failed(error.into()))?;
+    options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+        .map_err(|error| failed(error.into()))?;
     let database = builder()
         .create(path)
         .map_err(|error| open_error(path, error))?;

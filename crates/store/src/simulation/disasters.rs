@@ -225,8 +225,12 @@ impl Simulation {
         self.written += 1;
         eventually(async || {
             let store = self.store(index).ok_or(format!("m{index} has no store"))?;
-            let written = store.node.propose(put.clone()).await.map(drop);
-            written.map_err(|error| format!("m{index} accepts no writes: {error:?}"))
+            store
+                .node
+                .propose(put.clone())
+                .await
+                .map(drop)
+                .map_err(|error| format!("m{index} accepts no writes: {error:?}"))
         })
         .await
     }

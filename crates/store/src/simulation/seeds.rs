@@ -27,11 +27,15 @@ fn run_on_thread<F: Future<Output = Outcome> + 'static>(
     let run = move || {
         determinism::seed_thread(Rng::new(seed));
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_time().start_paused(true).build();
-        runtime.map_err(|error| error.to_string())?.block_on(async {
-            determinism::start_clocks(|| tokio::time::Instant::now().into_std());
-            simulate(Rng::new(seed)).await
-        })
+        runtime
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .map_err(|error| error.to_string())?
+            .block_on(async {
+                determinism::start_clocks(|| tokio::time::Instant::now().into_std());
+                simulate(Rng::new(seed)).await
+            })
     };
     let thread = std::thread::Builder::new().name(format!("seed {seed}"));
     match thread.spawn(run).map(|thread| thread.join()) {

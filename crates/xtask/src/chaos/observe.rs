@@ -113,8 +113,9 @@ impl Period {
 
 /// The time since the epoch.
 pub(super) fn now() -> Result<Duration> {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    now.context("the clock is before the epoch")
+    SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .context("the clock is before the epoch")
 }
 
 /// Counts the starts of each unit in the journals of the machines.

@@ -86,8 +86,11 @@ async fn check(
     // fails only if the semaphore is closed, which never happens
     let _permit = CHECKS.acquire().await;
     let (hash, now) = (secret_hash(&request.secret), clock::unix_time());
-    let check = cluster.records.check_join(&hash, now, id).await;
-    check.map_err(|error| ApiError::registry("checking a join token", &error))
+    cluster
+        .records
+        .check_join(&hash, now, id)
+        .await
+        .map_err(|error| ApiError::registry("checking a join token", &error))
 }
 
 /// Checks that this member can connect to the machine's port.

@@ -59,8 +59,7 @@ pub(crate) async fn delete(
     if let Some(store) = &cluster.store {
         // an earlier request may have been interrupted between the two steps
         is_in_store = store.status().members.contains_key(&id);
-        let removed = store.remove_member(&id).await;
-        removed.map_err(|error| {
+        store.remove_member(&id).await.map_err(|error| {
             let message = format!(
                 "certificate revoked, but the store keeps the member: {error:#}; try again"
             );
@@ -74,8 +73,10 @@ pub(crate) async fn delete(
     }
     tracing::info!(%id, "machine removed from the cluster");
     // it concerned this membership, and not a later one
-    let uncordoned = api.registry.cordon(&id, None).await;
-    uncordoned.map_err(|error| ApiError::registry("uncordoning a machine", &error))?;
+    api.registry
+        .cordon(&id, None)
+        .await
+        .map_err(|error| ApiError::registry("uncordoning a machine", &error))?;
     if !forget(&api, &id).await? {
         let closing = api.closing.clone();
         let list = cluster.access_list.clone();
@@ -116,7 +117,9 @@ async fn forget(api: &Api, id: &MachineId) -> Result<bool, ApiError> {
     if records.machines.contains_key(id) || !records.lost_machines.contains_key(id) {
         return Ok(false);
     }
-    let forgotten = api.registry.forget(id).await;
-    forgotten.map_err(|error| ApiError::registry("forgetting a machine", &error))?;
+    api.registry
+        .forget(id)
+        .await
+        .map_err(|error| ApiError::registry("forgetting a machine", &error))?;
     Ok(true)
 }

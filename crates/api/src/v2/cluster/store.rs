@@ -31,8 +31,10 @@ pub(crate) async fn restore(
     State(api): State<Arc<Api>>,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let restored = store(api.cluster()?)?.restore(body).await;
-    restored.map_err(|error| failed("restoring a backup", &error))?;
+    store(api.cluster()?)?
+        .restore(body)
+        .await
+        .map_err(|error| failed("restoring a backup", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -46,8 +48,10 @@ pub(crate) async fn recover_status(State(api): State<Arc<Api>>) -> Result<Respon
 pub(crate) async fn recover(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
     let cluster = api.cluster()?;
     check_recovery(cluster).await?;
-    let recovered = store(cluster)?.recover().await;
-    recovered.map_err(|error| failed("recovering the cluster", &error))?;
+    store(cluster)?
+        .recover()
+        .await
+        .map_err(|error| failed("recovering the cluster", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -69,8 +69,11 @@ fn token(request: &TokenRequest, ca: &str) -> Result<JoinToken, ApiError> {
 
 /// `DELETE /fleet/v2/cluster/tokens` withdraws all tokens.
 pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
-    let withdrawn = api.cluster()?.records.withdraw_tokens().await;
-    withdrawn.map_err(|error| ApiError::registry("withdrawing join tokens", &error))?;
+    api.cluster()?
+        .records
+        .withdraw_tokens()
+        .await
+        .map_err(|error| ApiError::registry("withdrawing join tokens", &error))?;
     Ok(StatusCode::NO_CONTENT)
 }
 

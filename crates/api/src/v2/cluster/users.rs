@@ -48,8 +48,11 @@ pub(crate) async fn put(
         fingerprint: fingerprint.to_string(),
         role: request.role,
     };
-    let added = cluster.records.put_user(&name, &user).await;
-    added.map_err(|error| ApiError::registry("adding a user", &error))?;
+    cluster
+        .records
+        .put_user(&name, &user)
+        .await
+        .map_err(|error| ApiError::registry("adding a user", &error))?;
     Ok(json::response(&UserResponse {
         ca: cluster.identity.ca.clone(),
         certificate,

@@ -25,8 +25,10 @@ Example:
   fleetctl cluster recover";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let response = client.recover_status().await;
-    let status = response.context("Unable to recover the cluster")?;
+    let status = client
+        .recover_status()
+        .await
+        .context("Unable to recover the cluster")?;
     let missing: Vec<&str> = status
         .missing
         .iter()
@@ -51,8 +53,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if !options.yes {
         confirm::ask(&question)?;
     }
-    let recovered = client.recover().await;
-    recovered.context("Unable to recover the cluster")?;
+    client
+        .recover()
+        .await
+        .context("Unable to recover the cluster")?;
     new_records::wait(client).await?;
     output::print(&format!(
         "Cluster recovered with machine {id}; other members rejoin by themselves"

@@ -25,8 +25,11 @@ Example:
   fleetctl cluster remove 113f16a7";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let status = client.cluster_status().await;
-    let members = status.context("Unable to list the members")?.members;
+    let members = client
+        .cluster_status()
+        .await
+        .context("Unable to list the members")?
+        .members;
     let machine_id = find(&members, &options.machine)?;
     let id = format::machine_id(&machine_id, false);
     client

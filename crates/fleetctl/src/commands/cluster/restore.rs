@@ -33,8 +33,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if !options.yes {
         confirm::ask(&question)?;
     }
-    let response = client.restore(backup).await;
-    response.context("Unable to restore the backup")?;
+    client
+        .restore(backup)
+        .await
+        .context("Unable to restore the backup")?;
     new_records::wait(client).await?;
     output::print(&format!("Store restored from {path}"));
     Ok(())

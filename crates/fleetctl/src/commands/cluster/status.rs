@@ -32,8 +32,10 @@ Example:
   fleetctl cluster status";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let response = client.cluster_status().await;
-    let status = response.context("Unable to get the state of the cluster")?;
+    let status = client
+        .cluster_status()
+        .await
+        .context("Unable to get the state of the cluster")?;
     // without a leader this is the only source of the names
     format::use_machine_names(status.members.iter().map(Member::summary).collect());
     output::print(&match options.output {

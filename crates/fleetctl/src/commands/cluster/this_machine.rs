@@ -193,8 +193,11 @@ impl ThisMachine {
 }
 
 async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
-    let command = Command::new("systemctl").args(arguments).output().await;
-    let output = command.context("cannot run systemctl")?;
+    let output = Command::new("systemctl")
+        .args(arguments)
+        .output()
+        .await
+        .context("cannot run systemctl")?;
     let messages = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),

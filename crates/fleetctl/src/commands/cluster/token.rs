@@ -32,8 +32,10 @@ pub(super) const DEFAULT_VALIDITY: u64 = 24 * 60 * 60;
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     if options.revoke {
-        let response = client.revoke_tokens().await;
-        response.context("Unable to revoke the join tokens")?;
+        client
+            .revoke_tokens()
+            .await
+            .context("Unable to revoke the join tokens")?;
         output::print("All join tokens revoked");
         return Ok(());
     }

@@ -117,8 +117,10 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         role: options.role.into(),
         certificate_request: key_pair.certificate_request,
     };
-    let response = client.put_user(name, &request).await;
-    let created = response.with_context(|| format!("Unable to add user {name}"))?;
+    let created = client
+        .put_user(name, &request)
+        .await
+        .with_context(|| format!("Unable to add user {name}"))?;
     let file = UserFile {
         user: name.clone(),
         members: created.members,
@@ -135,8 +137,10 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
 }
 
 async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
-    let response = client.remove_user(name).await;
-    response.with_context(|| format!("Unable to remove user {name}"))?;
+    client
+        .remove_user(name)
+        .await
+        .with_context(|| format!("Unable to remove user {name}"))?;
     output::print(&format!("User {name} removed; the certificate is revoked"));
     Ok(())
 }

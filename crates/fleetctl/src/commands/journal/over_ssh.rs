@@ -23,8 +23,11 @@ pub(super) async fn run(
         [name] if UnitName::parse(name).is_ok() => name,
         _ => bail!("This server can show the journal of only one unit at a time"),
     };
-    let response = client.unit(name).await;
-    let Some(unit) = response.with_context(|| format!("Error retrieving unit {name}"))? else {
+    let Some(unit) = client
+        .unit(name)
+        .await
+        .with_context(|| format!("Error retrieving unit {name}"))?
+    else {
         bail!("Unit {name} does not exist.")
     };
     let machines = machines_of_unit(client, &unit, machine_ids).await?;

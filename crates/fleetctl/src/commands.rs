@@ -1,5 +1,5 @@
-//! The commands. The file of each has its options, the text below them in its help, and a function
-//! that returns the exit code, or an error that `main` prints.
+//! The commands. The file of each has its options, its help, and a function that returns the exit
+//! code, or an error that `main` prints.
 
 mod apply;
 mod cat;
@@ -59,123 +59,52 @@ use crate::wait::Goal;
 /// The commands, as the help lists them.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Submit unit files to the cluster
-    #[command(after_help = submit::HELP)]
     Submit(submit::Options),
-    /// Schedule units without starting them
-    #[command(after_help = load_start::LOAD_HELP)]
-    Load(load_start::Options),
-    /// Schedule and start units
-    #[command(after_help = load_start::START_HELP)]
-    Start(load_start::Options),
-    /// Stop units; they stay scheduled
-    #[command(after_help = stop_unload::STOP_HELP)]
-    Stop(stop_unload::Options),
-    /// Stop and unschedule units; the cluster keeps their unit files
-    #[command(aliases = ["u", "un"], after_help = stop_unload::UNLOAD_HELP)]
-    Unload(stop_unload::Options),
-    /// Stop and delete units
-    #[command(alias = "d", after_help = destroy::HELP)]
-    Destroy(stop_unload::Options),
-    /// Make the cluster run what a directory of unit files describes
-    #[command(after_help = apply::HELP)]
+    Load(load_start::Load),
+    Start(load_start::Start),
+    Stop(stop_unload::Stop),
+    #[command(aliases = ["u", "un"])]
+    Unload(stop_unload::Unload),
+    #[command(alias = "d")]
+    Destroy(destroy::Destroy),
     Apply(apply::Options),
-    /// Find mistakes in unit files, and change nothing
-    #[command(after_help = check::HELP)]
     Check(check::Options),
-    /// Set the number of instances of a template
-    #[command(after_help = scale::HELP)]
     Scale(scale::Options),
-    /// Restart units, one after the other
-    #[command(after_help = restart::HELP)]
     Restart(restart::Options),
-    /// Show the versions of a unit, with their times and authors
-    #[command(after_help = history::HELP)]
     History(history::Options),
-    /// Return units to the previous version of their unit file
-    #[command(after_help = undo::HELP)]
     Undo(undo::Options),
-    /// Manage the configuration files and secrets that units read
-    #[command(infer_subcommands = true, after_help = credential::HELP)]
     Credential(credential::Options),
-    /// Show the systemd status of units
-    #[command(after_help = status::HELP)]
     Status(status::Options),
-    /// Show the journal of units, from all machines
-    #[command(after_help = journal::HELP)]
     Journal(journal::Options),
-    /// Open a shell on a machine, or run a command there
-    #[command(after_help = ssh::HELP)]
     Ssh(ssh::Options),
-    /// Open the web page of the cluster in a browser
     Ui(ui::Options),
-    /// Explain why a unit runs on its machine, or why it is pending
-    #[command(after_help = why::HELP)]
     Why(why::Options),
-    /// Show events of units and machines
-    #[command(after_help = events::HELP)]
     Events(events::Options),
-    /// Show the last runs of jobs and their results
-    #[command(after_help = runs::HELP)]
     Runs(runs::Options),
-    /// Print a unit file
     // fleet 1.0 accepts these one-letter aliases
-    #[command(alias = "c", after_help = cat::HELP)]
+    #[command(alias = "c")]
     Cat(cat::Options),
-    /// List units and their states on each machine
-    #[command(after_help = list_units::HELP)]
     ListUnits(list_units::Options),
-    /// List unit files and their desired states
-    #[command(after_help = list_unit_files::HELP)]
     ListUnitFiles(list_unit_files::Options),
-    /// List machines
-    #[command(after_help = list_machines::HELP)]
     ListMachines(list_machines::Options),
-    /// List the addresses and ports of running units
-    #[command(after_help = list_endpoints::HELP)]
     ListEndpoints(list_endpoints::Options),
-    /// Simulate lost, drained or added machines and new units
-    #[command(after_help = what_if::HELP)]
     WhatIf(what_if::Options),
-    /// Keep new units off machines
-    #[command(after_help = cordon::HELP)]
     Cordon(cordon::Options),
-    /// Allow new units on machines again
-    #[command(after_help = uncordon::HELP)]
     Uncordon(uncordon::Options),
-    /// Cordon machines and move their units to other machines
-    #[command(after_help = drain::HELP)]
     Drain(drain::Options),
-    /// Move a unit to another machine, together with the units tied to it
-    #[command(after_help = move_unit::HELP)]
     Move(move_unit::Options),
-    /// Plan moves that balance the load of the machines, and make them with --apply
-    #[command(after_help = rebalance::HELP)]
     Rebalance(rebalance::Options),
-    /// Give up lost machines and reschedule their units
-    #[command(after_help = forget::HELP)]
     Forget(forget::Options),
-    /// Check how lost machines are switched off
     #[command(subcommand, arg_required_else_help = false)]
     Fence(fence::Options),
-    /// Import the units of another cluster or of an export
-    #[command(after_help = import::HELP)]
     Import(import::Options),
-    /// Export all unit files and desired states to a directory
-    #[command(after_help = export::HELP)]
     Export(export::Options),
-    /// Create a cluster; manage its members, users and backups
-    #[command(infer_subcommands = true, after_help = cluster::HELP)]
     Cluster(cluster::Options),
     /// Print the version
     Version(Ignored),
-    /// Connect stdin and stdout to a unix socket; used by --tunnel
     #[command(hide = true)]
     FdForward(fd_forward::Options),
-    /// Print shell completions
-    #[command(after_help = completion::HELP)]
     Completion(completion::Options),
-    /// Write manual pages to a directory
     #[command(hide = true)]
     Man(man::Options),
     /// Deprecated
@@ -205,13 +134,21 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let client = async || anyhow::Ok(cluster().await?.client);
     match command {
         Command::Submit(options) => submit::run(&client().await?, options).await,
-        Command::Load(options) => load_start::run(&client().await?, Goal::Loaded, options).await,
-        Command::Start(options) => load_start::run(&client().await?, Goal::Started, options).await,
-        Command::Stop(options) => stop_unload::run(&client().await?, Goal::Stopped, options).await,
-        Command::Unload(options) => {
+        Command::Load(load_start::Load { options }) => {
+            load_start::run(&client().await?, Goal::Loaded, options).await
+        }
+        Command::Start(load_start::Start { options }) => {
+            load_start::run(&client().await?, Goal::Started, options).await
+        }
+        Command::Stop(stop_unload::Stop { options }) => {
+            stop_unload::run(&client().await?, Goal::Stopped, options).await
+        }
+        Command::Unload(stop_unload::Unload { options }) => {
             stop_unload::run(&client().await?, Goal::Unloaded, options).await
         }
-        Command::Destroy(options) => destroy::run(&client().await?, options).await,
+        Command::Destroy(destroy::Destroy { options }) => {
+            destroy::run(&client().await?, options).await
+        }
         Command::Apply(options) => apply::run(&client().await?, options).await,
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,

@@ -22,8 +22,9 @@ use crate::format::MachineAddresses;
 use crate::unit_directory::{UnitDirectory, read_source_files};
 use crate::{credentials, output};
 
-/// Options of `apply`.
+/// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Directory with unit files and drop-ins
     #[arg(value_name = "DIR")]
@@ -45,7 +46,7 @@ pub(crate) struct Options {
     blocking: Blocking,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Shows what will change, then creates, changes and starts units, and waits for them. Units that are
 as the directory has them are not touched.
 

@@ -11,14 +11,15 @@ use crate::output;
 use crate::similar_units::with_similar_units;
 use crate::unit_argument::find_argument;
 
-/// Options of `cat`.
+/// Print a unit file
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit name
     units: Vec<String>,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Example:
   fleetctl cat hello.service > hello.service";
 

@@ -13,15 +13,16 @@ use crate::check::check;
 use crate::output;
 use crate::unit_directory::{FileKind, SourceFile, read_source_files};
 
-/// Options of `check`.
+/// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Directories for `fleetctl apply`, or single unit files
     #[arg(value_name = "DIR|FILE", required = true)]
     paths: Vec<PathBuf>,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Prints a line for each problem, with the file and the line: options and sections that have no effect,
 values that systemd does not understand, and what the cluster would refuse. A member of the cluster
 asks its systemd (systemd-analyze verify). Nothing is stored or started.

@@ -23,8 +23,9 @@ use crate::args::{Cli, GlobalOptions};
 use crate::connect::{connect, connect_to_this_machine};
 use crate::{USAGE_ERROR, output};
 
-/// Options of `cluster`.
+/// Create a cluster; manage its members, users and backups
 #[derive(Debug, Args)]
+#[command(infer_subcommands = true, after_help = HELP)]
 pub(crate) struct Options {
     /// Without a command, fleetctl prints the help of `cluster`.
     #[command(subcommand)]
@@ -34,36 +35,18 @@ pub(crate) struct Options {
 /// The commands below `cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Create a cluster with this machine as its first member
-    #[command(after_help = init::HELP)]
     Init(init::Options),
-    /// Make this machine a member of a cluster
-    #[command(after_help = join::HELP)]
     Join(join::Options),
-    /// Print the command with which machines join
-    #[command(after_help = token::HELP)]
     Token(token::Options),
-    /// Show the members, and which of them may fail
-    #[command(after_help = status::HELP)]
     Status(status::Options),
-    /// Remove a machine from the cluster and revoke its certificate
-    #[command(after_help = remove::HELP)]
     Remove(remove::Options),
-    /// Manage the people who may use the cluster from elsewhere
-    #[command(infer_subcommands = true, after_help = user::HELP)]
     User(user::Options),
-    /// Write the cluster's store to a file
-    #[command(after_help = backup::HELP)]
     Backup(backup::Options),
-    /// Replace the cluster's store with a backup
-    #[command(after_help = restore::HELP)]
     Restore(restore::Options),
-    /// Continue with this machine alone after most members were lost for good
-    #[command(after_help = recover::HELP)]
     Recover(recover::Options),
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 A cluster of three or more machines survives the loss of any one of them. All connections between
 machines are encrypted and need certificates, which these commands create and revoke.
 

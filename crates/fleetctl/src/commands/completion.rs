@@ -8,15 +8,16 @@ use clap_complete::Shell;
 use crate::args::Cli;
 use crate::output;
 
-/// Options of `completion`.
+/// Print shell completions
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Shell
     #[arg(value_enum)]
     pub(super) shell: clap_complete::Shell,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Example:
   source <(fleetctl completion bash)           the packages install them for all users";
 

@@ -14,8 +14,9 @@ use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
 use crate::{machines, output};
 
-/// Options of `cordon`.
+/// Keep new units off machines
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     machines: MachineArguments,
@@ -49,7 +50,7 @@ impl Reason {
     }
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Units that the machine already has stay there. Global units ignore cordons.
 
 With --grace, units stay assigned to the machine while it is down, for example during a reboot, for

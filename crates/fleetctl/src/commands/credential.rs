@@ -19,8 +19,9 @@ use crate::args::{Blocking, OutputFormat};
 use crate::format::or_dash;
 use crate::{local_file, output, table, timestamp};
 
-/// Options of `credential`.
+/// Manage the configuration files and secrets that units read
 #[derive(Debug, Args)]
+#[command(infer_subcommands = true, after_help = HELP)]
 pub(crate) struct Options {
     /// Without a command, fleetctl lists the credentials.
     #[command(subcommand)]
@@ -70,7 +71,7 @@ Examples:
   fleetctl credential set nginx.conf nginx.conf
   pwgen 32 1 | fleetctl credential set db-password";
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 A unit reads a credential with `LoadCredential=NAME` in its `[Service]` section, from the file
 $CREDENTIALS_DIRECTORY/NAME, or %d/NAME in its unit file. Values are encrypted in the cluster's
 records, and no command prints them.

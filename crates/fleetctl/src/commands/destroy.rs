@@ -3,6 +3,7 @@
 
 use std::process::ExitCode;
 
+use clap::Args;
 use client::{CONCURRENT_REQUESTS, Client, ClientError};
 use futures_util::{StreamExt, stream};
 use unitfile::UnitName;
@@ -12,7 +13,15 @@ use super::{exit_code, unit_arguments};
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
 use crate::{format, output};
 
-pub(super) const HELP: &str = "\
+/// Stop and delete units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Destroy {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+const HELP: &str = "\
 Example:
   fleetctl destroy hello.service";
 

@@ -19,8 +19,9 @@ use crate::machines::{self, MachineRef};
 use crate::output;
 use crate::wait::{Phase, phase_after_move, success_message};
 
-/// Options of `drain`.
+/// Cordon machines and move their units to other machines
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     machines: MachineArguments,
@@ -40,7 +41,7 @@ pub(crate) struct Options {
     pub(crate) no_block: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The leader moves the next unit when the previous one has started on its new machine. The drain
 continues if this command is interrupted; \"fleetctl uncordon\" ends it.
 

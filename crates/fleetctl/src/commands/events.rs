@@ -17,8 +17,9 @@ use crate::table::GrowingTable;
 use crate::unit_argument::possible_names;
 use crate::{output, timestamp};
 
-/// Options of `events`.
+/// Show events of units and machines
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Show only events of these units (names or patterns) and machines (names or ID prefixes)
     #[arg(value_name = "UNIT|MACHINE")]
@@ -55,7 +56,7 @@ fn kinds() -> impl TypedValueParser<Value = EventKind> {
     PossibleValuesParser::new(names).try_map(|name| name.parse::<EventKind>())
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The cluster keeps the last 2,000 events, also of deleted units and forgotten machines.
 
 Fields: time, kind, unit, machine, reason

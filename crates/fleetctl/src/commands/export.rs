@@ -12,15 +12,16 @@ use crate::format::unit_count;
 use crate::output;
 use crate::transfer::{ImportCandidate, export_dir};
 
-/// Options of `export`.
+/// Export all unit files and desired states to a directory
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Directory to write to: new, empty, or with an earlier export
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Example:
   fleetctl export backup && fleetctl import --dry-run backup";
 

@@ -9,7 +9,7 @@ use clap::Args;
 use tokio::io::{AsyncWriteExt, copy, stdin, stdout};
 use tokio::net::UnixStream;
 
-/// Options of `fd-forward`.
+/// Connect stdin and stdout to a unix socket; used by --tunnel
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Path of the socket

@@ -10,7 +10,7 @@ use fleet::v2::FenceOutcome;
 use super::exit_code;
 use crate::{format, machines, output, table};
 
-/// The commands below `fence`.
+/// Check how lost machines are switched off
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Options {
     /// Check that the other machines could switch a machine off

@@ -10,8 +10,9 @@ use fleet::v2::MachineSummary;
 use crate::machines::{self, NotFound};
 use crate::{format, output};
 
-/// Options of `forget`.
+/// Give up lost machines and reschedule their units
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Lost machines: name or ID prefix
     #[arg(required = true, value_name = "MACHINE")]
@@ -24,7 +25,7 @@ pub(crate) struct Options {
     full: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The units of a lost machine are rescheduled automatically, except in these cases:
   - the unit has Sticky= or MoveDelaySec=, or the machine has a grace period
   - many machines were lost at once, which looks like a network failure

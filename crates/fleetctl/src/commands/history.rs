@@ -12,14 +12,15 @@ use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::{output, table, timestamp};
 
-/// Options of `history`.
+/// Show the versions of a unit, with their times and authors
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit name
     unit: String,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The cluster keeps the last five earlier versions. `fleetctl undo` returns to the latest of them.
 
 Example:

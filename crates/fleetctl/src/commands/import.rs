@@ -16,8 +16,9 @@ use crate::transfer::{ImportCandidate, PlannedImport, export_dir, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
 use crate::{orphans, output, table};
 
-/// Options of `import`.
+/// Import the units of another cluster or of an export
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// API endpoint of the cluster to import from
     #[arg(long, value_name = "URL")]
@@ -52,7 +53,7 @@ pub(crate) enum NewState {
     Launched,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Existing units keep their unit files and desired states unless --replace is given, so importing the
 same units again changes nothing. The exit code is 1 if a unit is skipped.
 

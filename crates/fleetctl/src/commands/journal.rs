@@ -19,8 +19,9 @@ use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{format, machines, output};
 use printer::Printer;
 
-/// Options of `journal`.
+/// Show the journal of units, from all machines
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit names or patterns, such as 'web@*'
     units: Vec<String>,
@@ -56,7 +57,7 @@ pub(crate) struct Options {
     port: SshPort,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Shows the entries of all machines, ordered by time. Dates are in local time.
 
 Examples:

@@ -13,8 +13,9 @@ use crate::format::{machine_id, or_dash};
 use crate::output;
 use crate::similar_units::checked_names;
 
-/// Options of `list-endpoints`.
+/// List the addresses and ports of running units
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Show only these units (names or patterns)
     units: Vec<String>,
@@ -29,7 +30,7 @@ pub(crate) struct Options {
     table: TableOptions,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 A running unit has an endpoint for each Port= in its [X-Fleet] section.
 
 Example:

@@ -21,8 +21,9 @@ use crate::columns::{self, Column, Context};
 use crate::format::{machine_id, or_dash, short_id, unit_count};
 use crate::{escape, format, output};
 
-/// Options of `list-machines`.
+/// List machines
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Comma-separated columns [default in a pipe: machine,ip,metadata]
     #[arg(long)]
@@ -34,7 +35,7 @@ pub(crate) struct Options {
     ignored: Ignored,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Fields: machine, ip, metadata, state, version
 The field state shows cordons and drains. With it, lost machines that retain units are listed, too.";
 

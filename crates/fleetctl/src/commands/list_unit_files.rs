@@ -14,8 +14,9 @@ use crate::format::{MachineAddresses, or_dash};
 use crate::output;
 use crate::unit_argument::{is_selected, parse_arguments};
 
-/// Options of `list-unit-files`.
+/// List unit files and their desired states
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Show only these units (names or patterns)
     units: Vec<String>,
@@ -27,7 +28,7 @@ pub(crate) struct Options {
     table: TableOptions,
 }
 
-pub(super) const HELP: &str = "Fields: unit, hash, dstate, state, target, global, desc";
+const HELP: &str = "Fields: unit, hash, dstate, state, target, global, desc";
 
 /// A unit with its parsed unit file.
 struct Row {

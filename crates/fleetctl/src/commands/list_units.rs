@@ -26,8 +26,9 @@ use crate::columns::{self, Column, Context, is_selected};
 use crate::format::{MachineAddresses, or_dash, unit_count};
 use crate::{orphans, output};
 
-/// Options of `list-units`.
+/// List units and their states on each machine
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Show only these units (names or patterns)
     units: Vec<String>,
@@ -48,8 +49,7 @@ pub(crate) struct Options {
     table: TableOptions,
 }
 
-pub(super) const HELP: &str =
-    "Fields: unit, machine, active, sub, load, hash, address, memory, cpu";
+const HELP: &str = "Fields: unit, machine, active, sub, load, hash, address, memory, cpu";
 
 const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";

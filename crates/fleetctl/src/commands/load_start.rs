@@ -16,6 +16,22 @@ use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
 use crate::wait::{Goal, describe};
 
+/// Schedule units without starting them
+#[derive(Debug, Args)]
+#[command(after_help = LOAD_HELP)]
+pub(crate) struct Load {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Schedule and start units
+#[derive(Debug, Args)]
+#[command(after_help = START_HELP)]
+pub(crate) struct Start {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
 /// Options of `load` and `start`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -29,11 +45,11 @@ pub(crate) struct Options {
     blocking: Blocking,
 }
 
-pub(super) const LOAD_HELP: &str = "\
+const LOAD_HELP: &str = "\
 Example:
   fleetctl load hello.service";
 
-pub(super) const START_HELP: &str = "\
+const START_HELP: &str = "\
 Submits units that the cluster does not have, and waits until systemd has started them. The command
 fails if a unit fails within 100 ms, or if no machine can run it. With --block-attempts=N it waits
 for at most 2*N seconds.

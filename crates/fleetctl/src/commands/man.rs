@@ -8,7 +8,7 @@ use clap::Args;
 
 use crate::args::Cli;
 
-/// Options of `man`.
+/// Write manual pages to a directory
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Directory to write to, such as /usr/local/share/man/man1

@@ -18,8 +18,9 @@ use crate::wait::{
 };
 use crate::{machines, output};
 
-/// Options of `move`.
+/// Move a unit to another machine, together with the units tied to it
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit name
     unit: String,
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     no_block: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The machine must meet the unit's requirements. Units that follow this one with MachineOf= move, too.
 
 Example:

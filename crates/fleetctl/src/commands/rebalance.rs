@@ -12,8 +12,9 @@ use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
 use crate::{output, table};
 
-/// Options of `rebalance`.
+/// Plan moves that balance the load of the machines, and make them with --apply
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Make the moves, one at a time
     #[arg(long)]
@@ -29,7 +30,7 @@ pub(crate) struct Options {
     output: OutputFormat,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Also moves units to machines that they prefer (Prefer=, Spread=). Units with Sticky=yes stay.
 
 Examples:

@@ -19,8 +19,9 @@ use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::expand_patterns;
 use crate::wait::Goal;
 
-/// Options of `restart`.
+/// Restart units, one after the other
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit names or patterns, such as 'web@*'
     units: Vec<String>,
@@ -32,7 +33,7 @@ pub(crate) struct Options {
     ssh_port: Option<u16>,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Example:
   fleetctl restart 'web@*'                     all instances of web@.service";
 

@@ -15,8 +15,9 @@ use crate::format::{duration, machine_id, or_dash};
 use crate::similar_units::checked_names;
 use crate::{output, table, terminal_table, timestamp};
 
-/// Options of `runs`.
+/// Show the last runs of jobs and their results
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Services or their timers (names or patterns)
     units: Vec<String>,
@@ -25,7 +26,7 @@ pub(crate) struct Options {
     table: TableOptions,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 A job is a service with Type=oneshot, or one that a timer starts. MESSAGE has the cause of a failure
 and the last line that the job has logged.
 

@@ -17,8 +17,9 @@ use crate::args::Blocking;
 use crate::output;
 use crate::unit_argument::find_argument;
 
-/// Options of `scale`.
+/// Set the number of instances of a template
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Template, such as web@
     template: String,
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     blocking: Blocking,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Starts the instances 1 to COUNT, and removes those with higher numbers. \"fleetctl apply\" returns to
 the number that the template has in Instances=.
 

@@ -14,8 +14,9 @@ use crate::remote;
 use crate::ssh::quote;
 use crate::unit_argument::find_argument;
 
-/// Options of `ssh`.
+/// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Connect to this machine (name, ID prefix or address)
     #[arg(short = 'm', long, value_name = "MACHINE")]
@@ -34,7 +35,7 @@ pub(crate) struct Options {
     words: Vec<String>,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Authenticates with the keys of the SSH agent and the default keys of ssh(1). Host keys are stored in
 ~/.fleetctl/known_hosts. The exit code is that of the command.
 

@@ -18,8 +18,9 @@ use crate::similar_units::unit_not_found;
 use crate::unit_argument::{find_arguments, instances_pattern};
 use crate::{escape, output, remote};
 
-/// Options of `status`.
+/// Show the systemd status of units
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit names or patterns, such as 'web@*'
     units: Vec<String>,
@@ -34,7 +35,7 @@ pub(crate) struct Options {
     blocking: IgnoredBlocking,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Shows what `systemctl status` prints on the units' machines. The exit code is that of systemctl: 0
 for an active unit, 3 for an inactive one. Ends at the first unit that is not active, unless a
 pattern is given.

@@ -14,6 +14,22 @@ use crate::unit_argument::{UnitArgument, expand_patterns};
 use crate::wait::Goal;
 use crate::{orphans, output};
 
+/// Stop units; they stay scheduled
+#[derive(Debug, Args)]
+#[command(after_help = STOP_HELP)]
+pub(crate) struct Stop {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Stop and unschedule units; the cluster keeps their unit files
+#[derive(Debug, Args)]
+#[command(after_help = UNLOAD_HELP)]
+pub(crate) struct Unload {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
 /// Options of `stop`, `unload` and `destroy`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -24,11 +40,11 @@ pub(crate) struct Options {
     pub(super) blocking: Blocking,
 }
 
-pub(super) const STOP_HELP: &str = "\
+const STOP_HELP: &str = "\
 Example:
   fleetctl stop hello.service";
 
-pub(super) const UNLOAD_HELP: &str = "\
+const UNLOAD_HELP: &str = "\
 Example:
   fleetctl unload hello.service";
 

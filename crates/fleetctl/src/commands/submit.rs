@@ -14,8 +14,9 @@ use crate::resolve::resolve;
 use crate::unit_argument::resolve_former_names;
 use crate::wait::Goal;
 
-/// Options of `submit`.
+/// Submit unit files to the cluster
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit names or paths of unit files
     units: Vec<String>,
@@ -27,7 +28,7 @@ pub(crate) struct Options {
     blocking: IgnoredBlocking,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Example:
   fleetctl submit units/*.service";
 

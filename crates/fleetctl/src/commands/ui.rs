@@ -32,6 +32,7 @@ Examples:
   fleetctl --cluster alice ui web@1            open the view of a unit
   ssh -tL 7480:127.0.0.1:7480 n1 fleetctl ui   run it on a machine, and open the printed link here";
 
+/// Open the web page of the cluster in a browser
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

@@ -10,14 +10,15 @@ use super::exit_code;
 use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::{machines, output};
 
-/// Options of `uncordon`.
+/// Allow new units on machines again
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
     machines: MachineArguments,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Also ends a drain.
 
 Example:

@@ -15,8 +15,9 @@ use crate::output;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 
-/// Options of `undo`.
+/// Return units to the previous version of their unit file
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit name, or a template such as web@ for all its instances
     unit: String,
@@ -25,7 +26,7 @@ pub(crate) struct Options {
     blocking: Blocking,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Running units are updated one after the other, as with `fleetctl start --replace`. A second `undo`
 returns to the version before the first one.
 

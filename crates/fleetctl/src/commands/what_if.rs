@@ -19,8 +19,9 @@ use crate::resolve::{FileAction, resolve};
 use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{machines, output, table};
 
-/// Options of `what-if`.
+/// Simulate lost, drained or added machines and new units
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Lose these machines (comma-separated)
     #[arg(long, value_name = "MACHINE", value_delimiter = ',')]
@@ -60,7 +61,7 @@ pub(crate) struct Options {
     full: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Simulates the changes with the scheduler; the cluster does not change. The output shows which units
 would move, be pending, or stay assigned to a lost machine. The exit code is 1 if a scheduled unit
 would become pending.

@@ -15,8 +15,9 @@ use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::{format, orphans, output, table};
 
-/// Options of `why`.
+/// Explain why a unit runs on its machine, or why it is pending
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Unit name
     unit: String,
@@ -28,7 +29,7 @@ pub(crate) struct Options {
     full: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 For a pending unit, lists why each machine cannot run it, and what would have to change.
 
 Examples:

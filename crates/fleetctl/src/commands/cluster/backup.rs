@@ -9,8 +9,9 @@ use identity::write_private_file;
 
 use crate::output;
 
-/// Options of `cluster backup`.
+/// Write the cluster's store to a file
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// File to write
     file: PathBuf,
@@ -19,7 +20,7 @@ pub(crate) struct Options {
     force: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The file contains the cluster's private key: whoever has it can control every machine.
 
 Example:

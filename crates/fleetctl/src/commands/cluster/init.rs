@@ -10,8 +10,9 @@ use super::this_machine::{LocalPaths, ThisMachine};
 use super::token;
 use crate::{format, output};
 
-/// Options of `cluster init`.
+/// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Join token that the other machines have already, from `openssl rand -hex 32`
     #[arg(long, value_parser = chosen_token)]
@@ -29,7 +30,7 @@ fn chosen_token(text: &str) -> Result<JoinToken, &'static str> {
     token.ok_or("expected 64 random hexadecimal digits, as \"openssl rand -hex 32\" prints them")
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Creates the cluster's CA, starts fleetd, and prints the command with which other machines join.
 Needs root. The settings in /etc/fleet/fleet.conf stay in effect. If etcd_servers is set there, the
 records stay in that etcd.

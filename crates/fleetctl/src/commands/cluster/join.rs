@@ -21,8 +21,9 @@ use crate::connect::{connect_to_this_machine, new_client};
 use crate::server_selection::Servers;
 use crate::{format, output};
 
-/// Options of `cluster join`.
+/// Make this machine a member of a cluster
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Address of any member, with a port if it is not 7443; several are separated by commas
     address: String,
@@ -36,7 +37,7 @@ pub(crate) struct Options {
     paths: LocalPaths,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Starts fleetd, and returns when the machine is a member. Needs root. An interrupted command can be
 repeated. The members must be able to connect to port 7443 of this machine (cluster_port in
 /etc/fleet/fleet.conf).

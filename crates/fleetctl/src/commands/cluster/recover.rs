@@ -8,15 +8,16 @@ use fleet::format_time_span;
 use super::new_records;
 use crate::{confirm, format, output};
 
-/// Options of `cluster recover`.
+/// Continue with this machine alone after most members were lost for good
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Do not ask for confirmation
     #[arg(short = 'y', long)]
     yes: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Run it on the surviving member with the newest copy of the cluster's store. The other survivors rejoin by
 themselves. Running units are not stopped. If the missing members can be started again, start them
 instead.

@@ -8,8 +8,9 @@ use fleet::v2::{MachineSummary, Member};
 use crate::machines::{self, NotFound};
 use crate::{format, output};
 
-/// Options of `cluster remove`.
+/// Remove a machine from the cluster and revoke its certificate
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Machine: ID prefix or address
     machine: String,
@@ -18,7 +19,7 @@ pub(crate) struct Options {
     force: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 The machine may be off or destroyed. It can join again with a new token.
 
 Example:

@@ -9,8 +9,9 @@ use client::Client;
 use super::new_records;
 use crate::{confirm, output};
 
-/// Options of `cluster restore`.
+/// Replace the cluster's store with a backup
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Backup to restore
     file: PathBuf,
@@ -19,7 +20,7 @@ pub(crate) struct Options {
     yes: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Run it on a member. Running units are not stopped.
 
 Example:

@@ -9,8 +9,9 @@ use super::releases;
 use crate::args::OutputFormat;
 use crate::{format, output, table};
 
-/// Options of `cluster status`.
+/// Show the members, and which of them may fail
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Output format
     #[arg(short = 'o', long, value_enum, default_value = "text")]
@@ -20,7 +21,7 @@ pub(crate) struct Options {
     full: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Also works while the cluster has no leader.
 
 Roles:

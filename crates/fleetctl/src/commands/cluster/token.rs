@@ -10,8 +10,9 @@ use identity::JoinToken;
 use crate::args::values;
 use crate::output;
 
-/// Options of `cluster token`.
+/// Print the command with which machines join
 #[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Time for which machines can join with the token, e.g. 10min
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = values::time_span_seconds)]
@@ -21,7 +22,7 @@ pub(crate) struct Options {
     revoke: bool,
 }
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Any number of machines can join with a token until it expires.
 
 Example:

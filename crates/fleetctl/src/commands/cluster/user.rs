@@ -11,8 +11,9 @@ use identity::{KeyPair, UserFile, check_user_name};
 use crate::args::OutputFormat;
 use crate::{output, table};
 
-/// Options of `cluster user`.
+/// Manage the people who may use the cluster from elsewhere
 #[derive(Debug, Args)]
+#[command(infer_subcommands = true, after_help = HELP)]
 pub(crate) struct Options {
     /// Without a command, fleetctl lists the users.
     #[command(subcommand)]
@@ -82,7 +83,7 @@ Example:
   fleetctl cluster user add alice --role operator
   fleetctl --cluster alice.json list-units";
 
-pub(super) const HELP: &str = "\
+const HELP: &str = "\
 Examples:
   fleetctl cluster user add alice --role operator
   fleetctl cluster user list

@@ -250,7 +250,7 @@ impl Ctl {
     }
 }
 
-/// Replaces the number after each `label` by `N`.
+/// Replaces the number after each `label` with `N`.
 fn mask(text: &str, label: &str) -> String {
     let mut parts = text.split(label);
     let first = parts.next().unwrap().to_owned();

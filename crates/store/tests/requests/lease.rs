@@ -1,7 +1,5 @@
 //! Leases through an etcd client, on a store in memory and under a clock that the test moves.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use etcd_client::{
@@ -11,12 +9,7 @@ use etcd_client::{
 use store::{MemoryLog, Store};
 use tokio::time::{Instant, sleep};
 
-async fn client() -> Client {
-    let store = Store::in_memory().await.unwrap();
-    Client::from_channel(Channel::Tonic(store.channel()), None)
-        .await
-        .unwrap()
-}
+use crate::empty_store;
 
 async fn grant(client: &mut Client, ttl: i64) -> i64 {
     let lease = client.lease_grant(ttl, None).await.unwrap();
@@ -34,7 +27,7 @@ async fn put(client: &mut Client, key: &str, lease: i64) {
 
 #[tokio::test(start_paused = true)]
 async fn an_expired_lease_deletes_its_keys_in_one_revision() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let lease = grant(&mut client, 10).await;
     let granted = Instant::now();
     put(&mut client, "a/1", lease).await;
@@ -60,7 +53,7 @@ async fn an_expired_lease_deletes_its_keys_in_one_revision() {
 
 #[tokio::test(start_paused = true)]
 async fn keep_alives_renew_a_lease() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let lease = grant(&mut client, 10).await;
     put(&mut client, "a", lease).await;
     let (mut keeper, mut answers) = client.lease_keep_alive(lease).await.unwrap();
@@ -101,7 +94,7 @@ async fn a_restarted_store_has_all_data_and_renews_all_leases() {
 
 #[tokio::test(start_paused = true)]
 async fn time_to_live_includes_the_keys_of_the_lease() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let lease = grant(&mut client, 100).await;
     put(&mut client, "a", lease).await;
     sleep(Duration::from_secs(40)).await;
@@ -117,7 +110,7 @@ async fn time_to_live_includes_the_keys_of_the_lease() {
 
 #[tokio::test]
 async fn a_lease_can_be_revoked_once() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let lease = grant(&mut client, 100).await;
     put(&mut client, "a", lease).await;
     client.lease_revoke(lease).await.unwrap();
@@ -130,7 +123,7 @@ async fn a_lease_can_be_revoked_once() {
 
 #[tokio::test]
 async fn a_lease_can_be_granted_with_a_free_id() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let chosen = || Some(LeaseGrantOptions::new().with_id(77));
     assert_eq!(client.lease_grant(60, chosen()).await.unwrap().id(), 77);
     let Err(Error::GRpcStatus(status)) = client.lease_grant(60, chosen()).await else {

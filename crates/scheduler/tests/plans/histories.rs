@@ -1,20 +1,14 @@
 //! A planner that remembers the previous plan makes the same plans as one that starts from nothing.
 //!
-//! `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=N cargo test -p scheduler --test histories` plays other
+//! `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=N cargo test -p scheduler --test plans histories` plays other
 //! histories.
-#![allow(clippy::unwrap_used)]
-
-#[path = "support/random.rs"]
-mod random;
-#[path = "support/cluster.rs"]
-mod support;
 
 use fleet::ChangeSet;
 use proptest::prelude::*;
 use scheduler::{Explainer, Planner, plan};
-use support::TestCluster;
 
-use random::{cluster, config, incident, settled};
+use crate::support::cluster::TestCluster;
+use crate::support::random::{cluster, config, incident, settled};
 
 /// Histories in which the two once disagreed. Each line is one round of changes.
 const HISTORIES: [&str; 10] = [

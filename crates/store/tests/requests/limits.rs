@@ -1,13 +1,13 @@
 //! Requests that would cost more than they may: they are refused, and the store goes on.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use etcd_client::{
     AlarmAction, AlarmType, Channel, Client, Error, GetOptions, Txn, TxnOp, WatchOptions,
 };
 use store::{MemoryLog, Options, Store};
+
+use crate::options;
 
 const MIB: usize = 1 << 20;
 
@@ -155,11 +155,8 @@ async fn a_full_store_refuses_writes_until_keys_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let open = |quota_bytes| {
         Store::open(Options {
-            dir: dir.path().to_owned(),
-            name: "test".to_owned(),
-            client_urls: vec![],
             quota_bytes,
-            cluster: None,
+            ..options(dir.path())
         })
     };
     let store = open(16 * VALUE).await.unwrap();

@@ -1,5 +1,4 @@
 //! Clusters for which planning would take minutes if every unit were compared with every other.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

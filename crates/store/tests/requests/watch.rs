@@ -1,7 +1,5 @@
 //! Watches through an etcd client, on a store in memory.
 
-#![allow(clippy::unwrap_used)]
-
 use std::time::Duration;
 
 use etcd_client::{
@@ -11,12 +9,7 @@ use etcd_client::{
 use store::Store;
 use tokio::time::timeout;
 
-async fn client() -> Client {
-    let store = Store::in_memory().await.unwrap();
-    Client::from_channel(Channel::Tonic(store.channel()), None)
-        .await
-        .unwrap()
-}
+use crate::empty_store;
 
 /// The next response; a watch that has nothing to say is an error here, not a hang.
 async fn next(stream: &mut WatchStream) -> WatchResponse {
@@ -53,7 +46,7 @@ fn told(response: &WatchResponse) -> Vec<String> {
 
 #[tokio::test]
 async fn a_watch_reports_new_events() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     client.put("a", "0", None).await.unwrap();
     let options = WatchOptions::new().with_prefix().with_prev_key();
     let mut stream = watch(&mut client, "a", options).await;
@@ -68,7 +61,7 @@ async fn a_watch_reports_new_events() {
 
 #[tokio::test]
 async fn a_watch_can_resume_from_a_revision() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     for value in 0..5 {
         client.put("a", value.to_string(), None).await.unwrap();
     }
@@ -79,7 +72,7 @@ async fn a_watch_can_resume_from_a_revision() {
 
 #[tokio::test]
 async fn events_of_a_transaction_arrive_in_one_response() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let mut stream = watch(&mut client, "t", WatchOptions::new().with_prefix()).await;
     let txn = Txn::new().and_then([
         TxnOp::put("t2", "x", None),
@@ -92,7 +85,7 @@ async fn events_of_a_transaction_arrive_in_one_response() {
 
 #[tokio::test]
 async fn a_stream_can_have_several_watchers() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let mut stream = watch(&mut client, "a", WatchOptions::new()).await;
     stream
         .watch("b", Some(WatchOptions::new().with_watch_id(7)))
@@ -129,7 +122,7 @@ async fn a_stream_can_have_several_watchers() {
 
 #[tokio::test]
 async fn a_watch_of_a_compacted_revision_is_canceled_but_not_its_stream() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     for value in 0..5 {
         client.put("a", value.to_string(), None).await.unwrap();
     }
@@ -149,7 +142,7 @@ async fn a_watch_of_a_compacted_revision_is_canceled_but_not_its_stream() {
 
 #[tokio::test]
 async fn filters_exclude_events() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let only = |filter: WatchFilterType| WatchOptions::new().with_filters([filter]);
     let mut deletes = watch(&mut client, "a", only(WatchFilterType::NoPut)).await;
     let mut puts = watch(&mut client, "a", only(WatchFilterType::NoDelete)).await;
@@ -166,7 +159,7 @@ async fn filters_exclude_events() {
 
 #[tokio::test]
 async fn a_progress_notification_follows_all_earlier_events() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let mut stream = watch(&mut client, "a", WatchOptions::new()).await;
     client.put("a", "1", None).await.unwrap();
     client.put("b", "1", None).await.unwrap();
@@ -180,7 +173,7 @@ async fn a_progress_notification_follows_all_earlier_events() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_watch_gets_a_progress_notification_every_ten_minutes() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let options = WatchOptions::new().with_progress_notify();
     let mut stream = watch(&mut client, "a", options).await;
     client.put("b", "1", None).await.unwrap();
@@ -197,7 +190,7 @@ async fn an_idle_watch_gets_a_progress_notification_every_ten_minutes() {
 
 #[tokio::test]
 async fn a_slow_watcher_delays_no_other_and_misses_no_event() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let mut slow = watch(&mut client, "a", WatchOptions::new()).await;
     let value = "x".repeat(10_000);
     for _ in 0..2_000 {

@@ -2,17 +2,16 @@
 //!
 //! `UPDATE=1 cargo test -p scheduler` rewrites the output; the diff is the review.
 // the crate does no I/O, its scenarios are files
-#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
-
-mod support;
+#![allow(clippy::disallowed_methods)]
 
 use std::fs;
 use std::path::Path;
 
-use support::cluster::TestCluster;
-use support::events::EventLog;
-use support::rollouts::TestRollouts;
 use testkit::scenario::play;
+
+use crate::support::cluster::TestCluster;
+use crate::support::events::EventLog;
+use crate::support::rollouts::TestRollouts;
 
 #[test]
 fn plans_match_scenarios() {

@@ -1,12 +1,9 @@
 //! The cluster that record changes add up to.
-#![allow(clippy::unwrap_used)]
-
-#[path = "support/cluster.rs"]
-mod support;
 
 use fleet::{DesiredState, RecordChange, UnitRecord, UnitState};
-use support::{TestCluster, machine_id, unit};
 use unitfile::Hash;
+
+use crate::support::cluster::{TestCluster, machine_id, unit};
 
 fn cluster(lines: &[&str]) -> TestCluster {
     let mut cluster = TestCluster::default();

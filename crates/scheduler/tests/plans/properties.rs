@@ -1,10 +1,4 @@
 //! Properties that hold for the plan of every cluster, however odd its records are.
-#![allow(clippy::unwrap_used)]
-
-#[path = "support/random.rs"]
-mod random;
-#[path = "support/cluster.rs"]
-mod support;
 
 use std::collections::BTreeSet;
 
@@ -12,10 +6,13 @@ use fleet::Change;
 use fleet::event::EventKind;
 use fleet::{Cluster, DesiredState, MachineId, RecordChange, Requirements, glob};
 use proptest::prelude::*;
-use random::{Lines, NAME, cluster, config, incident, machines, settled, text, units};
 use scheduler::{Explainer, Plan, PlanEvents, Rebalance, plan, rebalance};
-use support::TestCluster;
 use unitfile::UnitName;
+
+use crate::support::cluster::TestCluster;
+use crate::support::random::{
+    Lines, NAME, cluster, config, incident, machines, settled, text, units,
+};
 
 /// Anything that may change how many machines count as lost.
 fn outage() -> impl Strategy<Value = String> {

@@ -1,31 +1,16 @@
 //! The store's file: closed and opened again, shared, and damaged.
 
-#![allow(clippy::unwrap_used)]
-
 use std::error::Error as _;
 use std::fs::{self, OpenOptions};
 use std::io::{Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use etcd_client::{Channel, Client};
-use store::{Error, Options, Store};
+use store::{Error, Store};
+
+use crate::{client, options};
 
 async fn open(dir: &Path) -> Result<Store, Error> {
-    let (dir, name) = (dir.to_owned(), "test".to_owned());
-    Store::open(Options {
-        dir,
-        name,
-        client_urls: vec![],
-        quota_bytes: store::DEFAULT_QUOTA_BYTES,
-        cluster: None,
-    })
-    .await
-}
-
-async fn client(store: &Store) -> Client {
-    Client::from_channel(Channel::Tonic(store.channel()), None)
-        .await
-        .unwrap()
+    Store::open(options(dir)).await
 }
 
 /// A directory with a store that holds a hundred keys, closed.

@@ -1,19 +1,11 @@
 //! Keys through an etcd client, on a store in memory.
 
-#![allow(clippy::unwrap_used)]
-
 use etcd_client::{
-    Channel, Client, CompactionOptions, Compare, CompareOp, DeleteOptions, Error, GetOptions,
-    PutOptions, SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
+    Client, CompactionOptions, Compare, CompareOp, DeleteOptions, Error, GetOptions, PutOptions,
+    SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
-use store::Store;
 
-async fn client() -> Client {
-    let store = Store::in_memory().await.unwrap();
-    Client::from_channel(Channel::Tonic(store.channel()), None)
-        .await
-        .unwrap()
-}
+use crate::empty_store;
 
 /// The gRPC code and text of a refusal.
 fn refusal(error: Error) -> (String, String) {
@@ -25,7 +17,7 @@ fn refusal(error: Error) -> (String, String) {
 
 #[tokio::test]
 async fn keys_can_be_written_read_and_deleted() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let put = client.put("a", "1", None).await.unwrap();
     assert_eq!(put.header().unwrap().revision(), 2);
     assert!(put.header().unwrap().cluster_id() != 0 && put.header().unwrap().raft_term() > 0);
@@ -52,7 +44,7 @@ async fn keys_can_be_written_read_and_deleted() {
 
 #[tokio::test]
 async fn ranges_can_be_sorted_and_limited() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     for key in ["k/2", "k/1", "k/3", "other"] {
         client.put(key, key, None).await.unwrap();
     }
@@ -74,7 +66,7 @@ async fn ranges_can_be_sorted_and_limited() {
 
 #[tokio::test]
 async fn a_transaction_writes_only_if_its_comparisons_hold() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let create = || {
         Txn::new()
             .when([Compare::create_revision("lock", CompareOp::Equal, 0)])
@@ -92,7 +84,7 @@ async fn a_transaction_writes_only_if_its_comparisons_hold() {
 
 #[tokio::test]
 async fn errors_have_etcds_codes_and_texts() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let refused = refusal(client.put("", "x", None).await.unwrap_err());
     assert_eq!(
         refused,
@@ -137,7 +129,7 @@ async fn errors_have_etcds_codes_and_texts() {
 
 #[tokio::test]
 async fn earlier_revisions_can_be_read_until_they_are_compacted() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     for value in ["1", "2", "3"] {
         client.put("a", value, None).await.unwrap();
     }
@@ -167,7 +159,7 @@ async fn earlier_revisions_can_be_read_until_they_are_compacted() {
 
 #[tokio::test]
 async fn old_revisions_are_compacted_automatically() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     for _ in 0..110 {
         let puts: Vec<_> = (0..100)
             .map(|i| TxnOp::put(format!("k{i}"), "v", None))
@@ -206,7 +198,7 @@ async fn old_revisions_are_compacted_automatically() {
 
 #[tokio::test]
 async fn unimplemented_methods_explain_themselves() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     let (code, text) = refusal(client.user_list().await.unwrap_err());
     assert_eq!(code, "Unimplemented");
     assert!(text.contains("no users and roles"), "{text}");
@@ -220,7 +212,7 @@ async fn unimplemented_methods_explain_themselves() {
 
 #[tokio::test]
 async fn member_list_and_status_describe_the_member() {
-    let mut client = client().await;
+    let mut client = empty_store().await;
     client.put("a", "1", None).await.unwrap();
     let members = client.member_list().await.unwrap();
     let status = client.status().await.unwrap();

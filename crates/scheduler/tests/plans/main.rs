@@ -1,0 +1,9 @@
+//! The scheduler's decisions for written and for random clusters.
+#![allow(clippy::unwrap_used)]
+
+mod cluster;
+mod histories;
+mod many;
+mod properties;
+mod scenarios;
+mod support;

@@ -1,0 +1,6 @@
+//! Clusters that tests describe in lines of text, and random ones.
+
+pub(crate) mod cluster;
+pub(crate) mod events;
+pub(crate) mod random;
+pub(crate) mod rollouts;

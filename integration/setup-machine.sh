@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs fleet from its source: programs, units, configuration. Run it again to upgrade.
 #
-#   setup-machine.sh --programs DIR --unitfiles DIR [--root DIR] [--conf LINE]... [--link] [--enable] [--now]
+#   setup-machine.sh --programs DIR --unitfiles DIR [--root DIR] [--conf LINE]... [OPTION]...
 #
 #   --programs DIR   directory with fleetd and fleetctl
 #   --unitfiles DIR  directory with fleet.service, fleet.socket and the sample fleet.conf
@@ -10,6 +10,7 @@
 #   --conf LINE      line of fleet.conf, as in --conf metadata=disk=ssd; the lines replace an existing
 #                    file. Without --conf an existing file is kept, and a new one is the sample
 #   --link           hard-link the programs if possible
+#   --no-docs        omit manual pages, shell completions and examples
 #   --enable         start fleet at boot; "fleetctl cluster init" and "join" do this too
 #   --now            start or restart fleet; the cluster's units keep running
 #   --only-files     install the files of a package and change nothing else
@@ -17,7 +18,7 @@ set -eu
 umask 022
 
 prefix=/usr/local
-root='' programs='' unitfiles='' link='' enable='' now='' conf='' only_files=''
+root='' programs='' unitfiles='' link='' enable='' now='' conf='' only_files='' no_docs=''
 
 # All files that fleet installs, except /etc/fleet/fleet.conf. Packages are made of them, too.
 install_files() {
@@ -34,6 +35,7 @@ install_files() {
     # fleetd holds up a reboot until running jobs have ended (WaitForJobSec=); logind would wait for 5 s
     printf '[Login]\nInhibitDelayMaxSec=1h\n' | put - lib/systemd/logind.conf.d/fleet.conf
 
+    [ -z "$no_docs" ] || return 0
     fleetctl=$root$prefix/bin/fleetctl
     "$fleetctl" completion bash | put - share/bash-completion/completions/fleetctl
     "$fleetctl" completion zsh | put - share/zsh/site-functions/_fleetctl
@@ -69,6 +71,7 @@ fail() { echo "setup-machine.sh: $*" >&2; exit 1; }
 while [ $# -gt 0 ]; do
     case $1 in
     --link) link=yes; shift; continue ;;
+    --no-docs) no_docs=yes; shift; continue ;;
     --enable) enable=yes; shift; continue ;;
     --now) now=yes; shift; continue ;;
     --only-files) only_files=yes; shift; continue ;;

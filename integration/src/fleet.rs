@@ -16,6 +16,7 @@ pub struct Fleet {
     source: PathBuf,
     conf: Vec<String>,
     enable: bool,
+    docs: bool,
 }
 
 impl Fleet {
@@ -50,6 +51,7 @@ impl Fleet {
             source: workspace(),
             conf: Vec::new(),
             enable: true,
+            docs: false,
         })
     }
 
@@ -63,6 +65,8 @@ impl Fleet {
         let fleet = Self::from_folder(release.join("programs"));
         Ok(Fleet {
             source: release.join("source"),
+            // its script has no `--no-docs`
+            docs: true,
             ..fleet.context("the previous release; build it with: cargo xtask previous-release")?
         })
     }
@@ -78,6 +82,14 @@ impl Fleet {
     #[must_use]
     pub fn disabled(mut self) -> Fleet {
         self.enable = false;
+        self
+    }
+
+    /// Also installs manual pages, shell completions and examples, which take most of the time of an
+    /// installation.
+    #[must_use]
+    pub fn with_docs(mut self) -> Fleet {
+        self.docs = true;
         self
     }
 
@@ -97,6 +109,7 @@ impl Fleet {
         script
             .arg(self.source.join("integration/setup-machine.sh"))
             .arg("--link")
+            .args((!self.docs).then_some("--no-docs"))
             .args(self.enable.then_some("--enable"));
         script
             .arg("--root")

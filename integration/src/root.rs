@@ -38,7 +38,14 @@ const SHARED: [&str; 7] = [
 ];
 
 /// Units that are useless in the lab or would wait for input on the console.
-const MASKED: [&str; 15] = [
+const MASKED: [&str; 22] = [
+    "dev-hugepages.mount",
+    "sys-fs-fuse-connections.mount",
+    "modprobe@.service",
+    "getty-static.service",
+    "systemd-initctl.socket",
+    "systemd-tmpfiles-setup-dev.service",
+    "systemd-tmpfiles-clean.timer",
     "systemd-networkd.service",
     "systemd-networkd.socket",
     "systemd-resolved.service",
@@ -64,6 +71,11 @@ const GENERATORS: &str = "/usr/lib/systemd/system-generators";
 /// allocated.
 const JOURNAL: &str = "[Journal]\nStorage=persistent\nSystemMaxUse=64M\nSystemMaxFileSize=4M\nRateLimitIntervalSec=0\n";
 
+/// Building the sandbox of logind takes a tenth of the processor time of a boot.
+const LOGIND: &str = "[Service]\nSystemCallFilter=\nSystemCallArchitectures=\nRestrictAddressFamilies=\n\
+                      RestrictNamespaces=no\nRestrictRealtime=no\nRestrictSUIDSGID=no\n\
+                      MemoryDenyWriteExecute=no\nLockPersonality=no\n";
+
 /// Creates the root file system of a new machine.
 pub(crate) fn make(
     root: &Path,
@@ -73,7 +85,7 @@ pub(crate) fn make(
     hosts: &str,
 ) -> Result<()> {
     for folder in [
-        "etc/systemd/system",
+        "etc/systemd/system/systemd-logind.service.d",
         "usr/bin",
         "usr/local/bin",
         "var/log/journal",
@@ -98,6 +110,11 @@ pub(crate) fn make(
         &format!("127.0.0.1 localhost\n{} lab\n{hosts}", LabNetwork::ADDRESS),
     )?;
     write(root, "etc/systemd/journald.conf", JOURNAL)?;
+    write(
+        root,
+        "etc/systemd/system/systemd-logind.service.d/lab.conf",
+        LOGIND,
+    )?;
     set_units(root, release)
 }
 

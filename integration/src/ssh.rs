@@ -17,8 +17,9 @@ const USER: (&str, u32) = ("core", 500);
 const GROUPS: [&str; 2] = ["systemd-journal", "fleet"];
 
 const HOST_KEY: &str = "/etc/ssh/ssh_host_ed25519_key";
-const SERVER: &str =
-    "HostKey /etc/ssh/ssh_host_ed25519_key\nUsePAM no\nPasswordAuthentication no\n";
+/// The default key exchange takes most of the processor time of a connection.
+const SERVER: &str = "HostKey /etc/ssh/ssh_host_ed25519_key\nUsePAM no\nPasswordAuthentication no\n\
+                      KexAlgorithms curve25519-sha256\n";
 
 /// An operator outside of the cluster, with a home directory, an SSH key and an SSH agent.
 #[derive(Debug)]
@@ -109,6 +110,8 @@ impl Operator<'_> {
         command
             .env("PATH", path)
             .env("HOME", &self.home)
+            // a busy host may exceed the default
+            .env("FLEETCTL_SSH_TIMEOUT", "120")
             .env("SSH_AUTH_SOCK", self.home.join("agent"));
         command
     }

@@ -42,7 +42,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     } else {
         Profile::Debug
     };
-    let fleet = Fleet::from_folder(build_fleet(profile)?)?;
+    let fleet = Fleet::from_folder(build_fleet(profile)?)?.with_docs();
     remove_previous_demo(&progress)?;
 
     let cluster = show(&progress, Lab::create(LAB)?, &fleet)?;

@@ -160,7 +160,7 @@ fn boot_with_fleet(lab: Lab, options: &UpOptions) -> Result<Lab> {
     let fleet = options
         .conf
         .iter()
-        .fold(Fleet::built()?, |fleet, line| fleet.conf(line));
+        .fold(Fleet::built()?.with_docs(), |fleet, line| fleet.conf(line));
     let backing = if options.etcd || lab.etcd().is_running() {
         Backing::Etcd
     } else {

@@ -161,7 +161,14 @@ fn python_with_client() -> Result<PathBuf> {
         .args(["-m", "venv", "--clear"])
         .arg(&folder))?;
     run(Command::new(&python)
-        .args(["-m", "pip", "install", "--quiet", "--requirement"])
+        .args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--no-compile",
+            "--requirement",
+        ])
         .arg(&requirements))?;
     fs::copy(&requirements, &done)?;
     Ok(python)

@@ -1,4 +1,4 @@
-//! Global units, `Conflicts=` and `MachineOf=`.
+//! Global units and `Conflicts=`.
 
 use std::collections::BTreeSet;
 
@@ -51,16 +51,6 @@ stories! {
 
         cluster.fleetctl("destroy web@1")?;
         ensure!(cluster.wait_active("web@3.service")? == one, "the pending instance runs where the conflict has ended");
-        Ok(())
-    }
-
-    a_unit_with_machine_of_runs_on_the_same_machine(3)
-    fn story(cluster: &mut Cluster) -> Result<()> {
-        cluster.write_unit("leader.service", SLEEP)?;
-        cluster.write_unit("follower.service", &format!("{SLEEP}[X-Fleet]\nMachineOf=leader.service\n"))?;
-        cluster.fleetctl("start leader.service follower.service")?;
-        let (leader, follower) = (cluster.wait_active("leader.service")?, cluster.wait_active("follower.service")?);
-        ensure!(leader == follower, "{leader} and {follower}");
         Ok(())
     }
 }

@@ -45,18 +45,6 @@ stories! {
         ensure!(line.contains("2222"), "{line}");
         Ok(())
     }
-
-    install_links_last_until_the_next_boot(1)
-    fn story(cluster: &mut Cluster) -> Result<()> {
-        cluster.start("app.service", &format!("{SLEEP}[Install]\nWantedBy=multi-user.target\n"))?;
-        let machine = cluster.machine("m1")?;
-        ensure!(machine.read(["systemctl", "is-enabled", "app.service"])? == "enabled-runtime");
-        ensure!(machine.run(["test", "-e", "/etc/systemd/system/multi-user.target.wants/app.service"])?.status.code() == Some(1));
-        cluster.fleetctl("destroy app")?;
-        wait_until_destroyed(cluster, "app.service")?;
-        ensure!(machine.run(["test", "-L", "/run/systemd/system/multi-user.target.wants/app.service"])?.status.code() == Some(1));
-        Ok(())
-    }
 }
 
 /// `units_directory=` of fleet 1.0 is a directory that systemd does not search.

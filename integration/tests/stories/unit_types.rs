@@ -85,6 +85,7 @@ stories! {
         let wants = m1.property("main.service", "Wants")?;
         ensure!(wants.contains("side.service") && wants.contains("side@1.service"), "{wants}");
         ensure!(m1.property("side.service", "Names")?.contains("side-by-side.service"));
+        ensure!(m1.read(["systemctl", "is-enabled", "side.service"])? == "enabled-runtime");
         let links = m1.read(["sh", "-c", "find /etc/systemd/system -type l -lname '*side*' | wc -l"])?;
         ensure!(links == "0", "no links in /etc");
         // an invalid [Install] section does not delay other units

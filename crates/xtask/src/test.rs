@@ -45,42 +45,52 @@ const HISTORIES_WITH_ALL: &str = "10000";
 ///
 /// # Errors
 /// A check failed; the message names it.
-pub(crate) fn run(options: &Options) -> Result<()> {
+pub(crate) fn run(&Options { all, no_lab }: &Options) -> Result<()> {
     let start = Instant::now();
+    let is_root = nix::unistd::geteuid().is_root();
+    ensure!(
+        no_lab || is_root,
+        "tests on real machines need root; skip them with --no-lab"
+    );
     step("required packages", deps::ensure)?;
     step("format", || cargo("fmt --all -- --check"))?;
-    // all steps build the whole workspace: for single packages, cargo would build the dependencies
-    // again, with fewer features
-    step("build", || cargo("test --workspace --no-run --quiet"))?;
-    let compute = || {
-        step("lints", check_lints)?;
-        step("simulation", || run_simulation(options.all))
+    // machines use the host's /usr, which must not change while they run
+    let install = || {
+        if !no_lab {
+            step("programs for real machines", || prepare_labs(all))?;
+        }
+        if all {
+            step("Vagrantfile", validate_vagrantfile)?;
+        }
+        Ok(())
     };
+    let compile = || {
+        step("build", build_tests)?;
+        step("lints", check_lints)
+    };
+    both(install, compile)?;
     // tests mostly wait, which leaves the processors to others
-    both(compute, || run_all_tests(options))?;
-    step("Vagrantfile", validate_vagrantfile)?;
+    let without_lab = || {
+        let simulation = || step("simulation", || run_simulation(all));
+        both(simulation, || step("tests", || run_tests(all)))
+    };
+    if no_lab {
+        println!("== tests on real machines: skipped (--no-lab)");
+        without_lab()?;
+    } else {
+        both(without_lab, || run_lab_tests(all))?;
+    }
+    if all && !no_lab {
+        step("packages", || package::run(&package::WITH_TESTS))?;
+    }
     println!("== all checks passed after {:.0?}", start.elapsed());
     Ok(())
 }
 
-fn run_all_tests(&Options { all, no_lab }: &Options) -> Result<()> {
-    let tests = || step("tests", || run_tests(all));
-    if no_lab {
-        println!("== tests on real machines: skipped (--no-lab)");
-        return tests();
-    }
-    // machines use the host's /usr, which must not change while they run
-    step("programs for real machines", || prepare_labs(all))?;
-    let scripted = || {
-        step("demo", demo::run_built)?;
-        step("chaos", || run_chaos(all))
-    };
-    both(scripted, tests)?;
-    step("tests on real machines", || run_stories(all))?;
-    if all {
-        step("packages", || package::run(&package::WITH_TESTS))?;
-    }
-    Ok(())
+fn run_lab_tests(all: bool) -> Result<()> {
+    step("demo", demo::run_built)?;
+    let stories = || step("tests on real machines", || run_stories(all));
+    both(|| step("chaos", || run_chaos(all)), stories)
 }
 
 /// Runs two checks at the same time.
@@ -109,19 +119,31 @@ fn step(name: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {
     result.with_context(|| format!("the check \"{name}\" failed"))
 }
 
+/// Builds all test programs. Every step names the whole workspace: for single packages, cargo would
+/// build the dependencies again, with fewer features.
+fn build_tests() -> Result<()> {
+    // a target with `test = false` is not among `--tests`, and cargo ignores `--test` beside them
+    cargo("test --workspace --no-run --quiet --tests")?;
+    cargo("test --workspace --no-run --quiet --test machines")
+}
+
 /// Runs the tests of all crates. Their random inputs are the same each time, with `--all` new ones.
 fn run_tests(all: bool) -> Result<()> {
     let threads = waiting_threads(4).to_string();
     let threads = ("RUST_TEST_THREADS", threads.as_ref());
+    cargo("test --workspace --doc --quiet")?;
     if !all {
-        return cargo_with_env("test --workspace", &[threads]);
+        return cargo_with_env("test --workspace --tests", &[threads]);
     }
     let seed = random_seed()?.to_string();
     println!("PROPTEST_RNG_SEED={seed}");
     let seed = ("PROPTEST_RNG_SEED", seed.as_ref());
-    cargo_with_env("test --workspace", &[threads, seed])?;
+    cargo_with_env("test --workspace --tests", &[threads, seed])?;
     let histories = ("PROPTEST_CASES", HISTORIES_WITH_ALL.as_ref());
-    cargo_with_env("test --workspace --test histories", &[seed, histories])
+    cargo_with_env(
+        "test --workspace --test plans histories",
+        &[seed, histories],
+    )
 }
 
 /// The number of threads for tests that mostly wait for other programs.
@@ -129,16 +151,9 @@ fn waiting_threads(per_processor: usize) -> usize {
     per_processor * std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
-/// Lints all code, in a directory of its own: tests of systemd need cargo at the same time.
 fn check_lints() -> Result<()> {
-    let directory = target_dir().join("lints");
-    // a target with `test = false` is none of all targets, and cargo ignores `--test` beside them
-    for targets in ["--all-targets", "--test=machines"] {
-        let mut clippy = integration::cargo_command(&["nice"]);
-        clippy.args(["clippy", "--quiet", "--workspace", targets, "--target-dir"]);
-        run_in_workspace(clippy.arg(&directory).args(["--", "-D", "warnings"]))?;
-    }
-    Ok(())
+    cargo("clippy --workspace --quiet --all-targets -- -D warnings")?;
+    cargo("clippy --workspace --quiet --test machines -- -D warnings")
 }
 
 fn run_simulation(all: bool) -> Result<()> {
@@ -173,11 +188,6 @@ const SYSTEMD_STORIES: &str = "activation:: jobs:: readiness:: systemd_versions:
                                fencing::a_fenced_unit_stops fencing::a_fenced_unit_cannot";
 
 fn prepare_labs(all: bool) -> Result<()> {
-    let is_root = nix::unistd::geteuid().is_root();
-    ensure!(
-        is_root,
-        "tests on real machines need root; skip them with --no-lab"
-    );
     deps::ensure_applications()?;
     deps::ensure_browser()?;
     if all {
@@ -192,13 +202,13 @@ fn prepare_labs(all: bool) -> Result<()> {
 ///
 /// Most stories exist for both kinds of store. The short version runs them on the embedded store
 /// only; the tests of the registry always cover both. It also omits the stories that need a container
-/// engine or the previous release.
+/// engine or the previous release, and those that keep the processors busy.
 fn run_stories(all: bool) -> Result<()> {
     let skipped = if all {
         ""
     } else {
         "--skip ::on_etcd --skip container_engine:: --skip upgrades:: --skip large_cluster:: \
-         --skip failover_examples::"
+         --skip failover_examples:: --skip ::under_load::"
     };
     // more would saturate the processors, and save little time
     let threads = waiting_threads(3);

@@ -1,5 +1,5 @@
-//! Busy machines keep their units, fenced ones included, when the store's leader changes and after
-//! short interruptions. All options have their defaults.
+//! Machines keep their units, fenced ones included, when the store's leader changes and after short
+//! interruptions. All options have their defaults.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -15,22 +15,24 @@ use crate::support::{
 /// Maximum time to elect a leader.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+const IDLE: &str = "[Service]\nExecStart=/bin/sleep infinity\n[X-Fleet]\nGlobal=true\n";
+
 /// A process for each processor of the host, on each machine.
 const LOAD: &str = "[Service]\nExecStart=/bin/sh -c 'for i in $(seq $(nproc)); do while :; do :; done & done; wait'\n\
                     [X-Fleet]\nGlobal=true\n";
 
-/// Three busy machines with ordinary and fenced units.
-fn busy_cluster(name: &str) -> Result<(Cluster, RunningUnits)> {
+/// Three machines with ordinary and fenced units, and with `global` on each of them.
+fn cluster_with(name: &str, global: &str) -> Result<(Cluster, RunningUnits)> {
     let fleet = Fleet::built()?;
     let cluster = Cluster::boot(Lab::unique(name)?, 3, Backing::EmbeddedStore, &fleet)?;
     cluster.write_unit("db@.service", &format!("{SLEEP}[X-Fleet]\nFence=yes\n"))?;
     let fenced: Vec<String> = (1..=6).map(|n| format!("db@{n}.service")).collect();
     cluster.fleetctl(&format!("start {}", fenced.join(" ")))?;
     start_jobs(&cluster, 3)?;
-    cluster.start("load.service", LOAD)?;
+    cluster.start("global.service", global)?;
     let mut before = running_units(&cluster)?;
     // a global unit has a row for each machine
-    before.remove("load.service");
+    before.remove("global.service");
     Ok((cluster, before))
 }
 
@@ -49,8 +51,32 @@ pub(crate) fn leader(cluster: &Cluster) -> Result<&Machine> {
 }
 
 #[test]
-fn the_loss_of_the_leader_stops_no_unit_under_load() -> Result<()> {
-    let (cluster, before) = busy_cluster("leaders")?;
+fn the_loss_of_the_leader_stops_no_unit() -> Result<()> {
+    lose_leaders("leaders", IDLE)
+}
+
+#[test]
+fn short_interruptions_stop_no_unit() -> Result<()> {
+    interrupt_machines("interrupted", IDLE)
+}
+
+/// These take the processors from all other stories, so only `cargo xtask test --all` runs them.
+mod under_load {
+    use super::*;
+
+    #[test]
+    fn the_loss_of_the_leader_stops_no_unit() -> Result<()> {
+        lose_leaders("leaders-busy", LOAD)
+    }
+
+    #[test]
+    fn short_interruptions_stop_no_unit() -> Result<()> {
+        interrupt_machines("interrupted-busy", LOAD)
+    }
+}
+
+fn lose_leaders(name: &str, global: &str) -> Result<()> {
+    let (cluster, before) = cluster_with(name, global)?;
     for round in 1..=4 {
         // the store loses its quorum if the previous leader has not returned yet
         cluster.wait_for_votes()?;
@@ -67,9 +93,8 @@ fn the_loss_of_the_leader_stops_no_unit_under_load() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn short_interruptions_stop_no_unit_under_load() -> Result<()> {
-    let (cluster, before) = busy_cluster("interrupted")?;
+fn interrupt_machines(name: &str, global: &str) -> Result<()> {
+    let (cluster, before) = cluster_with(name, global)?;
     for machine in cluster.lab.machines() {
         machine.cut()?;
         sleep(Duration::from_secs(2));

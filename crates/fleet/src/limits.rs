@@ -78,7 +78,7 @@ limits! {
     /// The unit files that systemd checks in one request.
     CHECKED_FILES: "a request to check unit files", 2_000, "files", "";
     /// The connections of a client to one machine.
-    CONNECTIONS: "a client", 512, "open connections", "2,048 at the unix socket";
+    CONNECTIONS: "a client", 512, "open connections", "";
     /// The connections of a user of the machine to its unix socket.
     LOCAL_CONNECTIONS: "a client at the unix socket", 2_048, "open connections", "";
     /// The unfinished requests of a client to one machine.

@@ -1,7 +1,7 @@
 //! The cluster's records in etcd, one file per kind of record.
 //!
-//! All keys begin with the cluster's prefix (`etcd_key_prefix=`); all values are JSON. Every record
-//! has exactly one kind of writer, apart from what the leader deletes when it is obsolete:
+//! All keys begin with the cluster's prefix (`etcd_key_prefix=`); all values are JSON. The table
+//! names the writers of each record. The leader also deletes obsolete ones.
 //!
 //! | key | value | writer |
 //! |---|---|---|

@@ -15,7 +15,7 @@ refuse_downgrade() {
     required=$(cat /var/lib/fleet/oldest-version 2>/dev/null) || return 0
     first=$(printf '%s\n' "$required" "$version" | sort -V | head -n 1)
     [ "$first" != "$required" ] || return 0
-    say "version $version cannot read the records in /var/lib/fleet. Install $required or later."
+    say "version $version cannot read the cluster's store in /var/lib/fleet. Install $required or later."
     exit 1
 }
 

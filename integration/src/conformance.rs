@@ -4,7 +4,7 @@
 //! - `conformance/cli/*.txt`: command lines and their output ([`transcript`]);
 //! - `conformance/scripts/*.sh`: deployment scripts for fleet 1.0, which check their own results.
 //!
-//! `UPDATE=1` replaces the expected output by the actual output. Review the diff.
+//! `UPDATE=1` replaces the expected output with the actual output. Review the diff.
 
 mod api;
 mod server;

@@ -20,7 +20,7 @@ pub(crate) fn template_status() -> Status {
     }
 }
 
-/// Replaces each template by its instances that systemd has in memory.
+/// Replaces each template with its instances that systemd has in memory.
 pub(crate) async fn resolve_templates(
     systemd: &impl Systemd,
     names: Vec<UnitName>,

@@ -183,8 +183,8 @@ impl Api {
 
     /// Checks that the registry answers, and returns its revision.
     ///
-    /// The mirror and streams wait for the registry without end. Handlers call this first, so that
-    /// clients get a 503 early.
+    /// The mirror and streams wait for the registry without end. Their readers call this first, so
+    /// that clients get a 503 early.
     pub(super) async fn check_registry(&self) -> Result<i64, ApiError> {
         self.registry
             .ping()

@@ -116,7 +116,7 @@ impl Client {
             .await
     }
 
-    /// Replaces all records by those of a backup.
+    /// Replaces all records with those of a backup.
     ///
     /// # Errors
     /// If the request fails, or the backup is malformed.

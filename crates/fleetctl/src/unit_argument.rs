@@ -85,7 +85,7 @@ pub(crate) fn is_selected(arguments: &[UnitArgument], unit: &str) -> bool {
     arguments.is_empty() || arguments.iter().any(matches)
 }
 
-/// Replaces patterns such as `web@*` by the units of the cluster that match and that `accepts`
+/// Replaces patterns such as `web@*` with the units of the cluster that match and that `accepts`
 /// accepts. A pattern without such a unit stays. Other arguments get the name of the unit that they
 /// stand for: see [`find_arguments`].
 ///

@@ -124,7 +124,7 @@ impl MachineIdentity {
         Err(damaged(directory, damaged_file))
     }
 
-    /// Replaces the certificates of the CA and of the machine by those in the cluster's records.
+    /// Replaces the certificates of the CA and of the machine with those in the cluster's records.
     ///
     /// # Errors
     /// If a file cannot be written, or the machine's private key is damaged: only this machine had it.

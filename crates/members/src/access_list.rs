@@ -78,7 +78,7 @@ impl CurrentAccessList {
         }
     }
 
-    /// Replaces the list by one of another member, if that is newer.
+    /// Replaces the list with one of another member, if that is newer.
     pub(super) async fn replace_if_newer(&self, list: &AccessList) {
         if list.revision > self.list.borrow().revision {
             tracing::info!(

@@ -128,11 +128,13 @@ fn is_in_progress(cluster: &Cluster, id: &TargetId) -> bool {
     let target = rollout
         .filter(|rollout| rollout.is_active())
         .and_then(|rollout| rollout.targets.get(id));
-    target.is_some_and(|target| is_observed(target.state) || target.state == TargetState::Updated)
+    target.is_some_and(|target| {
+        is_being_checked(target.state) || target.state == TargetState::Updated
+    })
 }
 
 /// Whether a target in this state is to become healthy.
-fn is_observed(state: TargetState) -> bool {
+fn is_being_checked(state: TargetState) -> bool {
     matches!(
         state,
         TargetState::Updating | TargetState::Pending | TargetState::Restoring

@@ -34,7 +34,7 @@ impl SimCluster {
         }
     }
 
-    /// Replaces the store by an empty one or by a backup. Then writes the orphaned units back, as
+    /// Replaces the store with an empty one or with a backup. Then writes the orphaned units back, as
     /// an operator would. The cluster must have converged before.
     pub(crate) async fn lose_records(&mut self) -> Result<()> {
         let backup = self.backup.take().filter(|_| self.rng.percent(70));

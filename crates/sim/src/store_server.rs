@@ -58,7 +58,7 @@ impl StoreServer {
         self.lock_log().copy()
     }
 
-    /// Replaces the store's data by a backup.
+    /// Replaces the store's data with a backup.
     pub(crate) async fn restore(&self, backup: MemoryLog) -> Result<()> {
         self.kill().await;
         *self.lock_log() = backup;

@@ -170,7 +170,7 @@ fn read_state(disk: &DiskLog) -> Result<State, Error> {
     Ok(state)
 }
 
-/// Replaces the store in `dir` by one of a new cluster, which is a later incarnation of both.
+/// Replaces the store in `dir` with one of a new cluster, which is a later incarnation of both.
 fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
     for member in members::read(&state).values() {
         state.replay(&members::remove(&member.name));

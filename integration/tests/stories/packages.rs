@@ -130,7 +130,7 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
     ensure_refused(m1, &first, "option cluster_port")?;
     m1.write_file("/etc/fleet/fleet.conf", "")?;
     m1.write_file("/var/lib/fleet/oldest-version", "1.1.1\n")?;
-    ensure_refused(m1, &first, "cannot read the records")?;
+    ensure_refused(m1, &first, "cannot read the cluster's store")?;
 
     let printed = manager(m1, "apt-get remove --yes flotilla")?;
     ensure!(

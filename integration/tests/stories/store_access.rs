@@ -47,7 +47,7 @@ fn unprivileged_users_cannot_access_the_embedded_store() -> Result<()> {
     // 2379 in hexadecimal digits
     ensure!(!listening.contains(":094B "), "{listening}");
 
-    // after a crash, fleetd replaces the old socket by one with the same permissions
+    // after a crash, fleetd replaces the old socket with one with the same permissions
     shell("systemctl kill --signal=KILL fleet.service")?;
     wait_for("the store to be back", Duration::from_secs(20), || {
         etcdctl("get x").map_err(|error| format!("{error:#}"))

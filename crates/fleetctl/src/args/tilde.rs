@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use nix::unistd::User;
 
-/// Replaces `~` or `~user` by the home directory. Returns the path unchanged if there is no such
+/// Replaces `~` or `~user` with the home directory. Returns the path unchanged if there is no such
 /// user.
 pub(crate) fn expand(path: &str) -> PathBuf {
     try_expand(path).unwrap_or_else(|| path.into())

@@ -51,7 +51,7 @@ pub(super) fn master_command(answers_on_stdin: bool) -> std::io::Result<Command>
     Ok(command)
 }
 
-/// Replaces this process by `ssh`.
+/// Replaces this process with `ssh`.
 fn exec_master() -> ExitCode {
     // otherwise the master would outlive a killed parent
     if let Err(error) = set_pdeathsig(Signal::SIGTERM) {

@@ -116,7 +116,7 @@ fn split_reason(text: &str) -> (String, String) {
     (shown, reason)
 }
 
-/// Replaces a message of ssh by that of fleet 1.0, or adds a remedy.
+/// Replaces a message of ssh with that of fleet 1.0, or adds a remedy.
 fn explain(message: &str) -> String {
     if message.starts_with("Stdio forwarding request failed") {
         return "ssh: rejected: connect failed (the bastion of --tunnel cannot reach the machine)"

@@ -65,7 +65,7 @@ pub(crate) async fn find_arguments(client: &Client, texts: &[String]) -> Vec<Uni
     resolve_former_names(client, parse_arguments(texts)).await
 }
 
-/// Replaces arguments by the service that they once stood for, where only that exists.
+/// Replaces arguments with the service that they once stood for, where only that exists.
 pub(crate) async fn resolve_former_names(
     client: &Client,
     arguments: Vec<UnitArgument>,

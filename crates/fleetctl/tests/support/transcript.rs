@@ -219,7 +219,7 @@ impl TestEnvironment {
         drop(self.running);
     }
 
-    /// Puts a mark before each line, and replaces the path of the directory by `HERE` and the version by
+    /// Puts a mark before each line, and replaces the path of the directory with `HERE` and the version with
     /// `{version}`.
     fn format_output(&self, mark: &str, output: &[u8]) -> String {
         let directory = self.directory.path().display().to_string();

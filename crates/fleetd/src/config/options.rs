@@ -64,7 +64,7 @@ macro_rules! options {
 
 options! {
     /// URLs of the etcd servers (etcd 3.4 or later). After "fleetctl cluster init" or "join", the
-    /// machines store the cluster's records themselves unless this option is set.
+    /// machines keep the cluster's store themselves unless this option is set.
     etcd_servers: Vec<String> = urls("http://127.0.0.1:2379,http://127.0.0.1:4001"), RESTART;
 
     /// CA certificate for https:// servers (PEM). Empty to use the CA certificates of the system.
@@ -94,7 +94,7 @@ options! {
     /// their history, too.
     etcd_compaction_retention: Duration = retention("0"), RESTART;
 
-    /// Store the records of a cluster of one machine in this fleetd instead of etcd. Clusters of
+    /// Keep the store of a cluster of one machine in this fleetd instead of etcd. Clusters of
     /// several machines need "fleetctl cluster init" instead of this option.
     embedded_store: bool = boolean("false"), RESTART;
 
@@ -105,7 +105,7 @@ options! {
     /// two at once. All other machines have a copy, and replace voters that fail.
     store_voters: usize = voters("3"), RESTART;
 
-    /// Maximum size of the records in the embedded store, in bytes. Above it, the store refuses
+    /// Maximum size of the data in the embedded store, in bytes. Above it, the store refuses
     /// writes.
     store_quota_bytes: usize = quota("1073741824"), RESTART;
 

@@ -13,7 +13,7 @@ use unitfile::{Hash, UnitName};
 use super::health::{
     Health, HealthMonitor, has_machine, is_launched, is_pending, is_up, machine_of,
 };
-use super::is_observed;
+use super::is_being_checked;
 use super::placement::placement_failure;
 use super::ties::Slot;
 use crate::{PlanContext, Retention, retention};
@@ -180,7 +180,7 @@ impl<'a> Update<'a> {
         let (cluster, context) = (self.cluster, self.context);
         let settle_time = self.rollout.settle_time;
         for (id, target) in &mut self.rollout.targets {
-            if !is_observed(target.state) {
+            if !is_being_checked(target.state) {
                 continue;
             }
             let health = monitor.judge(cluster, id, target, settle_time, context.now);

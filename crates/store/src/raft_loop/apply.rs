@@ -94,7 +94,7 @@ impl RaftLoop {
         }
     }
 
-    /// Replaces the state by that of a snapshot. The watchers continue with the history that the
+    /// Replaces the state with that of a snapshot. The watchers continue with the history that the
     /// new state has.
     pub(super) fn install_snapshot(&mut self, snapshot: &Snapshot) {
         let Some(received) = self.received_state.take() else {
@@ -116,7 +116,7 @@ impl RaftLoop {
         node.set_applied(self.applied);
         tracing::info!(
             revision = state.revision(),
-            "received the records from the leader"
+            "received a copy of the store from the leader"
         );
     }
 

@@ -53,7 +53,7 @@ impl LogCache {
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Replaces the whole log by a snapshot.
+    /// Replaces the whole log with a snapshot.
     pub(super) fn reset(&mut self, snapshot: &Snapshot) {
         let metadata = snapshot.get_metadata();
         self.base = (metadata.index, metadata.term);

@@ -70,5 +70,5 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "No machine has backed up the records for a day"
+          summary: "No machine has backed up the cluster's store for a day"
           command: "journalctl -u fleet"

@@ -1,4 +1,4 @@
-//! `fleetctl cluster restore FILE`: replaces all records of the cluster by those of a backup.
+//! `fleetctl cluster restore FILE`: replaces all records of the cluster with those of a backup.
 
 use std::path::PathBuf;
 

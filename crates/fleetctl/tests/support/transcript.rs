@@ -210,6 +210,8 @@ impl TestEnvironment {
                 "RELEASES",
                 concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases"),
             )
+            // a busy host may exceed the default; transcripts about timeouts set their own
+            .env("FLEETCTL_REQUEST_TIMEOUT", "60")
             .env("FLEETCTL_ENDPOINT", endpoint);
         command
     }

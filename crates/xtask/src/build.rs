@@ -50,7 +50,7 @@ pub(crate) fn cargo(arguments: &str) -> Result<()> {
 /// # Errors
 /// cargo fails.
 pub(crate) fn cargo_with_env(arguments: &str, variables: &[(&str, &OsStr)]) -> Result<()> {
-    let mut command = integration::cargo_command();
+    let mut command = integration::cargo_command(&[]);
     command.args(arguments.split_ascii_whitespace());
     run_in_workspace(command.envs(variables.iter().copied()))
 }

@@ -42,7 +42,7 @@ pub(crate) fn build() -> Result<()> {
         "the repository does not have the commit {COMMIT}: run \"git fetch --unshallow\""
     );
     let target = folder.join("target");
-    let mut build = integration::cargo_command();
+    let mut build = integration::cargo_command(&[]);
     build
         .args(["build", "--package", "fleetd", "--package", "fleetctl"])
         .current_dir(&source)

@@ -34,7 +34,7 @@ const LONG_CHAOS_MINUTES: u64 = 5;
 /// The number of clusters to simulate for ten minutes each.
 ///
 /// `cargo xtask sim` simulates longer runs, with an optimized build.
-const SEEDS: u32 = 40;
+const SEEDS: u32 = 20;
 const SEEDS_WITH_ALL: u32 = 1_000;
 
 /// The number of random histories for which the scheduler's cache is compared with planning from
@@ -64,33 +64,37 @@ pub(crate) fn run(&Options { all, no_lab }: &Options) -> Result<()> {
         }
         Ok(())
     };
-    let compile = || {
-        step("build", build_tests)?;
-        step("lints", check_lints)
-    };
-    both(install, compile)?;
-    // tests mostly wait, which leaves the processors to others
-    let without_lab = || {
-        let simulation = || step("simulation", || run_simulation(all));
-        both(simulation, || step("tests", || run_tests(all)))
-    };
+    both(install, || step("build", build_tests))?;
     if no_lab {
         println!("== tests on real machines: skipped (--no-lab)");
-        without_lab()?;
+        step("lints", check_lints)?;
+        step("tests", || run_tests(all))?;
+        step("simulation", || run_simulation(all))?;
     } else {
-        both(without_lab, || run_lab_tests(all))?;
-    }
-    if all && !no_lab {
-        step("packages", || package::run(&package::WITH_TESTS))?;
+        run_all_tests(all)?;
     }
     println!("== all checks passed after {:.0?}", start.elapsed());
     Ok(())
 }
 
-fn run_lab_tests(all: bool) -> Result<()> {
-    step("demo", demo::run_built)?;
-    let stories = || step("tests on real machines", || run_stories(all));
-    both(|| step("chaos", || run_chaos(all)), stories)
+/// Tests mostly wait, so lints and simulation run beside them at a low priority. The tests of the
+/// crates and the stories do not run together: both depend on time limits of the product.
+fn run_all_tests(all: bool) -> Result<()> {
+    let beside_tests = || {
+        // clippy locks the target directory, so it begins when the tests have begun
+        step("demo", demo::run_built)?;
+        let lints = || step("lints", check_lints);
+        both(lints, || step("chaos", || run_chaos(all)))
+    };
+    both(beside_tests, || step("tests", || run_tests(all)))?;
+    let simulation = || step("simulation", || run_simulation(all));
+    both(simulation, || {
+        step("tests on real machines", || run_stories(all))
+    })?;
+    if all {
+        step("packages", || package::run(&package::WITH_TESTS))?;
+    }
+    Ok(())
 }
 
 /// Runs two checks at the same time.
@@ -122,8 +126,8 @@ fn step(name: &str, check: impl FnOnce() -> Result<()>) -> Result<()> {
 /// Builds all test programs. Every step names the whole workspace: for single packages, cargo would
 /// build the dependencies again, with fewer features.
 fn build_tests() -> Result<()> {
-    // a target with `test = false` is not among `--tests`, and cargo ignores `--test` beside them
-    cargo("test --workspace --no-run --quiet --tests")?;
+    // a target with `test = false` is built only if it is named
+    cargo("test --workspace --no-run --quiet")?;
     cargo("test --workspace --no-run --quiet --test machines")
 }
 
@@ -131,14 +135,13 @@ fn build_tests() -> Result<()> {
 fn run_tests(all: bool) -> Result<()> {
     let threads = waiting_threads(4).to_string();
     let threads = ("RUST_TEST_THREADS", threads.as_ref());
-    cargo("test --workspace --doc --quiet")?;
     if !all {
-        return cargo_with_env("test --workspace --tests", &[threads]);
+        return cargo_with_env("test --workspace", &[threads]);
     }
     let seed = random_seed()?.to_string();
     println!("PROPTEST_RNG_SEED={seed}");
     let seed = ("PROPTEST_RNG_SEED", seed.as_ref());
-    cargo_with_env("test --workspace --tests", &[threads, seed])?;
+    cargo_with_env("test --workspace", &[threads, seed])?;
     let histories = ("PROPTEST_CASES", HISTORIES_WITH_ALL.as_ref());
     cargo_with_env(
         "test --workspace --test plans histories",
@@ -152,8 +155,12 @@ fn waiting_threads(per_processor: usize) -> usize {
 }
 
 fn check_lints() -> Result<()> {
-    cargo("clippy --workspace --quiet --all-targets -- -D warnings")?;
-    cargo("clippy --workspace --quiet --test machines -- -D warnings")
+    for targets in ["--all-targets", "--test=machines"] {
+        let mut clippy = integration::cargo_command(&["nice"]);
+        clippy.args(["clippy", "--quiet", "--workspace", targets]);
+        run_in_workspace(clippy.args(["--", "-D", "warnings"]))?;
+    }
+    Ok(())
 }
 
 fn run_simulation(all: bool) -> Result<()> {

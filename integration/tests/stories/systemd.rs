@@ -8,7 +8,7 @@ use integration::{Lab, Machine, cargo_command};
 /// The test program that cargo builds from `tests/NAME.rs`. The arguments are those of `cargo xtask
 /// test`, which has built it already.
 fn test_program(name: &str) -> Result<Vec<u8>> {
-    let mut build = cargo_command();
+    let mut build = cargo_command(&[]);
     build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     build.args(["test", "--workspace", "--no-run", "--test", name]);
     build.arg("--message-format=json");

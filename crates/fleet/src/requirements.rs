@@ -31,7 +31,7 @@ pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
-pub use ties::ties;
+pub use ties::{stop_dependencies, ties};
 pub use update_policy::UpdatePolicy;
 pub use validate::{RequirementsError, validate};
 

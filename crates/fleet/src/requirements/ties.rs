@@ -16,15 +16,52 @@ pub fn ties(unit: &UnitName, file: &UnitFile) -> Vec<Peer> {
         file,
         unit: Some(unit),
     };
-    let lines = DEPENDENCIES
-        .iter()
-        .flat_map(|option| file.values("Unit", option));
-    let names = lines.flat_map(str::split_whitespace);
-    let dependencies = names.map(|name| Peer {
-        name: section.expand(name),
-        all: false,
-    });
+    let dependencies = stop_dependencies(unit, file).into_iter();
+    let dependencies = dependencies.map(|name| Peer { name, all: false });
     dependencies.chain(peers(&section)).collect()
+}
+
+/// Returns the names of the units whose stop stops a unit with this file. They need not exist.
+pub fn stop_dependencies(unit: &UnitName, file: &UnitFile) -> Vec<String> {
+    let section = Section {
+        file,
+        unit: Some(unit),
+    };
+    let words = |option| {
+        let words = file.values("Unit", option).flat_map(str::split_whitespace);
+        words.map(|word| section.expand(word))
+    };
+    let mounts = words("RequiresMountsFor").flat_map(|path| mounts_for(&path));
+    DEPENDENCIES
+        .into_iter()
+        .flat_map(words)
+        .chain(mounts)
+        .collect()
+}
+
+/// Returns the names of the mount units for a path and for each directory above it, escaped as
+/// `systemd-escape --path` does.
+fn mounts_for(path: &str) -> Vec<String> {
+    let (mut stem, mut mounts) = (String::new(), Vec::new());
+    for directory in path.split('/').filter(|directory| !directory.is_empty()) {
+        if !stem.is_empty() {
+            stem.push('-');
+        }
+        for byte in directory.bytes() {
+            let is_inner_dot = byte == b'.' && !stem.is_empty();
+            if byte.is_ascii_alphanumeric() || matches!(byte, b':' | b'_') || is_inner_dot {
+                stem.push(byte.into());
+            } else {
+                stem += &format!("\\x{byte:02x}");
+            }
+        }
+        // no unit has a longer name
+        if stem.len() > 255 {
+            break;
+        }
+        mounts.push(format!("{stem}.mount"));
+    }
+    mounts
 }
 
 #[cfg(test)]
@@ -35,7 +72,7 @@ mod tests {
     #[test]
     fn dependencies_and_peers_are_ties() {
         let text = "[Unit]\nRequires=cart@%i.service db.service\nPartOf=shop.target\n\
-                    After=network.target\n[X-Fleet]\nMachineOf=cache@*.service\n";
+                    RequiresMountsFor=/srv/a-%i/\nAfter=network.target\n[X-Fleet]\nMachineOf=cache@*.service\n";
         let file = UnitFile::parse(text.as_bytes()).unwrap();
         let ties = ties(&UnitName::parse("helper@2.service").unwrap(), &file);
         let names: Vec<&str> = ties.iter().map(|tie| tie.name.as_str()).collect();
@@ -43,6 +80,8 @@ mod tests {
             "cart@2.service",
             "db.service",
             "shop.target",
+            "srv.mount",
+            r"srv-a\x2d2.mount",
             "cache@*.service",
         ];
         assert_eq!(names, expected);

@@ -32,6 +32,7 @@ struct RecordedUnit {
     phase: Phase,
     launched: bool,
     restarts: u32,
+    has_crashed: bool,
     problem: String,
     rate_limit: RateLimit,
 }
@@ -98,6 +99,7 @@ impl RecordedUnit {
         }
         self.launched = state.is_some_and(is_launched);
         self.restarts = state.map_or(0, |state| state.restarts);
+        self.has_crashed = state.is_some_and(|state| !state.crash.is_empty());
         self.problem = state.map_or_else(String::new, |state| state.problem.clone());
     }
 
@@ -118,6 +120,13 @@ impl RecordedUnit {
         }
         if let Some(state) = state.filter(|state| state.restarts > self.restarts) {
             return Some((EventKind::Restarted, describe_restarts(state)));
+        }
+        // the restart follows only after `RestartSec=`
+        let is_first_crash = |state: &&UnitState| {
+            state.activity() == Activity::Restarting && !state.crash.is_empty() && !self.has_crashed
+        };
+        if let Some(state) = state.filter(is_first_crash) {
+            return Some((EventKind::Failed, state.crash.clone()));
         }
         let phase = Phase::of(state)?;
         if phase == Phase::Failed && !problem.is_empty() {

@@ -28,8 +28,11 @@ pub fn pending_reason(refusals: &[(MachineId, Refusal)], machines: usize) -> Str
 /// Whether a unit is pending because systemd has skipped it on all machines that may ever run it. The
 /// arguments are those of [`pending_reason`].
 pub fn is_skipped(refusals: &[(MachineId, Refusal)], machines: usize) -> bool {
-    let has_skipped =
-        |(_, refusal): &(MachineId, Refusal)| matches!(refusal, Refusal::ConditionUnmet(_));
+    let has_skipped = |(_, refusal): &(MachineId, Refusal)| match refusal {
+        // an assertion that is not met is a failure
+        Refusal::ConditionUnmet(condition) => !condition.starts_with("Assert"),
+        _ => false,
+    };
     let mut others = refusals.iter().filter(|refusal| !has_skipped(refusal));
     refusals.len() >= machines
         && refusals.iter().any(has_skipped)

@@ -64,7 +64,8 @@ impl JobResult {
         match result {
             "done" => JobResult::Done,
             "canceled" => JobResult::Canceled,
-            "skipped" => JobResult::Skipped,
+            // the ending of the unit names the assertion
+            "skipped" | "assert" => JobResult::Skipped,
             reason => JobResult::Failed(reason.to_owned()),
         }
     }

@@ -119,7 +119,8 @@ impl DbusSystemd {
     /// Returns the result of a service that has failed, such as `exit-code`.
     async fn failure(&self, unit: &str) -> Option<String> {
         let result: String = self.property(unit, SERVICE, "Result").await.ok()?;
-        (result != "success").then_some(result)
+        // a service that `ExecCondition=` has skipped has not failed
+        (!matches!(result.as_str(), "success" | "exec-condition")).then_some(result)
     }
 
     /// Returns how often systemd has restarted a service since a client started it.

@@ -18,7 +18,8 @@ pub(crate) enum Phase {
     /// The machine does not run the unit, because a condition is not met. The leader may try another
     /// machine. Has a description.
     Skipped(String),
-    /// The unit was stopped with another one, and starts again with it. Has a description.
+    /// The unit was stopped with another one and starts again with it, or its machine does not meet an
+    /// assertion and the leader tries another one. Has a description.
     Interrupted(String),
     /// The unit has failed, unless the status is older than the request. Has a description.
     Failed(String),
@@ -67,7 +68,12 @@ pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
 
 /// The final phase of a moved unit on its new machine. `None` while it is in progress.
 pub(crate) fn phase_after_move(status: &UnitStatus) -> Option<Phase> {
-    let phase = phase(goal_after_move(status), None, status);
+    let has_failed = current_state(status).is_some_and(|it| it.activity() == Activity::Failed);
+    let phase = match phase(goal_after_move(status), None, status) {
+        // this machine was asked for, and does not meet an assertion
+        Phase::Interrupted(problem) if has_failed => Phase::Failed(problem),
+        phase => phase,
+    };
     let is_final = matches!(
         phase,
         Phase::Reached | Phase::ProbablyReached | Phase::Skipped(_) | Phase::Failed(_)
@@ -134,6 +140,7 @@ fn start_phase(status: &UnitStatus) -> Phase {
         Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
         Activity::Skipped => Phase::Skipped(state.ending.clone()),
         Activity::DependencyStopped => Phase::Interrupted(describe(status)),
+        Activity::Failed if !state.ending.is_empty() => Phase::Interrupted(describe(status)),
         activity if activity.is_transitional() => Phase::InProgress(describe(status)),
         _ => Phase::Failed(describe(status)),
     }

@@ -26,6 +26,8 @@ pub(crate) struct FileBatch {
     pub(crate) removals: Vec<UnitName>,
     pub(crate) writes: BTreeMap<UnitName, Hash>,
     pub(crate) starts: BTreeMap<UnitName, Assignment>,
+    /// Units to restart if they are up, when systemd has loaded their files.
+    pub(crate) restarts: BTreeSet<UnitName>,
     pub(crate) start_gate: StartGate,
     /// Unit files that need not be read from the registry.
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
@@ -89,8 +91,9 @@ impl FileBatch {
             credentials: agent.credentials.as_deref(),
         };
         changes.extend(writer.write(&self.writes, &self.known_files).await);
-        let new_links =
+        let mut new_links =
             install::create_links(systemd, files, agent.in_unit_path, &mut changes).await;
+        agent.own_units.remove_taken_aliases(&mut new_links);
 
         let requirements: BTreeMap<UnitName, Requirements> = self
             .starts
@@ -137,6 +140,13 @@ impl FileBatch {
             changes
                 .entry(name.clone())
                 .or_insert(Ok(FileChange::Unchanged));
+        }
+        for name in &self.restarts {
+            if changes.get(name).is_some_and(Result::is_ok)
+                && let Err(error) = systemd.try_restart(name).await
+            {
+                changes.insert(name.clone(), Err(Failure::of_systemd("restart", &error)));
+            }
         }
         // a machine that starts units without the cluster cannot read their runs
         let is_member = self.start_gate.machine.is_some();

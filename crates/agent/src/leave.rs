@@ -222,7 +222,7 @@ impl<S: Systemd> Departure<'_, S> {
     async fn stop_units(&self, units: BTreeSet<UnitName>, results: UnboundedSender<StopResult>) {
         let report = |name, result| drop(results.send((name, result)));
         self.jobs
-            .stop_units(units.into_iter().collect(), report)
+            .stop_units(units.into_iter().collect(), &BTreeSet::new(), report)
             .await;
     }
 

@@ -112,6 +112,9 @@ pub struct LocalUnit {
     pub phase: Phase,
     /// Whether the unit is active, starting or stopping, according to systemd.
     pub active: bool,
+    /// Whether a socket or path unit starts the unit again as soon as it is down. A stop before its
+    /// file is replaced would only start the old version again, so systemd restarts it afterwards.
+    pub triggered: bool,
     /// Whether fleetd may change the unit now.
     pub readiness: Readiness,
 }
@@ -150,7 +153,8 @@ pub enum Step {
     Stop,
     /// Remove the `[Install]` links and the unit file.
     RemoveFile,
-    /// Write the unit file and create its `[Install]` links.
+    /// Write the unit file and create its `[Install]` links. A triggered unit that is up is
+    /// restarted.
     WriteFile(Hash),
     /// Start the unit.
     Start,
@@ -191,7 +195,7 @@ fn steps_to_assignment(assignment: &Assignment, unit: &LocalUnit) -> Vec<Step> {
         None if launch => vec![write, Step::Start],
         None => vec![write],
         Some(file) if file != assignment.hash => {
-            let stop = unit.active.then_some(Step::Stop);
+            let stop = (unit.active && !unit.triggered).then_some(Step::Stop);
             let start = launch.then_some(Step::Start);
             stop.into_iter().chain([write]).chain(start).collect()
         }

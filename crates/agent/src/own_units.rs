@@ -68,6 +68,34 @@ impl<S: Systemd> OwnUnitGuard<S> {
         Ok(own_units)
     }
 
+    /// Removes those of the new `[Install]` links that give a unit the name of one of the machine's
+    /// own (`Alias=`). systemd would treat the two as one unit.
+    pub(crate) fn remove_taken_aliases(&self, links: &mut Vec<PathBuf>) {
+        links.retain(|link| {
+            let is_alias = self
+                .other_directories
+                .iter()
+                .any(|it| link.parent() == Some(it));
+            let name = link
+                .file_name()
+                .and_then(|name| UnitName::parse(name.to_str()?).ok());
+            let alias = name.filter(|_| is_alias);
+            let Some(origin) = alias.and_then(|alias| self.find_own_unit(&alias, Some(link)))
+            else {
+                return true;
+            };
+            tracing::warn!(
+                ?link,
+                origin,
+                "ignoring Alias=: the machine has a unit of this name"
+            );
+            if let Err(error) = fs::remove_file(link) {
+                tracing::warn!(?link, %error, "cannot remove alias");
+            }
+            false
+        });
+    }
+
     /// Accepts refused names again that are free now. Never returns.
     pub(crate) async fn release_names(&self) {
         loop {
@@ -88,7 +116,7 @@ impl<S: Systemd> OwnUnitGuard<S> {
         let mut own_units = OwnUnits::new();
         let mut without_file = Vec::new();
         for name in names {
-            match self.find_own_unit(&name) {
+            match self.find_own_unit(&name, None) {
                 Some(origin) => drop(own_units.insert(name, origin)),
                 None if TYPES_WITHOUT_FILE.contains(&name.suffix()) => without_file.push(name),
                 None => {}
@@ -103,12 +131,13 @@ impl<S: Systemd> OwnUnitGuard<S> {
     }
 
     /// Returns the file of the machine's own unit with this name, or of the template that it is an
-    /// instance of. An alias has a file, too: a link. Directories with drop-ins do not count.
-    fn find_own_unit(&self, name: &UnitName) -> Option<String> {
+    /// instance of. An alias has a file, too: a link. Directories with drop-ins do not count, nor
+    /// does the path `ignored`.
+    fn find_own_unit(&self, name: &UnitName, ignored: Option<&Path>) -> Option<String> {
         if BUILT_IN.contains(&name.as_str()) {
             return Some("built into systemd".to_owned());
         }
-        let template = name.template();
+        let template = name.template().or_else(|| template_of_slice(name));
         let candidates = [Some(name), template.as_ref()].into_iter().flatten();
         let mut candidates = candidates.filter(|name| !self.files.is_managed(name));
         candidates.find_map(|name| {
@@ -116,12 +145,22 @@ impl<S: Systemd> OwnUnitGuard<S> {
             let others = self.other_directories.iter();
             let mut paths = others
                 .map(|directory| directory.join(name.as_str()))
-                .filter(|path| !is_link_to(path, &written_by_fleet))
+                .filter(|path| !is_link_to(path, &written_by_fleet) && ignored != Some(path))
                 .chain([written_by_fleet.clone()]);
             let found = paths.find(|path| path.symlink_metadata().is_ok())?;
             Some(found.display().to_string())
         })
     }
+}
+
+/// Returns the template whose instances systemd puts into a slice: `getty@.service` for
+/// `system-getty.slice`.
+fn template_of_slice(name: &UnitName) -> Option<UnitName> {
+    let prefix = name
+        .as_str()
+        .strip_prefix("system-")?
+        .strip_suffix(".slice")?;
+    UnitName::parse(&format!("{}@.service", prefix.replace(r"\x2d", "-"))).ok()
 }
 
 /// Whether fleetd has made this link, because systemd does not look into its directory.

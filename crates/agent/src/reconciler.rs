@@ -20,6 +20,7 @@ mod results;
 mod status;
 mod steps;
 mod tasks;
+mod triggers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

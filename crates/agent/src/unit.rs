@@ -72,11 +72,12 @@ impl From<ManagedFile> for ManagedUnit {
 
 impl ManagedUnit {
     /// Returns what the reconciler needs to derive the next steps.
-    pub(crate) fn to_local_unit(&self) -> LocalUnit {
+    pub(crate) fn to_local_unit(&self, triggered: bool) -> LocalUnit {
         LocalUnit {
             file: self.file,
             phase: self.phase,
             active: self.is_up(),
+            triggered,
             readiness: self.operation.readiness(),
         }
     }
@@ -121,9 +122,13 @@ impl ManagedUnit {
 
     /// Whether the unit has failed, is about to be restarted by systemd, or was restarted lately.
     pub(crate) fn has_crashed(&self) -> bool {
-        let is_restarting = self.active_state() == Some(ActiveState::Restarting);
         let was_restarted = self.restarts > 0 && self.crash_monitor.observes_restarts();
-        self.has_failed() || is_restarting || was_restarted
+        self.has_failed() || self.is_restarting() || was_restarted
+    }
+
+    /// Whether the unit has crashed, and systemd restarts it after `RestartSec=`.
+    pub(crate) fn is_restarting(&self) -> bool {
+        self.active_state() == Some(ActiveState::Restarting) && !self.status_outdated
     }
 
     /// Whether the unit is starting, as a job (`Type=oneshot`) is while it runs.
@@ -189,7 +194,7 @@ impl ManagedUnit {
             return false;
         }
         self.start_request = Some(requested);
-        let is_down = !self.is_up() && self.phase.is_launched();
+        let is_down = (!self.is_up() || self.is_restarting()) && self.phase.is_launched();
         if is_down {
             self.restart_backoff = RestartBackoff::default();
             self.start_again();

@@ -74,6 +74,10 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.stop(name)).await
     }
 
+    async fn try_restart(&self, name: &UnitName) -> Result<(), SystemdError> {
+        self.when_running(self.inner.try_restart(name)).await
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<(), SystemdError> {
         self.when_running(self.inner.reset_failed(name)).await
     }

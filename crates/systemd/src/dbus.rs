@@ -159,6 +159,15 @@ impl Systemd for DbusSystemd {
         }
     }
 
+    async fn try_restart(&self, name: &UnitName) -> Result<(), SystemdError> {
+        let unit = name.as_str();
+        let (_, restarted) = tokio::join!(
+            self.call_manager::<()>("ResetFailedUnit", &unit),
+            self.queue_job("TryRestartUnit", name),
+        );
+        restarted.map(drop)
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<(), SystemdError> {
         let unit = name.as_str();
         let ((), reset) = tokio::join!(

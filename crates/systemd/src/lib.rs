@@ -150,6 +150,10 @@ pub trait Systemd: Send + Sync + 'static {
     /// Queues a stop job. For a unit that systemd does not know, the job has already succeeded.
     fn stop(&self, name: &UnitName) -> impl Reply<Job>;
 
+    /// Queues a restart of a unit that is up, as `systemctl try-restart` does. systemd's limit for
+    /// starts does not apply.
+    fn try_restart(&self, name: &UnitName) -> impl Reply<()>;
+
     /// Resets the `failed` state of a unit, so that systemd can remove the unit from memory.
     fn reset_failed(&self, name: &UnitName) -> impl Reply<()>;
 

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration::Cluster;
 
 use crate::eventually::wait_until_destroyed;
-use crate::support::{SLEEP, stories};
+use crate::support::{SLEEP, ensure_failed_with, stories};
 
 stories! {
     a_unit_file_that_fleet_did_not_write_is_never_overwritten(1)
@@ -33,6 +33,26 @@ stories! {
         wait_until_destroyed(cluster, "dbus.service")?;
         ensure!(cluster.machine("m1")?.main_pid("dbus.service")? == before, "the machine's own was touched");
         ensure!(cluster.machine("m1")?.read_file("/etc/systemd/system/dbus.service").is_err(), "it is shadowed");
+        Ok(())
+    }
+
+    neither_an_alias_nor_a_slice_reaches_a_unit_of_the_machine(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let m1 = cluster.machine("m1")?;
+        for own in ["own.service", "own@.service"] {
+            m1.write_file(format!("/usr/local/lib/systemd/system/{own}"), SLEEP)?;
+        }
+        m1.read(["systemctl", "start", "own.service", "own@1.service"])?;
+        let pids = || anyhow::Ok([m1.main_pid("own.service")?, m1.main_pid("own@1.service")?]);
+        let before = pids()?;
+        cluster.start("copy.service", &format!("{SLEEP}[Install]\nAlias=own.service free.service\n"))?;
+        ensure!(m1.main_pid("copy.service")? != before[0], "the two are one unit");
+        ensure!(m1.main_pid("free.service")? == m1.main_pid("copy.service")?);
+        cluster.write_unit("system-own.slice", "[Slice]\nTasksMax=50\n")?;
+        ensure_failed_with(&cluster.try_fleetctl("start system-own.slice")?, "of its own")?;
+        cluster.fleetctl("destroy copy.service system-own.slice")?;
+        wait_until_destroyed(cluster, "copy.service")?;
+        ensure!(pids()? == before, "the machine's own were touched");
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Fenced units in the reconciler: expired leases, rollbacks of etcd, and claims.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fleet::DesiredState;
@@ -51,7 +52,7 @@ impl<S: Systemd> Reconciler<S> {
                 ?units,
                 "stopping fenced units that belong to another machine"
             );
-            self.stop_units(units);
+            self.stop_units(units, BTreeSet::new());
         }
     }
 

@@ -1,8 +1,9 @@
 //! Lets running jobs (`Type=oneshot`) end before they get another file or leave the machine
-//! (`WaitForJobSec=`).
+//! (`WaitForJobSec=`), and before a unit does whose stop would stop them.
 //!
 //! A job that an operator stops, unloads or destroys is stopped at once.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Running jobs that are stopped only if they do not end in time.
 #[derive(Debug, Default)]
 pub(super) struct FinishingJobs {
+    /// By the unit whose stop waits: the job itself, or a unit that it depends on.
     jobs: BTreeMap<UnitName, FinishingJob>,
     /// When to look at them again.
     next_check: Option<Instant>,
@@ -62,21 +64,21 @@ impl FinishingJobs {
         schedule: &ScheduleWatch,
         files: &UnitFiles,
     ) {
-        let is_running = |name: &UnitName| units.get(name).is_some_and(ManagedUnit::is_activating);
-        self.jobs.retain(|name, _| is_running(name));
-        stops.retain(|name| !self.may_finish(name, units, schedule, files));
+        let running = LazyCell::new(|| running_jobs(units, files));
+        self.jobs.retain(|name, _| running.contains_key(name));
+        stops.retain(|name| {
+            let waiting = units.get(name).zip(running.get(name));
+            !waiting.is_some_and(|(unit, wait)| self.may_finish(name, unit, *wait, schedule))
+        });
     }
 
     fn may_finish(
         &mut self,
         name: &UnitName,
-        units: &ManagedUnits,
+        unit: &ManagedUnit,
+        wait: Duration,
         schedule: &ScheduleWatch,
-        files: &UnitFiles,
     ) -> bool {
-        let Some(unit) = units.get(name).filter(|unit| unit.is_activating()) else {
-            return false;
-        };
         let assignment = schedule.assignments.get(name);
         // an operator has stopped the unit, which keeps its file
         if assignment.is_some_and(|assignment| Some(assignment.hash) == unit.file) {
@@ -84,9 +86,6 @@ impl FinishingJobs {
         }
         let now = Instant::now();
         if !self.jobs.contains_key(name) {
-            let Some(wait) = files.job_wait(name) else {
-                return false;
-            };
             tracing::info!(unit = %name, limit = ?wait, "waiting for the end of a running job");
             let job = FinishingJob {
                 stop_at: now.checked_add(wait).unwrap_or(now + FAR_FUTURE),
@@ -144,6 +143,24 @@ impl FinishingJobs {
             }
         });
     }
+}
+
+/// Returns the running jobs and the units whose stop would stop one, with the time for which the
+/// jobs may run on.
+fn running_jobs(units: &ManagedUnits, files: &UnitFiles) -> BTreeMap<UnitName, Duration> {
+    let activating = units.iter().filter(|(_, unit)| unit.is_activating());
+    let jobs = activating.filter_map(|(name, _)| Some((name.clone(), files.job_wait(name)?)));
+    let mut open: Vec<(UnitName, Duration)> = jobs.collect();
+    let mut waits = BTreeMap::new();
+    while let Some((name, wait)) = open.pop() {
+        if waits.get(&name).is_none_or(|known| *known < wait) {
+            let dependencies = files.stop_dependencies(&name).into_iter();
+            let dependencies = dependencies.filter(|name| units.contains_key(name));
+            open.extend(dependencies.map(|name| (name, wait)));
+            waits.insert(name, wait);
+        }
+    }
+    waits
 }
 
 impl FinishingJob {

@@ -1,10 +1,13 @@
 //! Derives the steps for all units and starts them.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use systemd::Systemd;
 use unitfile::UnitName;
 
+use super::triggers::triggered_units;
 use super::{Reconciler, endings};
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
@@ -18,6 +21,8 @@ use crate::unit::ManagedUnit;
 #[derive(Debug, Default)]
 struct DueSteps {
     stops: Vec<UnitName>,
+    /// Those of `stops` that stay on the machine, and that their socket or path unit may start again.
+    triggered: BTreeSet<UnitName>,
     batch: FileBatch,
 }
 
@@ -27,7 +32,11 @@ impl<S: Systemd> Reconciler<S> {
         if endings::start_dependents_with(&mut self.units, &due.batch.starts) {
             due = self.due_steps();
         }
-        let DueSteps { mut stops, batch } = due;
+        let DueSteps {
+            mut stops,
+            triggered,
+            batch,
+        } = due;
         self.finishing_jobs
             .let_finish(&mut stops, &self.units, &self.schedule, &self.agent.files);
         if stops.is_empty() && batch.is_empty() {
@@ -39,7 +48,7 @@ impl<S: Systemd> Reconciler<S> {
             tracing::warn!(error = %with_causes(&error), "cannot save the revision of etcd");
         }
         if !stops.is_empty() {
-            self.stop_units(stops);
+            self.stop_units(stops, triggered);
         }
         if !self.changing_files && !batch.is_empty() {
             self.change_files(batch);
@@ -53,12 +62,32 @@ impl<S: Systemd> Reconciler<S> {
             return due;
         }
         let confirmed = self.is_schedule_confirmed();
+        // it reads files, so only units with steps ask for it
+        let triggered =
+            LazyCell::new(|| triggered_units(&self.units, &self.schedule, &self.agent.files));
         for (name, unit) in &self.units {
-            let local_unit = unit.to_local_unit();
-            let steps = lifecycle::steps(self.scheduled(name), &local_unit, confirmed);
+            let scheduled = self.scheduled(name);
+            let steps =
+                |triggered| lifecycle::steps(scheduled, &unit.to_local_unit(triggered), confirmed);
+            let was_loaded = unit.file.is_some() || unit.operation.problem().is_some();
+            let is_triggered = was_loaded
+                && matches!(scheduled, Scheduled::Assigned(_))
+                && !steps(false).is_empty()
+                && triggered.contains(name);
+            let steps = steps(is_triggered);
             if steps.first() == Some(&Step::Stop) {
                 due.stops.push(name.clone());
+                due.triggered.extend(is_triggered.then(|| name.clone()));
                 continue;
+            }
+            let needs_restart = |step: &Step| match step {
+                Step::WriteFile(_) => is_triggered,
+                // systemd would let a start wait for `RestartSec=`
+                Step::Start => unit.is_restarting(),
+                Step::Stop | Step::RemoveFile => false,
+            };
+            if steps.iter().any(needs_restart) {
+                due.batch.restarts.insert(name.clone());
             }
             for step in steps {
                 match step {
@@ -96,7 +125,7 @@ impl<S: Systemd> Reconciler<S> {
         })
     }
 
-    pub(super) fn stop_units(&mut self, names: Vec<UnitName>) {
+    pub(super) fn stop_units(&mut self, names: Vec<UnitName>, triggered: BTreeSet<UnitName>) {
         for name in &names {
             self.begin_operation(name);
             if let Some(unit) = self.units.get_mut(name) {
@@ -106,7 +135,7 @@ impl<S: Systemd> Reconciler<S> {
         let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
         self.tasks.spawn(async move {
             let report = |name, result| drop(results.send(TaskResult::Stopped(name, result)));
-            agent.jobs().stop_units(names, report).await;
+            agent.jobs().stop_units(names, &triggered, report).await;
         });
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use fleet::run::activated_unit;
 use fleet::{Requirements, requirements};
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
@@ -49,6 +50,21 @@ impl UnitFiles {
         names
             .filter_map(|unit| UnitName::parse(&expand_specifiers(unit, name)).ok())
             .collect()
+    }
+
+    /// Returns the units whose stop stops a unit.
+    pub(crate) fn stop_dependencies(&self, name: &UnitName) -> Vec<UnitName> {
+        let file = self.read(name).unwrap_or_default();
+        let names = requirements::stop_dependencies(name, &file);
+        names
+            .iter()
+            .filter_map(|name| UnitName::parse(name).ok())
+            .collect()
+    }
+
+    /// Returns the unit that a socket, timer or path unit starts.
+    pub(crate) fn activated_unit(&self, name: &UnitName) -> Option<UnitName> {
+        activated_unit(name, &self.read(name)?)
     }
 
     fn read(&self, name: &UnitName) -> Option<UnitFile> {

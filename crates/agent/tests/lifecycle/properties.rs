@@ -42,6 +42,7 @@ fn local_unit() -> impl Strategy<Value = LocalUnit> {
         // without a file, nothing was started
         phase: file.map_or(Phase::Loaded, |_| phase),
         active,
+        triggered: false,
         readiness,
     })
 }

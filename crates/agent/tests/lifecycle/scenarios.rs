@@ -106,6 +106,7 @@ fn local_unit(facts: &[&str]) -> LocalUnit {
                 }
             }
             "active" => unit.active = true,
+            "triggered" => unit.triggered = true,
             "busy" => unit.readiness = Readiness::Busy,
             "failed:launched" => {
                 let failed = Assignment::new(Hash::of("v1"), DesiredState::Launched);

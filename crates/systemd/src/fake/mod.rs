@@ -248,6 +248,14 @@ impl Systemd for FakeSystemd {
         Ok(job)
     }
 
+    async fn try_restart(&self, name: &UnitName) -> Result<()> {
+        if self.reach("try-restart")?.status(name).is_up() {
+            self.stop(name).await?.result().await;
+            self.start(name).await?;
+        }
+        Ok(())
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<()> {
         self.reach("reset-failed")?.reset_failed(name);
         self.changes.push(name.clone());

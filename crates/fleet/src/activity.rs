@@ -186,6 +186,11 @@ impl Activity {
         )
     }
 
+    /// Whether a request to start a launched unit leads to another attempt.
+    pub fn needs_start(self) -> bool {
+        self.is_down_unexpectedly() || matches!(self, Activity::Skipped | Activity::Restarting)
+    }
+
     /// Whether the unit is down unexpectedly, has crashed, or cannot be updated. `reason` is that of
     /// [`MachineUnitState::reason`](crate::v2::MachineUnitState::reason).
     pub fn needs_attention(self, reason: &str) -> bool {

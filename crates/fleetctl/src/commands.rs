@@ -1,6 +1,7 @@
 //! The commands. The file of each has its options, its help, and a function that returns the exit
 //! code, or an error that `main` prints.
 
+mod activated;
 mod apply;
 mod cat;
 mod check;

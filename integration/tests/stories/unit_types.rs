@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use integration::Cluster;
 
-use crate::eventually::wait_until_destroyed;
+use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
 use crate::support::{SLEEP, stories};
 
 /// Starts a unit, waits until it is active, destroys it, and checks that its file has been removed.
@@ -73,6 +73,17 @@ stories! {
             wait_until_destroyed(cluster, name)?;
         }
         Ok(())
+    }
+
+    a_busy_mount_stays_after_a_failed_restart(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let m1 = cluster.machine("m1")?;
+        cluster.start("srv-data.mount", "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\n")?;
+        m1.read(["systemd-run", "--unit=user", "--service-type=exec", "sh", "-c", "exec sleep infinity >/srv/data/log"])?;
+        wait_for_text(&["log"], || m1.read(["ls", "/srv/data"]))?;
+        ensure!(!cluster.try_fleetctl("restart srv-data.mount")?.status.success());
+        wait_for_output(cluster, "list-unit-files --no-legend --fields=dstate,state", "launched\tlaunched")?;
+        m1.read_file("/srv/data/log").map(drop)
     }
 
     install_sections_apply_until_the_next_boot(1)

@@ -148,7 +148,5 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
     }
     let states = cluster.unit_states.get(&unit.name).into_iter().flatten();
     let mut activities = states.map(|(_, state)| state.activity());
-    let is_down =
-        |activity: Activity| activity.is_down_unexpectedly() || activity == Activity::Skipped;
-    unit.desired == DesiredState::Launched && activities.any(is_down)
+    unit.desired == DesiredState::Launched && activities.any(Activity::needs_start)
 }

@@ -49,7 +49,7 @@ pub struct UnitSummary {
     #[serde(skip_serializing_if = "Not::not")]
     pub failed: bool,
     /// Whether a machine should run the unit, and does not although it could: the unit has failed,
-    /// was stopped, or has exited.
+    /// was stopped, has exited, or has crashed and waits for `RestartSec=`.
     #[serde(skip_serializing_if = "Not::not")]
     pub down: bool,
     /// Whether a machine runs the unit.
@@ -61,6 +61,13 @@ pub struct UnitSummary {
     /// The addresses that follow the unit (`Address=`), such as `10.0.0.50/24`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
+}
+
+impl UnitSummary {
+    /// Whether the unit needs a machine and has none.
+    pub fn is_pending(&self) -> bool {
+        self.desired_state != "inactive" && !self.global && self.machine_id.is_empty()
+    }
 }
 
 /// The results of a [`PutUnits`] request.

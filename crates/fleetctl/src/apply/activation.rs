@@ -25,9 +25,14 @@ pub(super) fn load_activated_units(
         .collect();
     for (activating, activated) in pairs {
         let needs_tie = needs_tie(&units[&activating], &units[&activated]);
+        let must_follow = must_follow(&units[&activating], &units[&activated]);
         if let Some(unit) = units.get_mut(&activated) {
             unit.state = DesiredState::Loaded;
             unit.started_by = Some(activating.clone());
+            if must_follow {
+                let tied = with_option(&unit.file, "MachineOf", activating.as_str());
+                unit.file = tied.map_err(|error| (activated.clone(), error))?;
+            }
         }
         if let Some(unit) = units.get_mut(&activating)
             && needs_tie
@@ -105,6 +110,14 @@ pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     let is_elsewhere_decided =
         first.machine_id.is_some() || first.global || second.global || has_common_anchor;
     !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
+}
+
+/// Whether the activating unit names its machine (`MachineID=`), and nothing brings the other one there.
+fn must_follow(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
+    let requirements = |unit: &DesiredUnit| Requirements::from_unit_file(&unit.name, &unit.file);
+    let (first, second) = (requirements(activating), requirements(activated));
+    let is_placed = second.machine_id.is_some() || second.global || !second.peers.is_empty();
+    first.machine_id.is_some() && !is_placed
 }
 
 fn with_option(file: &UnitFile, name: &str, value: &str) -> Result<UnitFile, ParseError> {

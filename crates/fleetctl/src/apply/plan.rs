@@ -210,8 +210,9 @@ impl Planner<'_> {
             }
             state => state,
         };
+        let is_down = current.down || current.failed || current.is_pending();
         let is_retry =
-            has_file && current.down && state == DesiredState::Launched && state == current_state;
+            has_file && is_down && state == DesiredState::Launched && state == current_state;
         if has_file && state == current_state && current.set == set && !is_retry {
             return None;
         }

@@ -97,6 +97,8 @@ fn reason(unit: &PlannedUnit, stored_files: &HashMap<String, UnitFile>) -> Strin
     }
     if change.is_retry && current.failed {
         "has failed".to_owned()
+    } else if change.is_retry && current.is_pending() {
+        "is pending".to_owned()
     } else if change.is_retry {
         "is down".to_owned()
     } else if current.desired_state != state.as_str() {

@@ -138,11 +138,35 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         credentials::set(client, &mut directory, &credentials.new, &set).await?;
         plan = make_plan(&directory, plan_options)?.0;
     }
-    let succeeded = make_changes(client, &set, &plan.units, &options.blocking).await?;
+    let succeeded = make_changes(client, &set, &plan.units, &options.blocking).await?
+        && (options.blocking.no_block || others_have_survived(client, &set, &plan).await?);
     if succeeded {
         credentials::delete_surplus(client, &credentials.surplus).await?;
     }
     Ok(exit_code(succeeded))
+}
+
+/// Whether the units of the set that stay as they are have survived the changes: they restart with
+/// the units that they depend on. Failures are reported.
+async fn others_have_survived(client: &Client, set: &str, plan: &Plan) -> anyhow::Result<bool> {
+    if plan.unchanged == 0 || plan.units.iter().all(|unit| unit.current.is_none()) {
+        return Ok(true);
+    }
+    let units = client
+        .unit_summaries()
+        .await
+        .context("Error retrieving list of units")?;
+    let has_failed = |unit: &&UnitSummary| {
+        let is_planned = || plan.units.iter().any(|it| it.name.as_str() == unit.name);
+        unit.set == set && unit.down && unit.failed && !is_planned()
+    };
+    let failed: Vec<&UnitSummary> = units.iter().filter(has_failed).collect();
+    for UnitSummary { name, .. } in &failed {
+        output::eprint(&format!(
+            "Unit {name} has failed during the update; see \"fleetctl why {name}\""
+        ));
+    }
+    Ok(failed.is_empty())
 }
 
 /// Prints all errors, and summarizes them in one.

@@ -169,10 +169,7 @@ async fn rows(client: &Client, filter: &Filter, is_overview: bool) -> anyhow::Re
 async fn report_pending(client: &Client, filter: &Filter) {
     // a server without API v2 does not have the summaries
     let units = client.unit_summaries().await.unwrap_or_default();
-    let is_pending = |unit: &&UnitSummary| {
-        let needs_machine = unit.desired_state != "inactive" && !unit.global;
-        needs_machine && unit.machine_id.is_empty() && filter.matches_pending(&unit.name)
-    };
+    let is_pending = |unit: &&UnitSummary| unit.is_pending() && filter.matches_pending(&unit.name);
     let count = units.iter().filter(is_pending).count();
     if count > 0 {
         output::eprint(&format!(

@@ -97,7 +97,11 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
     if unit.file != FileAction::Keep {
         return UnitChange::submit(unit);
     }
-    if goal == Goal::Started && unit.status.skipped {
+    // machines that have skipped the unit, or on which it has failed, get another attempt
+    let is_pending = unit.status.machine_id.is_empty() && !unit.status.pending_reason.is_empty();
+    if goal == Goal::Started
+        && (unit.status.skipped || is_pending && unit.status.desired_state == "launched")
+    {
         return Some(UnitChange::start_again(unit.status, unit.global));
     }
     if goal.is_state_of(&unit.status) {
@@ -113,7 +117,7 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
 /// Whether a machine does not run the launched unit, which has not finished either.
 fn is_down(status: &UnitStatus) -> bool {
     let mut activities = status.states.iter().map(MachineUnitState::activity);
-    activities.any(|it| it.is_down_unexpectedly() || it == Activity::Skipped)
+    activities.any(Activity::needs_start)
 }
 
 /// Mentions that a job has finished. fleet 1.0 prints nothing for a launched unit.

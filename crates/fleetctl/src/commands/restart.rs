@@ -11,6 +11,7 @@ use client::{Client, ClientError, UnitWatch};
 use fleet::v2::UnitStatus;
 use tokio::time::timeout;
 
+use super::activated::{is_activated, launch};
 use super::unit_changes::{UnitChange, apply_changes, send_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
@@ -71,10 +72,23 @@ async fn restart(
     unit: &ResolvedUnit,
 ) -> anyhow::Result<bool> {
     let name = &unit.name;
-    match unit.status.desired_state.as_str() {
+    let mut desired_state = unit.status.desired_state.as_str();
+    if is_activated(&unit.status) {
+        launch(client, &unit.status).await?;
+        desired_state = "launched";
+    }
+    match desired_state {
         "launched" => {
-            let restarted = stop(client, blocking, unit).await?
-                && apply(client, blocking, unit, Goal::Started).await?;
+            if !stop(client, blocking, unit).await? {
+                // its machine would stop the unit later, and leave it down
+                let (status, _) = watch(client, unit).await?;
+                if status.desired_state == "loaded" {
+                    let change = UnitChange::set_state(status, unit.global);
+                    send_changes(client, Goal::Started, &[change]).await?;
+                }
+                return Ok(false);
+            }
+            let restarted = apply(client, blocking, unit, Goal::Started).await?;
             if restarted {
                 output::eprint(&format!("INFO: Unit({name}) was restarted."));
             }

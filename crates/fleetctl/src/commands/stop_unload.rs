@@ -7,6 +7,7 @@ use clap::Args;
 use client::{Client, ClientError, UnitWatch};
 use fleet::v2::UnitStatus;
 
+use super::activated::{is_activated, launch};
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
@@ -57,7 +58,16 @@ pub(crate) async fn run(
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let Some((units, watch)) = existing_units(client, &arguments).await? else {
+    let mut existing = existing_units(client, &arguments).await?;
+    let units = existing.iter().flat_map(|(units, _)| units);
+    let activated: Vec<&UnitStatus> = units.filter(|unit| is_activated(unit)).collect();
+    if goal == Goal::Stopped && !activated.is_empty() {
+        for unit in activated {
+            launch(client, unit).await?;
+        }
+        existing = existing_units(client, &arguments).await?;
+    }
+    let Some((units, watch)) = existing else {
         output::eprint("Units not found in registry");
         return Ok(report_orphans(client, &arguments).await);
     };

@@ -145,10 +145,14 @@ impl<S: Systemd> Departure<'_, S> {
         &self,
         machine: Option<&MachineId>,
         jobs: Vec<(UnitName, Duration)>,
-        units: BTreeSet<UnitName>,
+        mut units: BTreeSet<UnitName>,
         handover_timeout: Duration,
         results: UnboundedSender<StopResult>,
     ) {
+        let needed = jobs
+            .iter()
+            .flat_map(|(job, _)| self.jobs.files.stop_dependencies(job));
+        let needed: BTreeSet<UnitName> = needed.filter(|name| units.remove(name)).collect();
         let start_first: Vec<UnitName> = units
             .iter()
             .filter(|name| machine.is_some() && self.jobs.files.requirements(name).start_first)
@@ -168,14 +172,18 @@ impl<S: Systemd> Departure<'_, S> {
             .into_iter()
             .map(|(name, wait)| self.stop_job(name, wait, results.clone()))
             .collect();
+        let stop_jobs = async {
+            join_all(stop_jobs).await;
+            self.stop_units(needed, results.clone()).await;
+        };
         let stop_others = self.stop_units(others, results.clone());
         let hand_over = async {
             if let Some(machine) = machine {
-                self.stop_after_handover(machine, handed_over, handover_timeout, results)
+                self.stop_after_handover(machine, handed_over, handover_timeout, results.clone())
                     .await;
             }
         };
-        tokio::join!(join_all(stop_jobs), stop_others, hand_over);
+        tokio::join!(stop_jobs, stop_others, hand_over);
     }
 
     /// Separates the running jobs, with the time for which each may run on.

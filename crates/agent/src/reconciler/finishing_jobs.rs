@@ -149,15 +149,15 @@ impl FinishingJobs {
 /// jobs may run on.
 fn running_jobs(units: &ManagedUnits, files: &UnitFiles) -> BTreeMap<UnitName, Duration> {
     let activating = units.iter().filter(|(_, unit)| unit.is_activating());
-    let jobs = activating.filter_map(|(name, _)| Some((name.clone(), files.job_wait(name)?)));
-    let mut open: Vec<(UnitName, Duration)> = jobs.collect();
     let mut waits = BTreeMap::new();
-    while let Some((name, wait)) = open.pop() {
-        if waits.get(&name).is_none_or(|known| *known < wait) {
-            let dependencies = files.stop_dependencies(&name).into_iter();
-            let dependencies = dependencies.filter(|name| units.contains_key(name));
-            open.extend(dependencies.map(|name| (name, wait)));
-            waits.insert(name, wait);
+    for (job, wait) in activating.filter_map(|(name, _)| Some((name, files.job_wait(name)?))) {
+        for unit in files
+            .stop_dependencies(job)
+            .into_iter()
+            .chain([job.clone()])
+        {
+            let longest = waits.entry(unit).or_insert(wait);
+            *longest = wait.max(*longest);
         }
     }
     waits

@@ -67,14 +67,18 @@ impl<S: Systemd> Reconciler<S> {
             LazyCell::new(|| triggered_units(&self.units, &self.schedule, &self.agent.files));
         for (name, unit) in &self.units {
             let scheduled = self.scheduled(name);
-            let steps =
+            let steps_if =
                 |triggered| lifecycle::steps(scheduled, &unit.to_local_unit(triggered), confirmed);
+            let steps = steps_if(false);
+            if steps.is_empty() {
+                continue;
+            }
+            // after a failed attempt, it is unknown which file the unit has
             let was_loaded = unit.file.is_some() || unit.operation.problem().is_some();
             let is_triggered = was_loaded
                 && matches!(scheduled, Scheduled::Assigned(_))
-                && !steps(false).is_empty()
                 && triggered.contains(name);
-            let steps = steps(is_triggered);
+            let steps = if is_triggered { steps_if(true) } else { steps };
             if steps.first() == Some(&Step::Stop) {
                 due.stops.push(name.clone());
                 due.triggered.extend(is_triggered.then(|| name.clone()));

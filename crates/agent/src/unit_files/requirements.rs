@@ -1,5 +1,6 @@
 //! What the unit files on this machine require in `[X-Fleet]`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
@@ -52,14 +53,17 @@ impl UnitFiles {
             .collect()
     }
 
-    /// Returns the units whose stop stops a unit.
-    pub(crate) fn stop_dependencies(&self, name: &UnitName) -> Vec<UnitName> {
-        let file = self.read(name).unwrap_or_default();
-        let names = requirements::stop_dependencies(name, &file);
-        names
-            .iter()
-            .filter_map(|name| UnitName::parse(name).ok())
-            .collect()
+    /// Returns the cluster's units on this machine whose stop stops a unit, directly or through others.
+    pub(crate) fn stop_dependencies(&self, name: &UnitName) -> BTreeSet<UnitName> {
+        let mut found = BTreeSet::new();
+        let mut open = vec![name.clone()];
+        while let Some(unit) = open.pop() {
+            let file = self.read(&unit).unwrap_or_default();
+            let names = requirements::stop_dependencies(&unit, &file);
+            let names = names.iter().filter_map(|name| UnitName::parse(name).ok());
+            open.extend(names.filter(|name| self.is_managed(name) && found.insert(name.clone())));
+        }
+        found
     }
 
     /// Returns the unit that a socket, timer or path unit starts.

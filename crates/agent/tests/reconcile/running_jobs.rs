@@ -5,8 +5,9 @@ use std::time::Duration;
 use fleet::{Activity, DesiredState};
 use systemd::Systemd as _;
 use tokio::time::{Instant, sleep};
+use unitfile::UnitName;
 
-use crate::test_machine::{TestMachine, file, unit};
+use crate::test_machine::{SLEEP, TestMachine, file, unit};
 
 const JOB: &str = "[Service]\nType=oneshot\nExecStart=/bin/sleep 100\n";
 const NEW_JOB: &str = "[Service]\nType=oneshot\nExecStart=/bin/sleep 101\n";
@@ -159,4 +160,25 @@ async fn job_may_end_before_its_machine_shuts_down() {
         let waited = leaving.elapsed().as_secs();
         assert!(expected.contains(&waited), "{waited} s");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unit_that_a_job_requires_stops_after_the_job_when_the_machine_shuts_down() {
+    let mut machine = TestMachine::start().await;
+    let job = format!("[Unit]\nRequires=db.service\n{JOB}");
+    machine
+        .launch(&[("db.service", SLEEP), ("job.service", &job)])
+        .await;
+    machine
+        .wait_for_active_state("job.service", "activating")
+        .await;
+    machine.wait_until_running("db.service").await;
+    machine.kill_agent().await;
+    let leaving = Instant::now();
+    let mut stopped = Vec::new();
+    let limits = agent::LeaveLimits::before_shutdown();
+    let on_stopped = |name: &UnitName| stopped.push(name.to_string());
+    machine.agent.leave(None, limits, on_stopped).await.unwrap();
+    assert_eq!(stopped, ["job.service", "db.service"]);
+    assert!(leaving.elapsed() > Duration::from_secs(90));
 }

@@ -80,7 +80,7 @@ fn an_update_waits_for_dependent_jobs_and_reports_broken_dependents() -> Result<
     run_story("dependents-s", 1, Backing::EmbeddedStore, |cluster| {
         let m1 = cluster.machine("m1")?;
         let write_db = |version: u32| {
-            let unit = format!("{SLEEP}Environment=V={version}\n[X-Fleet]\nUpdateSettleSec=2\n");
+            let unit = format!("{SLEEP}Environment=V={version}\n[X-Fleet]\nUpdateSettleSec=5\n");
             cluster.write_unit("app/db.service", &unit)
         };
         let needs_db = "[Unit]\nRequires=db.service\nAfter=db.service\n[Service]\n";

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use client::Client;
 use fleet::Activity;
-use fleet::v2::UnitStatus;
+use fleet::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
 use super::unit_changes::{UnitChange, send_changes};
@@ -17,10 +17,12 @@ const LAUNCH_LIMIT: Duration = Duration::from_secs(60);
 
 /// Whether a unit runs on its machine although the cluster has not started it.
 pub(super) fn is_activated(status: &UnitStatus) -> bool {
-    let mut states = status.states.iter();
-    !status.global
-        && status.desired_state == "loaded"
-        && states.any(|it| it.current_state == "loaded" && it.activity() == Activity::Running)
+    let is_running = |state: &MachineUnitState| {
+        state.machine_id == status.machine_id
+            && state.current_state == "loaded"
+            && matches!(state.activity(), Activity::Starting | Activity::Running)
+    };
+    !status.global && status.desired_state == "loaded" && status.states.iter().any(is_running)
 }
 
 /// Makes an activated unit a launched one, which can be stopped. The unit keeps running.

@@ -293,7 +293,14 @@ pub(crate) async fn send_changes(
 }
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
-    for change in changes.iter().filter(|change| change.needs_request(goal)) {
+    // fleet 1.0 prints nothing for a launched unit that waits for a machine
+    let is_pending = |it: &UnitChange| {
+        it.start_again && !it.before.skipped && !it.before.pending_reason.is_empty()
+    };
+    for change in changes
+        .iter()
+        .filter(|it| it.needs_request(goal) && !is_pending(it))
+    {
         let (name, command) = (change.name(), goal.command());
         output::print(&format!("Triggered {kind} {name} {command}"));
     }

@@ -72,7 +72,8 @@ impl Machine {
     /// # Errors
     /// The machine is off.
     pub fn heal(&self) -> Result<()> {
-        self.interface.connect(true)
+        self.interface.connect(true)?;
+        self.interface.end_outage()
     }
 
     /// Closes the connection of the machine's systemd to the system bus, as a fault of dbus-daemon

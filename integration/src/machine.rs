@@ -286,7 +286,8 @@ impl Machine {
     /// # Errors
     /// The machine runs already or does not boot; the message has the end of the console log.
     pub fn boot(&self) -> Result<()> {
-        self.start()?.wait()
+        self.start()?.wait()?;
+        self.interface.end_outage()
     }
 
     pub(crate) fn start(&self) -> Result<Booting> {

@@ -55,6 +55,20 @@ impl LabNetwork {
         command
     }
 
+    /// Ends the searches for MAC addresses in all namespaces of the lab. If a search has sent its last
+    /// request while a machine was unreachable, new connections would fail with "No route to host".
+    fn restart_address_resolution(&self) -> Result<()> {
+        let machines = format!("{}.", self.namespace);
+        for entry in std::fs::read_dir("/run/netns")? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if name == self.namespace || name.starts_with(&machines) {
+                // another thread may be switching this machine off or on
+                let _ = ip(&format!("-netns {name} neighbour flush nud incomplete"));
+            }
+        }
+        Ok(())
+    }
+
     fn ip(&self, words: &str) -> Result<()> {
         ip(&format!("-netns {} {words}", self.namespace))
     }
@@ -140,6 +154,11 @@ impl NetworkInterface {
     pub(crate) fn connect(&self, connected: bool) -> Result<()> {
         let state = if connected { "up" } else { "down" };
         self.lab.ip(&format!("link set {} {state}", self.port))
+    }
+
+    /// Makes the first connection to or from an interface succeed that was unreachable for a while.
+    pub(crate) fn end_outage(&self) -> Result<()> {
+        self.lab.restart_address_resolution()
     }
 
     /// The path of the machine's network namespace.

@@ -3,8 +3,10 @@
 mod install;
 mod reload;
 mod remove;
+mod restart;
 mod write;
 
+pub(crate) use restart::complete_restarts;
 pub(crate) use write::run_blocking;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,6 +92,8 @@ impl FileBatch {
             own_units: &agent.own_units,
             credentials: agent.credentials.as_deref(),
         };
+        let is_written = |name: &&UnitName| self.writes.contains_key(*name);
+        restart::prepare(files, self.restarts.iter().filter(is_written));
         changes.extend(writer.write(&self.writes, &self.known_files).await);
         let mut new_links =
             install::create_links(systemd, files, agent.in_unit_path, &mut changes).await;
@@ -143,7 +147,7 @@ impl FileBatch {
         }
         for name in &self.restarts {
             if changes.get(name).is_some_and(Result::is_ok)
-                && let Err(error) = systemd.try_restart(name).await
+                && let Err(error) = restart::restart(systemd, files, name).await
             {
                 changes.insert(name.clone(), Err(Failure::of_systemd("restart", &error)));
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
 
 use fleet::ActiveState;
 use futures_util::future::join_all;
@@ -68,11 +69,18 @@ impl<S: Systemd> Jobs<'_, S> {
     ) -> (UnitName, Result<Status, Failure>) {
         tracing::info!(unit = %name, "stopping unit");
         self.counters.stops.fetch_add(1, Relaxed);
+        let requested_at = SystemTime::now();
         let job = match queued_job {
             Some(job) => job,
             None => self.systemd.stop(&name).await,
         };
-        let stopped = self.wait_until_down(&name, job, is_triggered).await;
+        let mut stopped = self.wait_until_down(&name, job, is_triggered).await;
+        // such as "umount: /srv: target is busy."
+        if let Err(failure) = &mut stopped
+            && let Some(line) = self.systemd.explain_failure(&name, requested_at).await
+        {
+            failure.problem = format!("{}: {line}", failure.problem);
+        }
         let unit = std::slice::from_ref(&name);
         self.runs.observe(self.systemd, self.files, unit).await;
         (name, stopped)

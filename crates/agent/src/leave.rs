@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fleet::MachineId;
 use fleet::handover::HandoverState;
-use fleet::{ActiveState, MachineId};
+use fleet::requirements::JobWait;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use registry::Registry;
@@ -85,9 +86,13 @@ impl<S: Systemd> Departure<'_, S> {
         let (results, mut stop_results) = mpsc::unbounded_channel();
         let (mut jobs, others) = self.split_running_jobs(units).await;
         for (_, wait) in &mut jobs {
-            *wait = limits.jobs.min(*wait);
+            wait.limit = limits.jobs.min(wait.limit);
         }
-        let longest_wait = jobs.iter().map(|(_, wait)| *wait).max().unwrap_or_default();
+        let longest_wait = jobs
+            .iter()
+            .map(|(_, wait)| wait.limit)
+            .max()
+            .unwrap_or_default();
         let stop_timeout = limits
             .stop
             .max(longest_wait.saturating_add(limits.handover));
@@ -144,7 +149,7 @@ impl<S: Systemd> Departure<'_, S> {
     async fn stop_all(
         &self,
         machine: Option<&MachineId>,
-        jobs: Vec<(UnitName, Duration)>,
+        jobs: Vec<(UnitName, JobWait)>,
         mut units: BTreeSet<UnitName>,
         handover_timeout: Duration,
         results: UnboundedSender<StopResult>,
@@ -190,38 +195,41 @@ impl<S: Systemd> Departure<'_, S> {
     async fn split_running_jobs(
         &self,
         mut units: BTreeSet<UnitName>,
-    ) -> (Vec<(UnitName, Duration)>, BTreeSet<UnitName>) {
+    ) -> (Vec<(UnitName, JobWait)>, BTreeSet<UnitName>) {
+        let files = self.jobs.files;
+        let timer_jobs = files.timer_jobs(&units);
         let jobs = units.iter().filter_map(|name| {
-            let wait = self.jobs.files.job_wait(name)?;
+            let wait = files.job_wait(name, timer_jobs.contains(name))?;
             Some((name.clone(), wait))
         });
-        let mut jobs: Vec<(UnitName, Duration)> = jobs.collect();
-        let names: Vec<UnitName> = jobs.iter().map(|(name, _)| name.clone()).collect();
-        let running = self.running_jobs(&names).await;
+        let mut jobs: Vec<(UnitName, JobWait)> = jobs.collect();
+        let running = self.running_jobs(&jobs).await;
         jobs.retain(|(name, _)| running.contains(name));
         units.retain(|name| !running.contains(name));
         (jobs, units)
     }
 
     /// Returns which of these jobs are running.
-    async fn running_jobs(&self, names: &[UnitName]) -> BTreeSet<UnitName> {
-        let status = self.jobs.systemd.status(names).await.unwrap_or_default();
-        let running = status
-            .into_iter()
-            .filter(|(_, status)| status.active_state() == ActiveState::Activating);
-        running.map(|(name, _)| name).collect()
+    async fn running_jobs(&self, jobs: &[(UnitName, JobWait)]) -> BTreeSet<UnitName> {
+        let names: Vec<UnitName> = jobs.iter().map(|(name, _)| name.clone()).collect();
+        let status = self.jobs.systemd.status(&names).await.unwrap_or_default();
+        let running = jobs.iter().filter(|(name, wait)| {
+            let status = status.get(name);
+            status.is_some_and(|status| wait.is_running(status.active_state()))
+        });
+        running.map(|(name, _)| name.clone()).collect()
     }
 
     /// Stops a job when it has ended, or after `wait`.
-    async fn stop_job(&self, name: UnitName, wait: Duration, results: UnboundedSender<StopResult>) {
-        let job = std::slice::from_ref(&name);
-        tracing::info!(unit = %name, limit = ?wait, "waiting for the end of a running job");
+    async fn stop_job(&self, name: UnitName, wait: JobWait, results: UnboundedSender<StopResult>) {
+        let job = [(name.clone(), wait)];
+        tracing::info!(unit = %name, limit = ?wait.limit, "waiting for the end of a running job");
         let ended = async {
-            while !self.running_jobs(job).await.is_empty() {
+            while !self.running_jobs(&job).await.is_empty() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
-        if timeout(wait, ended).await.is_err() {
+        if timeout(wait.limit, ended).await.is_err() {
             tracing::warn!(unit = %name, "stopping a running job");
         }
         self.stop_units(BTreeSet::from([name]), results).await;

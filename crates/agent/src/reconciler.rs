@@ -34,6 +34,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use unitfile::UnitName;
 
 use crate::agent::{Agent, AgentError};
+use crate::file_batch::complete_restarts;
 use crate::last_schedule::AssignedUnits;
 use crate::task_result::TaskResult;
 use crate::unit::{ManagedUnit, ManagedUnits};
@@ -75,7 +76,7 @@ pub(crate) struct Reconciler<S> {
 
 impl<S: Systemd> Reconciler<S> {
     /// Adopts the units of an earlier agent: reads their files and their status, and publishes
-    /// both. Changes nothing.
+    /// both. Only completes what that agent has begun.
     pub(crate) async fn adopt(
         agent: &Arc<Agent<S>>,
         memberships: watch::Receiver<Membership>,
@@ -103,6 +104,7 @@ impl<S: Systemd> Reconciler<S> {
             next_status_check: Instant::now(),
         };
         tracing::info!(units = names.len(), "adopting units");
+        complete_restarts(agent.systemd(), &agent.files, &names).await;
         let status = agent.read_status(&names).await;
         let running = status.iter().filter(|(_, status)| status.is_up());
         let running: Vec<UnitName> = running.map(|(name, _)| name.clone()).collect();

@@ -131,11 +131,6 @@ impl ManagedUnit {
         self.active_state() == Some(ActiveState::Restarting) && !self.status_outdated
     }
 
-    /// Whether the unit is starting, as a job (`Type=oneshot`) is while it runs.
-    pub(crate) fn is_activating(&self) -> bool {
-        self.file.is_some() && self.active_state() == Some(ActiveState::Activating)
-    }
-
     /// Whether fleetd has started the unit, and it is up.
     pub(crate) fn is_launched_and_up(&self) -> bool {
         self.phase == Phase::Launched && self.active_state().is_some_and(ActiveState::is_up)
@@ -202,7 +197,8 @@ impl ManagedUnit {
         is_down
     }
 
-    fn active_state(&self) -> Option<ActiveState> {
+    /// Returns the state that systemd last reported.
+    pub(crate) fn active_state(&self) -> Option<ActiveState> {
         self.status.as_ref().map(Status::active_state)
     }
 

@@ -228,6 +228,7 @@ impl UnitFiles {
         self.remove_addresses(name)?;
         self.remove_credentials(name)?;
         self.remove_launch_mark(name)?;
+        self.remove_outdated_mark(name)?;
         self.remove_record(name)?;
         self.history.end(name);
         Ok(())

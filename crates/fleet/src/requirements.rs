@@ -25,7 +25,7 @@ use crate::address::UnitAddress;
 
 pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
-pub use job_wait::{DEFAULT_JOB_WAIT, job_wait};
+pub use job_wait::{DEFAULT_JOB_WAIT, JobWait};
 pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION};
 pub use port::Port;
 pub use references::TemplateReference;

@@ -190,7 +190,7 @@ pub fn has_shared_stamp(file: &UnitFile, requirements: &Requirements) -> bool {
 }
 
 /// Reads a boolean as systemd does.
-fn is_enabled(file: &UnitFile, section: &str, option: &str) -> bool {
+pub(crate) fn is_enabled(file: &UnitFile, section: &str, option: &str) -> bool {
     let value = file.values(section, option).last().unwrap_or_default();
     ["1", "yes", "y", "true", "t", "on"].contains(&value.to_lowercase().as_str())
 }

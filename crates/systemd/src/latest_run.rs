@@ -12,6 +12,9 @@ use crate::{SystemdError, object_path};
 /// Selects the properties of the unit and of the service in one call, so that they are consistent.
 const ALL_INTERFACES: &str = "";
 
+/// `CLD_KILLED` in `ExecMainCode`: a signal has ended the process.
+const KILLED: i32 = 2;
+
 /// Times are in microseconds since the Unix epoch; 0 is never.
 #[derive(Debug, DeserializeDict, Type)]
 #[zbus(signature = "a{sv}", rename_all = "PascalCase")]
@@ -30,6 +33,7 @@ struct Properties {
     service_type: String,
     result: String,
     exec_main_start_timestamp: u64,
+    exec_main_code: i32,
     exec_main_status: i32,
 }
 
@@ -85,6 +89,12 @@ impl Properties {
         // otherwise another command has failed, such as `ExecStartPre=`
         let is_main = status != 0 && self.exec_main_start_timestamp >= self.condition_timestamp;
         match self.result.as_str() {
+            // without `Type=oneshot`, systemd takes the signal of a stop for a success
+            "success"
+                if is_main && self.exec_main_code == KILLED && self.service_type != "oneshot" =>
+            {
+                (RunResult::Failed, format!("signal {status}"))
+            }
             "success" => (RunResult::Succeeded, String::new()),
             "exec-condition" => (RunResult::Skipped, "ExecCondition= is not met".to_owned()),
             "exit-code" if is_main => (RunResult::Failed, format!("exit status {status}")),

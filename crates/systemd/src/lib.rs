@@ -46,6 +46,7 @@ mod control_groups;
 mod dbus;
 mod ending;
 mod error;
+mod failed_dependency;
 mod fake;
 mod install;
 mod job;

@@ -31,6 +31,10 @@ impl DbusSystemd {
     pub(crate) async fn wait_for_start(&self, name: &UnitName, job: Job) -> JobResult {
         let started_at = job.requested_at;
         let reason = match job.result().await {
+            JobResult::Failed(reason) if reason == "dependency" => {
+                let explanation = self.explain_dependency(name, started_at).await;
+                return JobResult::Failed(explanation.unwrap_or(reason));
+            }
             JobResult::Failed(reason) => reason,
             JobResult::Done => match self.early_failure(name).await {
                 Some(reason) => reason,

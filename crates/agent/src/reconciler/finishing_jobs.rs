@@ -1,13 +1,12 @@
-//! Lets running jobs (`Type=oneshot`) end before they get another file or leave the machine
+//! Lets running jobs end before they get another file or leave the machine
 //! (`WaitForJobSec=`), and before a unit does whose stop would stop them.
 //!
 //! A job that an operator stops, unloads or destroys is stopped at once.
 
-use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fleet::{Assignment, DesiredState};
+use fleet::{ActiveState, Assignment, DesiredState};
 use registry::{Registry, ScheduleWatch};
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -27,6 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct FinishingJobs {
     /// By the unit whose stop waits: the job itself, or a unit that it depends on.
     jobs: BTreeMap<UnitName, FinishingJob>,
+    /// The units that timers start. A timer may leave the machine while its job ends.
+    timer_jobs: BTreeSet<UnitName>,
     /// When to look at them again.
     next_check: Option<Instant>,
 }
@@ -64,7 +65,14 @@ impl FinishingJobs {
         schedule: &ScheduleWatch,
         files: &UnitFiles,
     ) {
-        let running = LazyCell::new(|| running_jobs(units, files));
+        if self.jobs.is_empty() {
+            self.timer_jobs.clear();
+            if stops.is_empty() {
+                return;
+            }
+        }
+        self.timer_jobs.extend(files.timer_jobs(units.keys()));
+        let running = running_jobs(units, &self.timer_jobs, files);
         self.jobs.retain(|name, _| running.contains_key(name));
         stops.retain(|name| {
             let waiting = units.get(name).zip(running.get(name));
@@ -147,10 +155,23 @@ impl FinishingJobs {
 
 /// Returns the running jobs and the units whose stop would stop one, with the time for which the
 /// jobs may run on.
-fn running_jobs(units: &ManagedUnits, files: &UnitFiles) -> BTreeMap<UnitName, Duration> {
-    let activating = units.iter().filter(|(_, unit)| unit.is_activating());
+fn running_jobs(
+    units: &ManagedUnits,
+    timer_jobs: &BTreeSet<UnitName>,
+    files: &UnitFiles,
+) -> BTreeMap<UnitName, Duration> {
+    let jobs = units.iter().filter_map(|(name, unit)| {
+        let state = unit.active_state().filter(|_| unit.file.is_some())?;
+        let has_timer = timer_jobs.contains(name);
+        // reading all files would be expensive
+        if state != ActiveState::Activating && !has_timer {
+            return None;
+        }
+        let wait = files.job_wait(name, has_timer)?;
+        wait.is_running(state).then_some((name, wait.limit))
+    });
     let mut waits = BTreeMap::new();
-    for (job, wait) in activating.filter_map(|(name, _)| Some((name, files.job_wait(name)?))) {
+    for (job, wait) in jobs {
         for unit in files
             .stop_dependencies(job)
             .into_iter()

@@ -61,6 +61,32 @@ impl UnitFiles {
         }
     }
 
+    /// Notes that a running unit is about to get a new file, and must be restarted afterwards.
+    pub(crate) fn mark_outdated(&self, name: &UnitName) -> Result<(), FileError> {
+        let path = self.outdated_mark(name);
+        fs::write(&path, "").or_file_error("write", &path)
+    }
+
+    /// Whether a unit may still run with its previous file.
+    pub(crate) fn is_outdated(&self, name: &UnitName) -> bool {
+        self.outdated_mark(name).exists()
+    }
+
+    /// Notes that the restart of a unit was requested.
+    pub(crate) fn remove_outdated_mark(&self, name: &UnitName) -> Result<(), FileError> {
+        // the mark of a very long name cannot be written, nor removed
+        if !self.is_outdated(name) {
+            return Ok(());
+        }
+        remove_file(&self.outdated_mark(name))
+    }
+
+    fn outdated_mark(&self, name: &UnitName) -> PathBuf {
+        self.directories
+            .marks
+            .join(format!(".fleet-outdated-{name}"))
+    }
+
     fn write_launch_mark(&self, name: &UnitName, content: &str) -> Result<(), FileError> {
         let path = self.launch_mark(name);
         fs::write(&path, content).or_file_error("write", &path)

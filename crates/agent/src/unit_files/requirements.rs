@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
 
+use fleet::requirements::JobWait;
 use fleet::run::activated_unit;
 use fleet::{Requirements, requirements};
 use unitfile::{UnitFile, UnitName, expand_specifiers};
@@ -28,12 +28,24 @@ impl UnitFiles {
     }
 
     /// Returns how long the running unit may continue before it is replaced or moved; none if it is no
-    /// job (`Type=oneshot`).
-    pub(crate) fn job_wait(&self, name: &UnitName) -> Option<Duration> {
+    /// job. `has_timer`: it is among the [`timer_jobs`](Self::timer_jobs).
+    pub(crate) fn job_wait(&self, name: &UnitName, has_timer: bool) -> Option<JobWait> {
         if name.suffix() != "service" {
             return None;
         }
-        requirements::job_wait(name, &self.read(name)?)
+        let by_timer = has_timer && !self.marked_phase(name).is_launched();
+        JobWait::from_unit_file(name, &self.read(name)?, by_timer)
+    }
+
+    /// Returns the units that the timers among `units` start.
+    pub(crate) fn timer_jobs<'a>(
+        &self,
+        units: impl IntoIterator<Item = &'a UnitName>,
+    ) -> BTreeSet<UnitName> {
+        let timers = units.into_iter().filter(|name| name.suffix() == "timer");
+        timers
+            .filter_map(|timer| self.activated_unit(timer))
+            .collect()
     }
 
     /// Returns the units that systemd starts together with a unit.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fleet::UnitState;
+use systemd::Systemd as _;
 
 use crate::test_machine::{SLEEP, SLOW_STOP, TestMachine, unit};
 
@@ -181,4 +182,31 @@ async fn leaving_stops_all_units_and_removes_their_files() {
         .unwrap();
     assert!(left.is_empty(), "{left:?}");
     assert!(!machine.unit_path("slow.service").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_restart_of_a_triggered_service_is_completed() {
+    let mut machine = TestMachine::start().await;
+    machine.load(&[("echo.service", SLEEP)]).await;
+    machine
+        .launch(&[("echo.socket", "[Socket]\nListenStream=7\n")])
+        .await;
+    machine.wait_for_active_state("echo.socket", "active").await;
+    let service = unit("echo.service");
+    machine.systemd.start(&service).await.unwrap();
+    machine
+        .wait_for_active_state("echo.service", "active")
+        .await;
+
+    machine.systemd.set_unreachable(true);
+    let new_text = format!("{SLEEP}Nice=1\n");
+    machine.load(&[("echo.service", &new_text)]).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let written = std::fs::read_to_string(machine.unit_path("echo.service"));
+    assert_eq!(written.unwrap(), new_text);
+    machine.kill_agent().await;
+    machine.systemd.set_unreachable(false);
+    machine.start_agent();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(machine.systemd.running_text(&service), Some(new_text));
 }

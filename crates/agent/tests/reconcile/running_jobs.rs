@@ -1,4 +1,4 @@
-//! Running jobs (`Type=oneshot`) that are to be replaced, moved or stopped.
+//! Running jobs that are to be replaced, moved or stopped.
 
 use std::time::Duration;
 
@@ -181,4 +181,29 @@ async fn unit_that_a_job_requires_stops_after_the_job_when_the_machine_shuts_dow
     machine.agent.leave(None, limits, on_stopped).await.unwrap();
     assert_eq!(stopped, ["job.service", "db.service"]);
     assert!(leaving.elapsed() > Duration::from_secs(90));
+}
+
+/// Returns a machine with a timer and its running service, which has no `Type=oneshot`.
+async fn with_simple_timer_job() -> TestMachine {
+    let mut machine = TestMachine::start().await;
+    machine.load(&[("job.service", &limited(SLEEP))]).await;
+    machine
+        .launch(&[("job.timer", "[Timer]\nOnCalendar=daily\n")])
+        .await;
+    machine.wait_for_active_state("job.timer", "active").await;
+    machine.systemd.start(&unit("job.service")).await.unwrap();
+    machine.wait_for_active_state("job.service", "active").await;
+    machine
+}
+
+#[tokio::test(start_paused = true)]
+async fn simple_service_of_a_timer_is_waited_for_after_the_timer_has_left() {
+    let mut machine = with_simple_timer_job().await;
+    let started = Instant::now();
+    machine.load(&[("job.service", NEW_JOB)]).await;
+    sleep(Duration::from_secs(1)).await;
+    machine.remove(&["job.timer"]).await;
+    wait_for_file(&mut machine, NEW_JOB).await;
+    let waited = started.elapsed().as_secs();
+    assert!((20..=22).contains(&waited), "{waited} s");
 }

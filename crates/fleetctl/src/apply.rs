@@ -5,6 +5,7 @@
 //! | `desired` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
 //! | `separated` | units that name one another and may run on different machines |
+//! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //! | `plan` | what changes in the cluster |
 //! | `instances` | the numbered instances of a template |
 //! | `table` | the plan as the operator sees it |
@@ -15,6 +16,7 @@ mod instances;
 mod plan;
 mod separated;
 mod table;
+mod unmanaged;
 
 use desired::DesiredUnit;
 pub(crate) use desired::{DesiredUnitError, desired_units};
@@ -22,3 +24,4 @@ pub(crate) use instances::{instance, instance_number};
 pub(crate) use plan::{Change, Plan, PlanOptions, PlannedUnit, PutChange, plan};
 pub(crate) use separated::separated_units;
 pub(crate) use table::{format_plan, summarize};
+pub(crate) use unmanaged::outdated_instances;

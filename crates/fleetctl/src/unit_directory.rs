@@ -60,7 +60,10 @@ impl UnitDirectory {
                 errors.push(error);
             }
         }
-        errors.extend(directory.stray_drop_ins());
+        // a drop-in may belong to a file that cannot be read
+        if errors.is_empty() {
+            errors = directory.stray_drop_ins();
+        }
         if errors.is_empty() {
             Ok(directory)
         } else {

@@ -31,6 +31,7 @@ use crate::output;
 use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use goal::Goal;
+pub(crate) use phase::global::skip_message;
 pub(crate) use phase::{Phase, describe, goal_after_move, phase_after_move, success_message};
 pub(crate) use progress::Progress;
 use progress::StatusLine;
@@ -193,7 +194,10 @@ impl Wait {
 
     /// Whether a problem is about another unit of the command, which may not have been started yet.
     fn names_other_unit(&self, name: &str, problem: &str) -> bool {
-        let mut others = self.names.iter().filter(|other| *other != name);
+        let has_failed = |other: &String| {
+            self.failed.contains(other) || self.unreported.iter().any(|it| it.unit == *other)
+        };
+        let mut others = (self.names.iter()).filter(|other| *other != name && !has_failed(other));
         others.any(|other| problem.contains(other.as_str()))
     }
 

@@ -57,6 +57,7 @@ mod system_faults;
 mod systemd;
 mod systemd_versions;
 mod templates;
+mod timers;
 mod unit_lifecycle;
 mod unit_syntax;
 mod unit_types;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use integration::Cluster;
 
 use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
-use crate::support::{SLEEP, stories};
+use crate::support::{SLEEP, ensure_failed_with, stories};
 
 /// Starts a unit, waits until it is active, destroys it, and checks that its file has been removed.
 fn start_and_destroy(cluster: &Cluster, name: &str, text: &str, sub: &str) -> Result<()> {
@@ -81,8 +81,13 @@ stories! {
         cluster.start("srv-data.mount", "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\n")?;
         m1.read(["systemd-run", "--unit=user", "--service-type=exec", "sh", "-c", "exec sleep infinity >/srv/data/log"])?;
         wait_for_text(&["log"], || m1.read(["ls", "/srv/data"]))?;
-        ensure!(!cluster.try_fleetctl("restart srv-data.mount")?.status.success());
+        ensure_failed_with(&cluster.try_fleetctl("restart srv-data.mount")?, "target is busy")?;
         wait_for_output(cluster, "list-unit-files --no-legend --fields=dstate,state", "launched\tlaunched")?;
+        cluster.write_unit("app/srv-data.mount", "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\nOptions=size=1M\n")?;
+        ensure_failed_with(&cluster.try_fleetctl("apply app")?, "target is busy")?;
+        for _ in 0..2 {
+            ensure_failed_with(&cluster.try_fleetctl("stop srv-data.mount")?, "target is busy")?;
+        }
         m1.read_file("/srv/data/log").map(drop)
     }
 

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration::Backing;
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{SLEEP, ensure_failed_with, run_story};
+use crate::support::{SLEEP, ensure_failed_with, run_story, stderr_of, wait_until_moved};
 
 #[test]
 fn apply_fails_each_time_for_a_unit_that_cannot_run() -> Result<()> {
@@ -46,7 +46,12 @@ fn exec_conditions_and_assertions_choose_machines() -> Result<()> {
             let unit =
                 format!("{SLEEP}{condition}\nEnvironment=V={version}\n{options}Global=yes\n");
             cluster.write_unit("gpu/gpu.service", &unit)?;
-            cluster.fleetctl("apply gpu")?;
+            let applied = cluster.try_fleetctl("apply gpu")?;
+            let text = String::from_utf8_lossy(&applied.stdout).into_owned() + &stderr_of(&applied);
+            ensure!(
+                applied.status.success() && text.contains("skipped on 1 machine"),
+                "{text}"
+            );
         }
         ensure!(cluster.fleetctl("cat gpu")?.contains("V=2"));
 
@@ -55,7 +60,13 @@ fn exec_conditions_and_assertions_choose_machines() -> Result<()> {
             cluster.start(name, &format!("{SLEEP}{check}\n{options}Prefer=name=m1\n"))?;
             ensure!(cluster.wait_active(name)? == "m2");
         }
-        Ok(())
+
+        cluster.start(
+            "c.service",
+            &format!("{SLEEP}{condition}\n{options}Prefer=name=m2\n"),
+        )?;
+        ensure_failed_with(&cluster.try_fleetctl("move c m1")?, "c.service skipped on")?;
+        wait_until_moved(cluster, "c.service", "m1").map(drop)
     })
 }
 
@@ -113,5 +124,50 @@ fn an_update_waits_for_dependent_jobs_and_reports_broken_dependents() -> Result<
             &cluster.try_fleetctl("apply app")?,
             "web.service has failed",
         )
+    })
+}
+
+#[test]
+fn a_failed_start_names_the_dependency_and_its_cause() -> Result<()> {
+    run_story("dependency-s", 1, Backing::EmbeddedStore, |cluster| {
+        let needs = |option: &str, unit: &str| {
+            format!("{SLEEP}[Unit]\n{option}={unit}.service\nAfter={unit}.service\n")
+        };
+        let disk = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo no disk; exit 1'\n";
+        cluster.write_unit("disk.service", disk)?;
+        cluster.write_unit("db.service", &needs("Requires", "disk"))?;
+        cluster.write_unit("web.service", &needs("Requires", "db"))?;
+        cluster.write_unit("idle.service", SLEEP)?;
+        cluster.write_unit("report.service", &needs("Requisite", "idle"))?;
+        cluster.fleetctl("load disk db idle")?;
+        let cause = "dependency disk.service has failed: no disk";
+        ensure_failed_with(&cluster.try_fleetctl("start web")?, cause)?;
+        let cause = "dependency not active: idle.service";
+        ensure_failed_with(&cluster.try_fleetctl("start report")?, cause)
+    })
+}
+
+#[test]
+fn start_and_restart_wait_for_a_global_unit_that_has_failed() -> Result<()> {
+    run_story("global-start-s", 2, Backing::EmbeddedStore, |cluster| {
+        let m2 = cluster.machine("m2")?;
+        let unit = format!("{SLEEP}ExecStartPre=/usr/bin/test -e /srv/ok\n[X-Fleet]\nGlobal=yes\n");
+        cluster.machine("m1")?.write_file("/srv/ok", "")?;
+        cluster.start("probe.service", &unit)?;
+        wait_for_output(cluster, "list-units --state failed", "probe.service")?;
+        for command in ["start probe", "restart probe"] {
+            ensure_failed_with(&cluster.try_fleetctl(command)?, "ExecStartPre=")?;
+        }
+        m2.write_file("/srv/ok", "")?;
+        cluster.fleetctl("restart probe")?;
+        ensure!(m2.property("probe.service", "ActiveState")? == "active");
+        let listed = cluster.fleetctl("list-units --no-legend --fields=activity,restarts")?;
+        ensure!(
+            listed
+                .split_whitespace()
+                .eq(["running", "0", "running", "0"]),
+            "{listed}"
+        );
+        Ok(())
     })
 }

@@ -149,6 +149,16 @@ pub struct UnitStatus {
     pub addresses: Vec<UnitAddress>,
 }
 
+impl UnitStatus {
+    /// Whether the unit is launched and has no machine, for another reason than its conditions.
+    pub fn waits_for_machine(&self) -> bool {
+        self.desired_state == "launched"
+            && self.machine_id.is_empty()
+            && !self.pending_reason.is_empty()
+            && !self.skipped
+    }
+}
+
 /// An address that follows a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

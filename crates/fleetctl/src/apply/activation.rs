@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use fleet::requirements::Peer;
+use fleet::requirements::{MachineSelector, Peer};
 use fleet::run::activated_unit;
 use fleet::{DesiredState, Requirements, glob, requirements};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
@@ -24,21 +24,21 @@ pub(super) fn load_activated_units(
         .filter(|(_, activated)| units.contains_key(activated))
         .collect();
     for (activating, activated) in pairs {
-        let needs_tie = needs_tie(&units[&activating], &units[&activated]);
-        let must_follow = must_follow(&units[&activating], &units[&activated]);
+        let (first, second) = (&units[&activating], &units[&activated]);
+        let tie = if must_follow(second, first) {
+            Some((&activated, &activating))
+        } else {
+            needs_tie(first, second).then_some((&activating, &activated))
+        };
+        if let Some((follower, leader)) = tie
+            && let Some(unit) = units.get_mut(follower)
+        {
+            let tied = with_option(&unit.file, "MachineOf", leader.as_str());
+            unit.file = tied.map_err(|error| (follower.clone(), error))?;
+        }
         if let Some(unit) = units.get_mut(&activated) {
             unit.state = DesiredState::Loaded;
-            unit.started_by = Some(activating.clone());
-            if must_follow {
-                let tied = with_option(&unit.file, "MachineOf", activating.as_str());
-                unit.file = tied.map_err(|error| (activated.clone(), error))?;
-            }
-        }
-        if let Some(unit) = units.get_mut(&activating)
-            && needs_tie
-        {
-            let tied = with_option(&unit.file, "MachineOf", activated.as_str());
-            unit.file = tied.map_err(|error| (activating, error))?;
+            unit.started_by = Some(activating);
         }
     }
     Ok(())
@@ -79,7 +79,7 @@ pub(super) fn load_outcome_jobs(
         };
         job.state = DesiredState::Loaded;
         job.started_by = Some(unit);
-        let requirements = Requirements::from_unit_file(&job.name, &job.file);
+        let requirements = job.requirements();
         let is_placed = requirements.machine_id.is_some() || !requirements.peers.is_empty();
         if !is_placed && !requirements.global {
             let global = with_option(&job.file, "Global", "yes");
@@ -97,12 +97,11 @@ fn is_job(unit: &DesiredUnit) -> bool {
 
 /// Whether only `MachineOf=` brings the two units to the same machine.
 pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
-    let requirements = |unit: &DesiredUnit| Requirements::from_unit_file(&unit.name, &unit.file);
     let follows = |follower: &Requirements, unit: &DesiredUnit| {
         let mut peers = follower.peers.iter();
         peers.any(|peer| glob::matches(&peer.pattern(), unit.name.as_str()))
     };
-    let (first, second) = (requirements(activating), requirements(activated));
+    let (first, second) = (activating.requirements(), activated.requirements());
     let is_beside =
         |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|it| it.name == peer.name);
     let mut anchors = first.peers.iter().filter(|peer| !peer.is_pattern());
@@ -112,12 +111,23 @@ pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
 }
 
-/// Whether the activating unit names its machine (`MachineID=`), and nothing brings the other one there.
-fn must_follow(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
-    let requirements = |unit: &DesiredUnit| Requirements::from_unit_file(&unit.name, &unit.file);
-    let (first, second) = (requirements(activating), requirements(activated));
-    let is_placed = second.machine_id.is_some() || second.global || !second.peers.is_empty();
-    first.machine_id.is_some() && !is_placed
+/// Whether the activating unit chooses the machine of both. Otherwise the activated one does.
+fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
+    let (follower, leader) = (activated.requirements(), activating.requirements());
+    let is_placed = |unit: &Requirements| unit.global || !unit.peers.is_empty();
+    if is_placed(&follower) || is_placed(&leader) || follower.machine_id.is_some() {
+        return false;
+    }
+    let is_selective = |unit: &Requirements| {
+        unit.sticky || !unit.conflicts.is_empty() || unit.selector != MachineSelector::default()
+    };
+    let has_condition = activating
+        .file
+        .section("Unit")
+        .any(|option| option.name.starts_with("Condition") || option.name.starts_with("Assert"));
+    let is_indifferent =
+        !is_selective(&follower) && !follower.fence && follower.addresses.is_empty();
+    leader.machine_id.is_some() || (is_indifferent && (is_selective(&leader) || has_condition))
 }
 
 fn with_option(file: &UnitFile, name: &str, value: &str) -> Result<UnitFile, ParseError> {

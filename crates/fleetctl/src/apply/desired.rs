@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::run::activated_unit;
-use fleet::{DesiredState, requirements};
+use fleet::{DesiredState, Requirements, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
 use super::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
@@ -21,6 +21,12 @@ pub(crate) struct DesiredUnit {
     pub(crate) state: DesiredState,
     /// The timer, socket or path unit that starts it.
     pub(crate) started_by: Option<UnitName>,
+}
+
+impl DesiredUnit {
+    pub(super) fn requirements(&self) -> Requirements {
+        Requirements::from_unit_file(&self.name, &self.file)
+    }
 }
 
 /// A unit that the cluster would refuse.

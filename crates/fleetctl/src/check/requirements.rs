@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fleet::requirements::SECTION;
 use fleet::v2::FileProblem;
-use unitfile::{UnitName, parse_source};
+use unitfile::{ParseErrorKind, UnitName, parse_source};
 
 use crate::apply::{DesiredUnitError, desired_units};
 use crate::output::error_chain;
@@ -26,6 +26,12 @@ pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
 fn directory_problem(error: &DirectoryError) -> FileProblem {
     let path = error.path().display().to_string();
     let (line, message) = match error {
+        // the message of fleet 1.0 does not say what to do
+        DirectoryError::Parse { source, .. } if source.kind == ParseErrorKind::NoAssignment => {
+            let message = "the line has no \"=\"; if it continues the line before, end that one \
+                           with a backslash";
+            (source.line, message.to_owned())
+        }
         DirectoryError::Parse { source, .. } => (source.line, source.kind.to_string()),
         error => {
             let message = error_chain(error);

@@ -14,7 +14,8 @@ use unitfile::{UnitFile, UnitName};
 use super::exit_code;
 use super::planned_changes::make_changes;
 use crate::apply::{
-    Change, Plan, PlanOptions, desired_units, format_plan, plan, separated_units, summarize,
+    Change, Plan, PlanOptions, desired_units, format_plan, outdated_instances, plan,
+    separated_units, summarize,
 };
 use crate::args::Blocking;
 use crate::check::check;
@@ -116,9 +117,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let mut existing = existing.iter();
         desired.contains_key(name) || existing.any(|unit| unit.name == name.as_str())
     });
-    separated_units(&desired)
-        .iter()
-        .for_each(|warning| output::eprint(warning));
+    for warning in [
+        separated_units(&desired),
+        outdated_instances(&desired, &plan),
+    ]
+    .concat()
+    {
+        output::eprint(&warning);
+    }
     print_plan(client, &set, &plan, &stored_files).await?;
     let has_changes = plan.units.iter().any(|unit| unit.change != Change::Keep);
     if options.dry_run {

@@ -15,12 +15,12 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::Args;
 use client::{Client, unit_file};
-use fleet::Requirements;
 use fleet::v2::{UnitStatus, UnitSummary};
+use fleet::{Activity, Requirements};
 use unitfile::UnitName;
 
 use self::filter::Filter;
-use self::row::Row;
+use self::row::{PENDING, Row};
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context, is_selected};
 use crate::format::{MachineAddresses, or_dash, unit_count};
@@ -49,12 +49,13 @@ pub(crate) struct Options {
     table: TableOptions,
 }
 
-const HELP: &str = "Fields: unit, machine, active, sub, load, hash, address, memory, cpu";
+const HELP: &str =
+    "Fields: unit, machine, active, sub, load, hash, address, memory, cpu, activity, restarts";
 
 const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";
 
-const COLUMNS: [Column<Row>; 9] = [
+const COLUMNS: [Column<Row>; 11] = [
     Column::new("unit", |row, _| or_dash(&row.state.name)),
     Column::new("machine", |row, context| {
         let addresses = &context.addresses;
@@ -70,6 +71,10 @@ const COLUMNS: [Column<Row>; 9] = [
     }),
     Column::new("memory", |row, _| or_dash(&usage::memory(row))),
     Column::new("cpu", |row, _| or_dash(&usage::cpu(row))),
+    Column::new("activity", |row, _| {
+        row.activity.map_or(PENDING, Activity::as_str).to_owned()
+    }),
+    Column::new("restarts", |row, _| row.restarts.to_string()),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -97,7 +102,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let is_overview =
         std::io::stdout().is_terminal() && fields.is_none() && !options.table.no_legend;
-    let (rows, orphans) = tokio::join!(rows(client, &filter, is_overview), client.orphans(),);
+    let has_details =
+        is_overview || is_selected(&columns, "activity") || is_selected(&columns, "restarts");
+    let (rows, orphans) = tokio::join!(rows(client, &filter, has_details), client.orphans());
     let mut rows = rows?;
     if options.usage || has_usage_field {
         usage::add(client, &mut rows).await?;
@@ -123,7 +130,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             ..Context::default()
         };
         columns::print(&columns, &rows, &context, &options.table);
-        if std::io::stderr().is_terminal() && !options.table.no_legend {
+        if !has_details && std::io::stderr().is_terminal() && !options.table.no_legend {
             report_pending(client, &filter).await;
         }
     }
@@ -152,9 +159,9 @@ async fn unit_addresses(client: &Client) -> anyhow::Result<BTreeMap<String, Stri
 }
 
 /// The rows that match. fleet 1.0 does not list units that wait for a machine: they are only included
-/// in an overview, or if the states are selected.
-async fn rows(client: &Client, filter: &Filter, is_overview: bool) -> anyhow::Result<Vec<Row>> {
-    let rows: Vec<Row> = if is_overview || filter.has_states() {
+/// if the list has details that fleet 1.0 does not have, or if the states are selected.
+async fn rows(client: &Client, filter: &Filter, has_details: bool) -> anyhow::Result<Vec<Row>> {
+    let rows: Vec<Row> = if has_details || filter.has_states() {
         let statuses = unit_statuses(client, filter).await?;
         statuses.iter().flat_map(Row::of_unit).collect()
     } else {

@@ -52,7 +52,8 @@ Example:
 const START_HELP: &str = "\
 Submits units that the cluster does not have, and waits until systemd has started them. The command
 fails if a unit fails within 100 ms, or if no machine can run it. With --block-attempts=N it waits
-for at most 2*N seconds.
+for at most 2*N seconds. As in fleet 1.0, it does not wait for the first start of a global unit;
+\"fleetctl apply\" does.
 
 With --replace, several running units are updated one after the other. If one fails with its new
 unit file, all of them get the previous one back, and the command fails. See UpdateParallelism= and
@@ -98,10 +99,7 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
         return UnitChange::submit(unit);
     }
     // machines that have skipped the unit, or on which it has failed, get another attempt
-    let is_pending = unit.status.machine_id.is_empty() && !unit.status.pending_reason.is_empty();
-    if goal == Goal::Started
-        && (unit.status.skipped || is_pending && unit.status.desired_state == "launched")
-    {
+    if goal == Goal::Started && (unit.status.skipped || unit.status.waits_for_machine()) {
         return Some(UnitChange::start_again(unit.status, unit.global));
     }
     if goal.is_state_of(&unit.status) {

@@ -51,13 +51,18 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         request_move(client, &unit, &machine.id).await?;
         output::print(&format!("Triggered unit {unit} move"));
     } else {
-        output::print(&move_and_wait(client, &unit, &machine.id).await?);
+        let moved = move_and_wait(client, &unit, &machine.id).await?;
+        let message = success_message(&moved);
+        if matches!(phase_after_move(&moved), Some(Phase::Skipped(_))) {
+            bail!("{message}; see \"fleetctl why {unit}\"");
+        }
+        output::print(&message);
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Moves a unit, and waits until it has reached its desired state on the new machine. Only waits if
-/// the unit is there already: it may have followed another unit. Returns the message for the user.
+/// the unit is there already: it may have followed another unit. Returns its final status.
 ///
 /// # Errors
 /// If the unit fails or does not get to the machine, or a request fails.
@@ -65,7 +70,7 @@ pub(super) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<UnitStatus> {
     let mut moving = MovingUnit::watch(client, unit).await?;
     let previous_machine = moving.status.machine_id.clone();
     let mut is_reassigned = previous_machine == machine_id;
@@ -85,7 +90,7 @@ pub(super) async fn move_and_wait(
                     "Unit {unit} failed after the move: {problem}{}",
                     still_running_note(status)
                 ),
-                Some(_) => return Ok(success_message(status)),
+                Some(_) => return Ok(moving.status),
                 None => {}
             }
         } else if is_reassigned || status.machine_id != previous_machine {

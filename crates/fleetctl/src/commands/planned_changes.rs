@@ -1,5 +1,7 @@
 //! Makes the changes that `apply` and `scale` have planned, and waits for the units.
 
+mod followers;
+
 use std::iter::zip;
 
 use client::{Client, UnitWatch, is_global};
@@ -9,11 +11,12 @@ use fleet::v2::UnitStatus;
 use unitfile::UnitName;
 
 use super::destroy::destroy_units;
-use super::unit_changes::{UnitChange, apply_changes, send_changes, settle_time, wait_for_changes};
+use super::unit_changes::{UnitChange, apply_changes, send_changes, settle_time};
 use crate::apply::{Change, PlannedUnit, PutChange};
 use crate::args::Blocking;
 use crate::output;
 use crate::wait::Goal;
+use followers::Followers;
 
 /// Creates and changes units, waits for them, and then removes others. If a unit fails, none is
 /// removed. Returns whether everything succeeded; failures have been reported.
@@ -56,9 +59,7 @@ async fn put_units(client: &Client, puts: &[Put<'_>], blocking: &Blocking) -> an
     let mut sent_followers = None;
     for goal in [Goal::Submitted, Goal::Loaded, Goal::Started] {
         if goal == Goal::Started && !followers.is_empty() {
-            let (changes, watch) = prepare(client, &followers).await?;
-            let sent = send_changes(client, Goal::Loaded, &changes).await?;
-            sent_followers = Some((changes, sent, watch));
+            sent_followers = Some(Followers::send(client, &followers).await?);
         }
         // units with different sets need two requests, and the second one replaces the rollout of the
         // first
@@ -68,10 +69,8 @@ async fn put_units(client: &Client, puts: &[Put<'_>], blocking: &Blocking) -> an
             succeeded &= bring_to(client, goal, &selected.collect::<Vec<_>>(), blocking).await?;
         }
     }
-    if let Some((changes, sent, watch)) = sent_followers {
-        let (goal, watch) = (Goal::Loaded, (!blocking.no_block).then_some(watch));
-        let failed = wait_for_changes(client, goal, &changes, sent, blocking, watch).await?;
-        succeeded &= failed.is_empty();
+    if let Some(followers) = sent_followers {
+        succeeded &= followers.finish(client, &puts, blocking).await?;
     }
     Ok(succeeded)
 }

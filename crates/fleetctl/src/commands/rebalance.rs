@@ -10,6 +10,7 @@ use fleet::v2::Rebalance;
 use super::move_unit::move_and_wait;
 use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
+use crate::wait::success_message;
 use crate::{output, table};
 
 /// Plan moves that balance the load of the machines, and make them with --apply
@@ -49,7 +50,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     if options.apply {
         for planned in &plan.moves {
-            let message = move_and_wait(client, &planned.unit, &planned.to).await?;
+            let message =
+                success_message(&move_and_wait(client, &planned.unit, &planned.to).await?);
             match options.output {
                 OutputFormat::Json => output::eprint(&message),
                 OutputFormat::Text => output::print(&message),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
-use fleet::v2::UnitStatus;
+use fleet::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
 use super::activated::{is_activated, launch};
@@ -130,7 +130,7 @@ async fn apply(
     let opened = watch(client, unit).await;
     let (before, watch) =
         opened.with_context(|| format!("Error setting target state for unit {}", unit.name))?;
-    let change = UnitChange::set_state(before, unit.global);
+    let change = UnitChange::awaited(before, unit.global);
     let failed = apply_changes(client, goal, &[change], blocking, watch).await?;
     Ok(failed.is_empty())
 }
@@ -159,11 +159,11 @@ async fn wait_for_global_stop(client: &Client, unit: &ResolvedUnit) -> anyhow::R
 
 async fn wait_until_down(first: UnitStatus, watch: &mut UnitWatch) -> Result<(), ClientError> {
     let mut status = first;
-    while status
-        .states
-        .iter()
-        .any(|state| state.active_state().is_up())
-    {
+    // the machine of a failed unit must notice the stop, too, or it would not start the unit again
+    let is_stopping = |state: &MachineUnitState| {
+        state.active_state().is_up() || state.current_state == "launched"
+    };
+    while status.states.iter().any(is_stopping) {
         status = watch.next().await?;
     }
     Ok(())

@@ -11,7 +11,7 @@ use super::activated::{is_activated, launch};
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
-use crate::unit_argument::{UnitArgument, expand_patterns};
+use crate::unit_argument::{UnitArgument, expand_patterns, is_template};
 use crate::wait::Goal;
 use crate::{orphans, output};
 
@@ -72,6 +72,11 @@ pub(crate) async fn run(
         return Ok(report_orphans(client, &arguments).await);
     };
     let any_inactive = goal == Goal::Stopped && report_inactive(&units);
+    if goal == Goal::Unloaded && !units.iter().any(is_instance) {
+        for unit in &units {
+            suggest_instances("unload", &unit.name);
+        }
+    }
     let changes: Vec<UnitChange> = units
         .into_iter()
         .filter_map(|unit| change(goal, unit))
@@ -134,6 +139,10 @@ fn report_inactive(units: &[UnitStatus]) -> bool {
         }
     }
     any
+}
+
+fn is_instance(unit: &UnitStatus) -> bool {
+    unit.name.contains('@') && !is_template(&unit.name)
 }
 
 /// The change that a unit needs. `None` if it has reached the goal.

@@ -17,7 +17,7 @@ use crate::args::Blocking;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
-use crate::wait::{Goal, Wait, request_refused};
+use crate::wait::{Goal, Wait, request_refused, skip_message};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {
@@ -65,6 +65,14 @@ impl UnitChange {
     pub(crate) fn start_again(before: UnitStatus, global: bool) -> Self {
         UnitChange {
             start_again: true,
+            ..UnitChange::awaited(before, global)
+        }
+    }
+
+    /// As [`set_state`](Self::set_state), but the start of a global unit is waited for, too.
+    pub(crate) fn awaited(before: UnitStatus, global: bool) -> Self {
+        UnitChange {
+            settle_time: (global && before.pending_reason.is_empty()).then_some(Duration::ZERO),
             ..UnitChange::set_state(before, global)
         }
     }
@@ -220,7 +228,22 @@ pub(super) async fn wait_for_changes(
     }
     let not_reached = wait.run(client, &mut watch).await;
     failed.extend(not_reached.context("Error waiting for units")?);
+    let updated = changes.iter().filter(|change| {
+        change.global && in_rollout.contains(change.name()) && !failed.contains(change.name())
+    });
+    mention_skips(client, updated.map(|it| it.name().to_owned()).collect()).await;
     Ok(failed)
+}
+
+/// Mentions the machines that skip these global units. Their rollouts count them as updated.
+async fn mention_skips(client: &Client, names: Vec<String>) {
+    if !names.is_empty()
+        && let Ok((statuses, _)) = client.watch_units(names).await
+    {
+        for message in statuses.iter().filter_map(skip_message) {
+            output::eprint(&message);
+        }
+    }
 }
 
 /// The results of the requests that carry out changes.
@@ -294,9 +317,7 @@ pub(crate) async fn send_changes(
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
     // fleet 1.0 prints nothing for a launched unit that waits for a machine
-    let is_pending = |it: &UnitChange| {
-        it.start_again && !it.before.skipped && !it.before.pending_reason.is_empty()
-    };
+    let is_pending = |it: &UnitChange| it.start_again && it.before.waits_for_machine();
     for change in changes
         .iter()
         .filter(|it| it.needs_request(goal) && !is_pending(it))

@@ -6,7 +6,7 @@ use fleet::{ActiveState, Activity, DesiredState};
 use super::goal::Goal;
 use crate::format;
 
-mod global;
+pub(super) mod global;
 
 /// How far a unit is on its way to a [`Goal`].
 #[derive(Debug, Clone, PartialEq, Eq)]

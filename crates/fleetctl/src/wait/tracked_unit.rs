@@ -7,7 +7,7 @@ use fleet::{ActiveState, Activity};
 use tokio::time::Instant;
 
 use super::goal::Goal;
-use super::phase::{Phase, current_state, phase};
+use super::phase::{Phase, current_state, global, phase};
 
 /// Time after which a phase that may be older than the request counts.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -82,7 +82,15 @@ impl TrackedUnit {
     }
 
     /// Records a new status.
-    pub(crate) fn update(&mut self, status: UnitStatus) {
+    pub(crate) fn update(&mut self, mut status: UnitStatus) {
+        if status.global {
+            // machines on which the unit keeps running still report its earlier crashes
+            let is_untouched = |state: &&mut MachineUnitState| {
+                state.activity() == Activity::Running && self.states_before.contains(state)
+            };
+            let untouched = status.states.iter_mut().filter(is_untouched);
+            untouched.for_each(|state| state.crash.clear());
+        }
         let phase = phase(self.goal, self.hash.as_deref(), &status);
         self.confirmed |= !matches!(phase, Phase::Superseded(_));
         let is_acting =
@@ -128,7 +136,12 @@ impl TrackedUnit {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
             // a unit that could not be started can still be stopped
-            Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => None,
+            Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => {
+                let mut states = self.status.states.iter();
+                let stays_up = states.any(|state| state.active_state() == ActiveState::Active);
+                (stays_up && self.phase_since.elapsed() >= CONFIRMATION_LIMIT)
+                    .then(|| Err(FailureCause::Failed(problem.clone())))
+            }
             Phase::Failed(_) if self.is_unexplained() || self.is_outdated() => None,
             Phase::Failed(problem) if is_certain => {
                 Some(Err(FailureCause::Failed(problem.clone())))
@@ -150,7 +163,12 @@ impl TrackedUnit {
 
     /// Whether the machine has not reported yet what has become of the requested start.
     fn is_outdated(&self) -> bool {
-        let is_unchanged = !self.acted && self.status.states == self.states_before;
+        let is_unchanged = if self.status.global {
+            let mut failed = (self.status.states.iter()).filter(|it| global::failure(it).is_some());
+            failed.all(|state| self.states_before.contains(state))
+        } else {
+            !self.acted && self.status.states == self.states_before
+        };
         let is_start = self.is_change && self.goal == Goal::Started;
         is_start && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
     }

@@ -4,9 +4,17 @@ use client::Client;
 use fleet::Activity;
 
 use super::Options;
-use super::row::Row;
-use crate::machines;
+use super::row::{PENDING, Row};
 use crate::unit_argument::{UnitArgument, is_selected, parse_arguments};
+use crate::{machines, output};
+
+/// The active and sub states of systemd that are not names of activities (`systemctl --state=help`).
+const SYSTEMD_STATES: &str = "active inactive activating deactivating reloading refreshing \
+    maintenance dead listening mounted mounting unmounting remounting elapsed plugged tentative \
+    abandoned condition cleaning";
+/// The first words of the remaining sub states, such as `start-pre`.
+const SUB_STATE_GROUPS: &str = "start stop final reload auto dead failed mounting unmounting \
+    remounting activating deactivating";
 
 /// Selects units by name, machine and state.
 pub(super) struct Filter {
@@ -27,6 +35,10 @@ impl Filter {
             Some(machine) => Some(machines::find_known(client, machine).await?.id),
             None => None,
         };
+        options
+            .state
+            .iter()
+            .for_each(|state| warn_if_unknown(state));
         Ok(Filter {
             units: parse_arguments(&options.units),
             machine_id,
@@ -60,5 +72,21 @@ impl Filter {
                 || is_selected(active)
                 || is_selected(sub)
                 || row.activity.is_some_and(is_doing))
+    }
+}
+
+/// A misspelt state selects nothing, which looks like good news. It is no error, because later versions
+/// of systemd add states.
+fn warn_if_unknown(state: &str) {
+    let group = state.split('-').next().unwrap_or_default();
+    let is_known = state == PENDING
+        || state.parse::<Activity>().is_ok()
+        || SYSTEMD_STATES.split(' ').any(|known| known == state)
+        || SUB_STATE_GROUPS.split(' ').any(|known| known == group);
+    if !is_known {
+        let activities = Activity::ALL.map(Activity::as_str).join(", ");
+        output::eprint(&format!(
+            "WARNING: unknown state {state:?}; use {PENDING}, {activities}, or a state of systemd"
+        ));
     }
 }

@@ -34,6 +34,10 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
                 "" => or_dash(""),
                 id => machine_id(id, full),
             },
+            match row.restarts {
+                0 => String::new(),
+                restarts => restarts.to_string(),
+            },
             row.addresses.join(","),
             usage::memory(&row),
             usage::cpu(&row),
@@ -42,7 +46,7 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
     });
     terminal_table::print(
         &[
-            "UNIT", "STATE", "SINCE", "MACHINE", "ADDRESS", "MEMORY", "CPU", "REASON",
+            "UNIT", "STATE", "SINCE", "MACHINE", "RESTARTS", "ADDRESS", "MEMORY", "CPU", "REASON",
         ],
         rows.collect(),
     );

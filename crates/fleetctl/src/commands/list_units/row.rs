@@ -15,6 +15,8 @@ pub(super) struct Row {
     /// Since when the unit has its active state, in seconds since the Unix epoch; 0 if that is
     /// unknown.
     pub(super) since: u64,
+    /// How often systemd has restarted the unit since fleetd started it.
+    pub(super) restarts: u64,
     /// Why the unit is pending or has failed; empty if it is not known.
     pub(super) reason: String,
     /// Its values of `Address=`, while it runs without a problem.
@@ -29,6 +31,7 @@ impl From<v1::UnitState> for Row {
             state,
             activity: None,
             since: 0,
+            restarts: 0,
             reason: String::new(),
             addresses: Vec::new(),
             usage: None,
@@ -67,6 +70,7 @@ impl Row {
             },
             activity: Some(state.activity()),
             since: state.since,
+            restarts: state.restarts,
             reason: state.reason().to_owned(),
             addresses: addresses.map(|it| it.address.clone()).collect(),
             usage: None,
@@ -85,6 +89,7 @@ impl Row {
             },
             activity: None,
             since: 0,
+            restarts: 0,
             reason: status.pending_reason.clone(),
             addresses: Vec::new(),
             usage: None,

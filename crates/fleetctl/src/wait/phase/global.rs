@@ -28,7 +28,8 @@ pub(super) fn start_phase(status: &UnitStatus) -> Phase {
     }
 }
 
-fn failure(state: &MachineUnitState) -> Option<String> {
+/// Why a global unit has failed on a machine; none if it has not.
+pub(crate) fn failure(state: &MachineUnitState) -> Option<String> {
     let is_down = matches!(state.activity(), Activity::Failed | Activity::Exited);
     let reason = match state.crash.as_str() {
         "" if is_down => state.reason(),
@@ -48,6 +49,15 @@ pub(super) fn success_message(status: &UnitStatus) -> String {
         0 => text,
         _ => format!("{text}, skipped on {}", machines(skipped)),
     }
+}
+
+/// The message for a global unit that some of its machines skip.
+pub(crate) fn skip_message(status: &UnitStatus) -> Option<String> {
+    let skips = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
+    let skipped: Vec<&MachineUnitState> = status.states.iter().filter(skips).collect();
+    let (name, reason) = (&status.name, &skipped.first()?.ending);
+    let machines = machines(skipped.len());
+    Some(format!("Unit {name} is skipped on {machines}: {reason}"))
 }
 
 fn machines(count: usize) -> String {

@@ -1,0 +1,87 @@
+//! Timers that choose their machine, and their jobs without `Type=oneshot`.
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster};
+
+use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::{SLEEP, ensure_failed_with, run_story};
+
+fn write_timer(cluster: &Cluster, options: &str) -> Result<()> {
+    let timer = format!("[Timer]\nOnCalendar=yearly\n[X-Fleet]\nUpdateSettleSec=1\n{options}\n");
+    cluster.write_unit("app/backup.timer", &timer)
+}
+
+#[test]
+fn a_service_follows_the_requirements_and_conditions_of_its_timer() -> Result<()> {
+    run_story("timer-machine-s", 2, Backing::EmbeddedStore, |cluster| {
+        let apply_on = |machine: &str, options: &str| -> Result<()> {
+            write_timer(cluster, options)?;
+            cluster.fleetctl("apply app")?;
+            ensure!(cluster.wait_active("backup.timer")? == machine);
+            Ok(())
+        };
+        let condition = |path: &str| format!("[Unit]\nConditionPathExists={path}");
+        cluster.write_unit("app/backup.service", "[Service]\nExecStart=/bin/true\n")?;
+        cluster.machine("m2")?.write_file("/srv/tape", "")?;
+        apply_on("m2", &format!("Prefer=name=m1\n{}", condition("/srv/tape")))?;
+
+        // the timer follows its service, and then the service its timer again
+        apply_on("m2", "")?;
+        apply_on("m1", "MachineMetadata=name=m1")?;
+        apply_on("m1", "")?;
+        write_timer(
+            cluster,
+            "MachineMetadata=name=m1\n[Unit]\nRequires=missing.service",
+        )?;
+        ensure_failed_with(&cluster.try_fleetctl("apply app")?, "missing.service")?;
+        ensure!(!cluster.fleetctl("cat backup")?.contains("MachineOf"));
+        cluster.wait_active("backup.timer")?;
+
+        cluster.fleetctl("destroy backup.timer backup.service")?;
+        write_timer(cluster, &condition("/missing"))?;
+        ensure!(
+            cluster
+                .fleetctl("apply app")?
+                .contains("backup.timer skipped")
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn the_job_of_a_timer_ends_before_it_moves_and_stops_on_request() -> Result<()> {
+    run_story("timer-job-s", 2, Backing::EmbeddedStore, |cluster| {
+        let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
+        let job = "[Unit]\nRequires=db.service\nAfter=db.service\n[X-Fleet]\nMachineOf=db.service\n\
+                   [Service]\nExecStart=/bin/sh -c \
+                   'until test -e /srv/go; do sleep 0.2; done; touch /srv/saved'\n";
+        let db = format!("{SLEEP}[X-Fleet]\nPrefer=name=m1\nUpdateSettleSec=1\n");
+        cluster.write_unit("app/db.service", &db)?;
+        cluster.write_unit("app/backup.service", job)?;
+        write_timer(cluster, "")?;
+        cluster.fleetctl("apply app")?;
+
+        m1.read(["systemctl", "start", "backup.service"])?;
+        wait_for_output(cluster, "list-units --state running", "backup.service")?;
+        cluster.fleetctl("move --no-block db m2")?;
+        wait_for_text(&["waiting for the end of a running job"], || {
+            m1.journal("fleet.service")
+        })?;
+        wait_for_text(&["inactive"], || m1.property("backup.timer", "ActiveState"))?;
+        ensure!(m1.property("db.service", "ActiveState")? == "active");
+        m1.write_file("/srv/go", "")?;
+        wait_for_text(&["active"], || {
+            m2.read(["systemctl", "is-active", "backup.timer"])
+        })?;
+        wait_for_text(&["saved"], || m1.read(["ls", "/srv"]))?;
+
+        m2.read(["systemctl", "start", "backup.service"])?;
+        wait_for_output(
+            cluster,
+            "list-units --state running -m m2",
+            "backup.service",
+        )?;
+        cluster.fleetctl("stop backup")?;
+        wait_for_output(cluster, "runs backup", "signal 15")
+    })
+}

@@ -4,13 +4,13 @@
 //! the agent checks three things: that another machine no longer runs the same unit, that no
 //! conflicting unit is left on this machine, and that no unit which the start would start as well is
 //! being stopped. The same must hold for the units that systemd starts together with it
-//! (`Requires=`, `Wants=`).
+//! (`Requires=`, `Wants=`), and for the job of a timer or path unit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::{MachineId, Requirements, glob};
 use registry::Registry;
-use unitfile::UnitName;
+use unitfile::{UnitName, UnitType};
 
 use crate::failure::{Failure, with_causes};
 use crate::unit_files::UnitFiles;
@@ -91,6 +91,11 @@ impl StartGate {
     fn started_together(&self, files: &UnitFiles, name: &UnitName) -> BTreeSet<UnitName> {
         let mut found = BTreeSet::new();
         let mut open = vec![name.clone()];
+        // a timer must not start a job that is still finishing its run on another machine
+        if matches!(name.unit_type(), UnitType::Timer | UnitType::Path) {
+            let job = files.activated_unit(name);
+            found.extend(job.filter(|job| self.idle_units.contains(job)));
+        }
         while let Some(unit) = open.pop() {
             for dependency in files.dependencies(&unit) {
                 let is_idle = dependency != *name && self.idle_units.contains(&dependency);

@@ -26,7 +26,7 @@ use crate::address::UnitAddress;
 pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use job_wait::{DEFAULT_JOB_WAIT, JobWait};
-pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION};
+pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE};
 pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;

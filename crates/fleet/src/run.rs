@@ -116,6 +116,8 @@ pub enum RunUpdate {
     Launch(Launch),
     /// The latest run that systemd knows; none after a reboot.
     Latest(Option<Run>),
+    /// The end of a run that systemd had forgotten, because the next one followed at once.
+    Ended(Run),
     /// The last line of the run that began at this time.
     LastLine(u64, String),
     /// The timer has this stamp.
@@ -131,6 +133,13 @@ impl RunLog {
             RunUpdate::LastLine(started, line) => {
                 if let Some(run) = self.run_mut(*started) {
                     run.last_line.clone_from(line);
+                }
+            }
+            RunUpdate::Ended(run) => {
+                if let Some(known) = self.run_mut(run.started).filter(|it| it.ended.is_none()) {
+                    known.clone_from(run);
+                    let success = run.ended.filter(|_| run.result == RunResult::Succeeded);
+                    self.last_success = self.last_success.max(success);
                 }
             }
             RunUpdate::Latest(latest) => {

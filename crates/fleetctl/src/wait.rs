@@ -31,8 +31,9 @@ use crate::output;
 use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use goal::Goal;
-pub(crate) use phase::global::skip_message;
-pub(crate) use phase::{Phase, describe, goal_after_move, phase_after_move, success_message};
+pub(crate) use phase::{
+    Phase, describe, goal_after_move, on_previous_machine, phase_after_move, success_message,
+};
 pub(crate) use progress::Progress;
 use progress::StatusLine;
 use rollout::FollowedRollouts;
@@ -104,6 +105,11 @@ impl Wait {
         }
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
+    }
+
+    /// Leaves it to the caller to report that the rollout of a unit has succeeded.
+    pub(crate) fn omit_success_of(&mut self, name: &str) {
+        self.rollouts.unreported.insert(name.to_owned());
     }
 
     /// Waits for all units and prints their outcomes: a success at once, failures when the others
@@ -197,8 +203,8 @@ impl Wait {
         let has_failed = |other: &String| {
             self.failed.contains(other) || self.unreported.iter().any(|it| it.unit == *other)
         };
-        let mut others = (self.names.iter()).filter(|other| *other != name && !has_failed(other));
-        others.any(|other| problem.contains(other.as_str()))
+        let mut others = self.names.iter().filter(|other| *other != name);
+        others.any(|other| problem.contains(other.as_str()) && !has_failed(other))
     }
 
     fn fail(&mut self, name: &str, cause: FailureCause) {

@@ -166,8 +166,10 @@ impl Pass<'_> {
             }
             let is_sticky = self.snapshot.sticky_unit(&group, machine).is_some();
             if !is_sticky && self.relocate(&group, machine, Destination::Best, reason) {
-                let units = &self.snapshot.units;
-                let moving = group.iter().filter(|&&unit| !units[unit].runs_job);
+                let snapshot = self.snapshot;
+                let moving = group
+                    .iter()
+                    .filter(|&&it| !snapshot.waits_for_job(it, &group));
                 remaining = remaining.saturating_sub(moving.count());
             }
         }
@@ -194,13 +196,25 @@ impl Snapshot {
         members.find(|&unit| self.units[unit].is_sticky())
     }
 
+    /// Whether a unit is a running job, or the timer or path unit of one among `others`, which starts on
+    /// its next machine when the job has ended.
+    fn waits_for_job(&self, unit: UnitKey, others: &[UnitKey]) -> bool {
+        let is_its_job = |&other: &UnitKey| {
+            self.units[other].runs_job && (self.follows(unit, other) || self.follows(other, unit))
+        };
+        let is_trigger = matches!(self.units[unit].name.suffix(), "timer" | "path");
+        self.units[unit].runs_job || (is_trigger && others.iter().any(is_its_job))
+    }
+
     /// How many units are on their way from a machine: not settled on their new one, or not stopped
-    /// here. Running jobs do not count. It follows from the records alone, so a new leader continues a
-    /// drain.
+    /// here. Those that wait for a job do not count. It follows from the records alone, so a new leader
+    /// continues a drain.
     fn count_moving_units(&self, machine: MachineKey) -> usize {
+        let jobs = self.units.iter().filter(|(_, unit)| unit.runs_job);
+        let jobs: Vec<UnitKey> = jobs.map(|(key, _)| key).collect();
         self.units
             .iter()
-            .filter(|(_, unit)| !unit.runs_job)
+            .filter(|(key, _)| !self.waits_for_job(*key, &jobs))
             .filter(|(_, unit)| {
                 let mut reports = unit.reports.iter();
                 let is_arriving = !unit.settled && unit.target != Some(machine);

@@ -1,6 +1,7 @@
 //! Calls systemd's manager over D-Bus (org.freedesktop.systemd1(5)).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -138,6 +139,10 @@ impl Systemd for DbusSystemd {
             Ok(run.map(|run| (name, run)))
         });
         collect_concurrently(calls).await
+    }
+
+    async fn logged_run(&self, name: &UnitName, period: Range<u64>) -> Option<Run> {
+        journal::logged_run(self.bus(), name, period).await
     }
 
     async fn last_line(&self, name: &UnitName, run: &Run) -> Option<String> {

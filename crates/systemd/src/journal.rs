@@ -5,6 +5,7 @@
 
 mod failed_run;
 mod last_line;
+mod logged_run;
 mod program_output;
 
 use std::process::Stdio;
@@ -18,6 +19,7 @@ use unitfile::UnitName;
 
 use crate::Bus;
 pub(crate) use last_line::last_line;
+pub(crate) use logged_run::logged_run;
 
 /// Timeout of journalctl. Without its output the explanation is omitted.
 const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -37,8 +39,8 @@ const ROUTINE_MESSAGES: [&str; 10] = [
     "de5b426a63be47a7b6ac3eaac82e2f6f", // Stopping
     "9d1aaa27d60140bd96365438aad20286", // Stopped
     RESTARTED,
-    "7ad2d189f7e94e70a38c781354912448", // Deactivated successfully
-    "d9b373ed55a64feb8242e02dbe79a49c", // Failed with result
+    SUCCEEDED,
+    FAILED,
     "ae8f7b866b0347b9af31fe1c80b127c0", // Consumed CPU time
     "0e4284a0caca4bfc81c0bb6786972673", // Skipped
 ];
@@ -46,6 +48,10 @@ const ROUTINE_MESSAGES: [&str; 10] = [
 const STARTING: &str = "7d4958e842da4a758f6c1cdc7b36dcc5";
 /// The message that a start job has succeeded.
 const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
+/// The message that a run has ended without an error.
+const SUCCEEDED: &str = "7ad2d189f7e94e70a38c781354912448";
+/// The message that a run has failed, with its result.
+const FAILED: &str = "d9b373ed55a64feb8242e02dbe79a49c";
 /// The message that systemd restarts a service because of `Restart=`.
 const RESTARTED: &str = "5eb03494b6584870a536b337290809b3";
 /// The message with the exit status of a process. It is used only if there is no better
@@ -117,7 +123,7 @@ pub(crate) async fn explain(bus: Bus, name: &UnitName, subject: Subject) -> Opti
     choose_message(name, subject, &entries, has_stop_commands)
 }
 
-/// Returns the last entries of a unit, from new to old. `period` has options of journalctl.
+/// Returns the last entries of a unit, from new to old. `period` has arguments of journalctl.
 async fn read_entries(
     bus: Bus,
     name: &UnitName,

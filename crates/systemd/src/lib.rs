@@ -31,6 +31,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -132,6 +133,16 @@ pub trait Systemd: Send + Sync + 'static {
     /// not run since systemd loaded them are left out.
     fn latest_runs(&self, _names: &[UnitName]) -> impl Reply<BTreeMap<UnitName, Run>> {
         std::future::ready(Ok(BTreeMap::new()))
+    }
+
+    /// Returns the run of a service that began at the start of `period` and ended within it, according
+    /// to the journal. The times are those of [`Run`].
+    fn logged_run(
+        &self,
+        _name: &UnitName,
+        _period: Range<u64>,
+    ) -> impl Future<Output = Option<Run>> + Send {
+        std::future::ready(None)
     }
 
     /// Returns the last line that a service has logged in a run that has ended.

@@ -21,18 +21,16 @@ fn a_service_follows_the_requirements_and_conditions_of_its_timer() -> Result<()
             Ok(())
         };
         let condition = |path: &str| format!("[Unit]\nConditionPathExists={path}");
-        cluster.write_unit("app/backup.service", "[Service]\nExecStart=/bin/true\n")?;
+        let service = "[Service]\nExecStart=/bin/true\n[X-Fleet]\nPrefer=name=m1\n";
+        cluster.write_unit("app/backup.service", service)?;
         cluster.machine("m2")?.write_file("/srv/tape", "")?;
-        apply_on("m2", &format!("Prefer=name=m1\n{}", condition("/srv/tape")))?;
+        apply_on("m2", &condition("/srv/tape"))?;
 
-        // the timer follows its service, and then the service its timer again
+        // without a condition the service leads, also after a failed update has added one
         apply_on("m2", "")?;
         apply_on("m1", "MachineMetadata=name=m1")?;
         apply_on("m1", "")?;
-        write_timer(
-            cluster,
-            "MachineMetadata=name=m1\n[Unit]\nRequires=missing.service",
-        )?;
+        write_timer(cluster, &(condition("/etc") + "\nRequires=missing.service"))?;
         ensure_failed_with(&cluster.try_fleetctl("apply app")?, "missing.service")?;
         ensure!(!cluster.fleetctl("cat backup")?.contains("MachineOf"));
         cluster.wait_active("backup.timer")?;
@@ -69,6 +67,8 @@ fn the_job_of_a_timer_ends_before_it_moves_and_stops_on_request() -> Result<()> 
         })?;
         wait_for_text(&["inactive"], || m1.property("backup.timer", "ActiveState"))?;
         ensure!(m1.property("db.service", "ActiveState")? == "active");
+        wait_for_output(cluster, "events backup.timer", "still running on machine")?;
+        ensure_failed_with(&cluster.try_fleetctl("stop backup")?, "fleetctl unload")?;
         m1.write_file("/srv/go", "")?;
         wait_for_text(&["active"], || {
             m2.read(["systemctl", "is-active", "backup.timer"])
@@ -83,5 +83,19 @@ fn the_job_of_a_timer_ends_before_it_moves_and_stops_on_request() -> Result<()> 
         )?;
         cluster.fleetctl("stop backup")?;
         wait_for_output(cluster, "runs backup", "signal 15")
+    })
+}
+
+#[test]
+fn a_job_that_outlasts_the_interval_of_its_timer_has_results() -> Result<()> {
+    run_story("timer-overdue-s", 1, Backing::EmbeddedStore, |cluster| {
+        let command = "sleep 3; test -e /srv/ok || { echo no tape; exit 3; }";
+        let job = format!("[Service]\nType=oneshot\nExecStart=/bin/sh -c '{command}'\n");
+        cluster.write_unit("app/backup.service", &job)?;
+        write_timer(cluster, "[Timer]\nOnCalendar=*:*:*\nAccuracySec=1ms")?;
+        cluster.fleetctl("apply app")?;
+        wait_for_output(cluster, "runs backup", "exit status 3: no tape")?;
+        cluster.machine("m1")?.write_file("/srv/ok", "")?;
+        wait_for_output(cluster, "runs backup", "succeeded")
     })
 }

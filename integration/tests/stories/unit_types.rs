@@ -88,6 +88,10 @@ stories! {
         for _ in 0..2 {
             ensure_failed_with(&cluster.try_fleetctl("stop srv-data.mount")?, "target is busy")?;
         }
+        cluster.fleetctl("destroy srv-data.mount")?;
+        for _ in 0..2 {
+            ensure_failed_with(&cluster.try_fleetctl("apply app")?, "target is busy")?;
+        }
         m1.read_file("/srv/data/log").map(drop)
     }
 

@@ -104,7 +104,15 @@ impl RunObserver {
 
     fn report(&self, name: &UnitName, update: RunUpdate) {
         let mut seen = self.lock();
-        if seen.latest.insert(name.clone(), update.clone()).as_ref() != Some(&update) {
+        let previous = seen.latest.insert(name.clone(), update.clone());
+        if let (Some(RunUpdate::Latest(Some(run))), RunUpdate::Latest(Some(next))) =
+            (&previous, &update)
+            && run.ended.is_none()
+            && run.started < next.started
+        {
+            self.writer.look_up_result(name, run.started..next.started);
+        }
+        if previous.as_ref() != Some(&update) {
             self.writer.push(name, update);
         }
     }

@@ -1,6 +1,7 @@
 //! Writes this machine's run logs, and adds the last line of each run.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(crate) struct RunWriter {
 #[derive(Debug, Default)]
 struct Pending {
     updates: BTreeMap<UnitName, Vec<RunUpdate>>,
+    /// Runs whose end was not seen, each from its start to that of the next one.
+    without_result: BTreeMap<UnitName, Vec<Range<u64>>>,
     /// Recorded runs whose last line is still to be read.
     without_line: BTreeMap<UnitName, Vec<Run>>,
 }
@@ -50,6 +53,14 @@ impl RunWriter {
         let updates = pending.updates.entry(unit.clone()).or_default();
         push_bounded(updates, update, MAX_UPDATES);
         self.has_work.notify_one();
+    }
+
+    /// Adds the result of a run from the journal. A timer that is overdue starts its job again before
+    /// the agent can read the result from systemd.
+    pub(super) fn look_up_result(&self, unit: &UnitName, period: Range<u64>) {
+        let mut pending = self.lock();
+        let periods = pending.without_result.entry(unit.clone()).or_default();
+        push_bounded(periods, period, MAX_RUNS);
     }
 
     /// Writes updates as they arrive. Never returns.
@@ -83,7 +94,11 @@ impl RunWriter {
         for (unit, log) in changed {
             for run in log.runs {
                 let has_output = matches!(run.result, RunResult::Succeeded | RunResult::Failed);
-                if has_output && is_written(&unit, &RunUpdate::Latest(Some(run.clone()))) {
+                let updates = [
+                    RunUpdate::Latest(Some(run.clone())),
+                    RunUpdate::Ended(run.clone()),
+                ];
+                if has_output && updates.iter().any(|update| is_written(&unit, update)) {
                     let runs = pending.without_line.entry(unit.clone()).or_default();
                     push_bounded(runs, run, MAX_RUNS);
                     self.has_work.notify_one();
@@ -93,7 +108,7 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Writes all updates so far, and then the last lines of the runs that have ended. The journal
+    /// Writes all updates so far, and then what the journal adds to the runs that have ended. The journal
     /// is slow, so unit states do not wait for it.
     pub(crate) async fn flush_with_lines(
         &self,
@@ -101,6 +116,14 @@ impl RunWriter {
         systemd: &impl Systemd,
     ) -> Result<(), registry::Error> {
         self.flush(machine).await?;
+        let without_result = std::mem::take(&mut self.lock().without_result);
+        for (unit, periods) in without_result {
+            for period in periods {
+                if let Some(run) = systemd.logged_run(&unit, period).await {
+                    self.push(&unit, RunUpdate::Ended(run));
+                }
+            }
+        }
         let without_line = std::mem::take(&mut self.lock().without_line);
         for (unit, runs) in without_line {
             for run in runs {

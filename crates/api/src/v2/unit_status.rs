@@ -169,6 +169,9 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
         current_state: state.current_state.to_string(),
         starting: state.starting,
         problem: problem(cluster, machine, &state.problem),
+        rejected_hash: state
+            .rejected_hash
+            .map_or_else(String::new, |hash| hash.to_string()),
         crash: state.crash.clone(),
         start_failed: state.start_failed,
         activity: state.activity().to_string(),

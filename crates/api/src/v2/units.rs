@@ -51,7 +51,8 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
 
 fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
     let is_down = |state: &UnitState| {
-        state.is_down_unexpectedly() || state.activity() == Activity::Restarting
+        let is_stuck = state.rejected_hash.is_some() && !state.starting;
+        is_stuck || state.is_down_unexpectedly() || state.activity() == Activity::Restarting
     };
     let summary = |unit: &Unit| {
         let target = cluster.targets.get(&unit.name);

@@ -83,5 +83,15 @@ pub(super) fn unknown(file: &UnitFile) -> Option<&str> {
     names.find(|name| !ALL.contains(name))
 }
 
+/// The options that choose a machine without regard to the name of the unit or to other units.
+pub const MACHINE_CHOICE: [&str; 6] = [
+    MACHINE_METADATA,
+    LEGACY_METADATA,
+    CONSTRAINT,
+    PREFER,
+    AVOID,
+    STICKY,
+];
+
 /// The options whose values are expressions over the metadata of a machine.
 pub(super) const EXPRESSIONS: [&str; 3] = [CONSTRAINT, PREFER, AVOID];

@@ -49,7 +49,8 @@ pub struct UnitSummary {
     #[serde(skip_serializing_if = "Not::not")]
     pub failed: bool,
     /// Whether a machine should run the unit, and does not although it could: the unit has failed,
-    /// was stopped, has exited, or has crashed and waits for `RestartSec=`.
+    /// was stopped, has exited, has crashed and waits for `RestartSec=`, or still has its previous file
+    /// because of a problem.
     #[serde(skip_serializing_if = "Not::not")]
     pub down: bool,
     /// Whether a machine runs the unit.
@@ -202,6 +203,10 @@ pub struct MachineUnitState {
     /// Why the agent could not carry out the assignment; empty if it could.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub problem: String,
+    /// The hash of the unit file that the machine cannot change to because of `problem`; empty if there
+    /// is none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub rejected_hash: String,
     /// Why the unit has failed, or crashed soon after its start although systemd has restarted it;
     /// empty if it has not.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use fleet::requirements::{MachineSelector, Peer};
+use fleet::requirements::{MACHINE_CHOICE, Peer};
 use fleet::run::activated_unit;
 use fleet::{DesiredState, Requirements, glob, requirements};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
@@ -14,7 +14,7 @@ use super::DesiredUnit;
 /// Loads each activated unit beside the unit that starts it, instead of starting it.
 ///
 /// # Errors
-/// If the file of an activating unit cannot take another option.
+/// If the file of one of them cannot take another option.
 pub(super) fn load_activated_units(
     units: &mut BTreeMap<UnitName, DesiredUnit>,
 ) -> Result<(), (UnitName, ParseError)> {
@@ -24,17 +24,10 @@ pub(super) fn load_activated_units(
         .filter(|(_, activated)| units.contains_key(activated))
         .collect();
     for (activating, activated) in pairs {
-        let (first, second) = (&units[&activating], &units[&activated]);
-        let tie = if must_follow(second, first) {
-            Some((&activated, &activating))
-        } else {
-            needs_tie(first, second).then_some((&activating, &activated))
-        };
-        if let Some((follower, leader)) = tie
-            && let Some(unit) = units.get_mut(follower)
-        {
-            let tied = with_option(&unit.file, "MachineOf", leader.as_str());
-            unit.file = tied.map_err(|error| (follower.clone(), error))?;
+        for (name, options) in tie(&units[&activating], &units[&activated]) {
+            if let Some(unit) = units.get_mut(&name) {
+                unit.file = with_options(&unit.file, options).map_err(|error| (name, error))?;
+            }
         }
         if let Some(unit) = units.get_mut(&activated) {
             unit.state = DesiredState::Loaded;
@@ -82,7 +75,7 @@ pub(super) fn load_outcome_jobs(
         let requirements = job.requirements();
         let is_placed = requirements.machine_id.is_some() || !requirements.peers.is_empty();
         if !is_placed && !requirements.global {
-            let global = with_option(&job.file, "Global", "yes");
+            let global = with_options(&job.file, vec![fleet_option("Global", "yes")]);
             job.file = global.map_err(|error| (job.name.clone(), error))?;
         }
     }
@@ -111,31 +104,57 @@ pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
 }
 
-/// Whether the activating unit chooses the machine of both. Otherwise the activated one does.
+/// The options that bring two units to the same machine, by the unit that gets them.
+fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<UnitOption>)> {
+    let (leader, follower) = if must_follow(activated, activating) {
+        (activating, activated)
+    } else if needs_tie(activating, activated) {
+        (activated, activating)
+    } else {
+        return Vec::new();
+    };
+    let machine_of = fleet_option("MachineOf", leader.name.as_str());
+    let mut options = vec![(follower.name.clone(), vec![machine_of])];
+    // the leader chooses the machine, which must suit both
+    if leader.requirements().machine_id.is_none() {
+        let of_follower = follower.file.section(requirements::SECTION);
+        let choices = of_follower.filter(|it| MACHINE_CHOICE.contains(&it.name.as_str()));
+        options.push((leader.name.clone(), choices.cloned().collect()));
+    }
+    options
+}
+
+/// Whether the activating unit chooses the machine of both: it names the machine, or has conditions,
+/// which make only a unit move that follows no other.
 fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
     let (follower, leader) = (activated.requirements(), activating.requirements());
     let is_placed = |unit: &Requirements| unit.global || !unit.peers.is_empty();
     if is_placed(&follower) || is_placed(&leader) || follower.machine_id.is_some() {
         return false;
     }
-    let is_selective = |unit: &Requirements| {
-        unit.sticky || !unit.conflicts.is_empty() || unit.selector != MachineSelector::default()
-    };
     let has_condition = activating
         .file
         .section("Unit")
         .any(|option| option.name.starts_with("Condition") || option.name.starts_with("Assert"));
-    let is_indifferent =
-        !is_selective(&follower) && !follower.fence && follower.addresses.is_empty();
-    leader.machine_id.is_some() || (is_indifferent && (is_selective(&leader) || has_condition))
+    // a follower loses its machine whenever the other unit is unloaded
+    let must_lead = follower.sticky
+        || follower.fence
+        || !follower.addresses.is_empty()
+        || !follower.conflicts.is_empty();
+    leader.machine_id.is_some() || (has_condition && !must_lead)
 }
 
-fn with_option(file: &UnitFile, name: &str, value: &str) -> Result<UnitFile, ParseError> {
-    let mut options = file.options().to_vec();
-    options.push(UnitOption {
+fn fleet_option(name: &str, value: &str) -> UnitOption {
+    UnitOption {
         section: requirements::SECTION.to_owned(),
         name: name.to_owned(),
         value: value.to_owned(),
-    });
-    UnitFile::from_options(options)
+    }
+}
+
+fn with_options(file: &UnitFile, options: Vec<UnitOption>) -> Result<UnitFile, ParseError> {
+    if options.is_empty() {
+        return Ok(file.clone());
+    }
+    UnitFile::from_options([file.options().to_vec(), options].concat())
 }

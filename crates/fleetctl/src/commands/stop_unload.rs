@@ -12,7 +12,7 @@ use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
 use crate::unit_argument::{UnitArgument, expand_patterns, is_template};
-use crate::wait::Goal;
+use crate::wait::{Goal, on_previous_machine};
 use crate::{orphans, output};
 
 /// Stop units; they stay scheduled
@@ -71,7 +71,7 @@ pub(crate) async fn run(
         output::eprint("Units not found in registry");
         return Ok(report_orphans(client, &arguments).await);
     };
-    let any_inactive = goal == Goal::Stopped && report_inactive(&units);
+    let any_refused = goal == Goal::Stopped && report_unstoppable(&units);
     if goal == Goal::Unloaded && !units.iter().any(is_instance) {
         for unit in &units {
             suggest_instances("unload", &unit.name);
@@ -88,7 +88,7 @@ pub(crate) async fn run(
         .map(|change| change.before.name.as_str())
         .collect();
     print_success(goal, &done, failed.is_empty());
-    Ok(exit_code(failed.is_empty() && !any_inactive))
+    Ok(exit_code(failed.is_empty() && !any_refused))
 }
 
 /// The status of the units that the cluster has, and a watch on them. `None` if it has none.
@@ -127,12 +127,18 @@ async fn report_orphans(client: &Client, arguments: &[UnitArgument]) -> ExitCode
     }
 }
 
-/// Reports units that cannot be stopped because they are not loaded. Returns whether there are any.
-fn report_inactive(units: &[UnitStatus]) -> bool {
+/// Reports units that cannot be stopped because they are not loaded, or are jobs that finish a run on
+/// their previous machine. Returns whether there are any.
+fn report_unstoppable(units: &[UnitStatus]) -> bool {
     let mut any = false;
     for unit in units {
-        if unit.desired_state == "inactive" && !unit.global {
-            let name = &unit.name;
+        let name = &unit.name;
+        if let Some(state) = on_previous_machine(unit).filter(|_| unit.desired_state == "loaded") {
+            output::eprint(&format!(
+                "Unable to stop unit {name}: {state}; \"fleetctl unload {name}\" stops it there"
+            ));
+            any = true;
+        } else if unit.desired_state == "inactive" && !unit.global {
             output::eprint(&format!("Unable to stop unit {name} in state inactive"));
             suggest_instances("stop", name);
             any = true;

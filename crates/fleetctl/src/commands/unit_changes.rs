@@ -17,7 +17,7 @@ use crate::args::Blocking;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
-use crate::wait::{Goal, Wait, request_refused, skip_message};
+use crate::wait::{Goal, Wait, request_refused, success_message};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {
@@ -226,24 +226,24 @@ pub(super) async fn wait_for_changes(
         let hash = change.file.as_ref().map(|file| file.hash().to_string());
         wait.add(&change.before, hash, change.settle_time, change.start_again);
     }
-    let not_reached = wait.run(client, &mut watch).await;
-    failed.extend(not_reached.context("Error waiting for units")?);
-    let updated = changes.iter().filter(|change| {
-        change.global && in_rollout.contains(change.name()) && !failed.contains(change.name())
-    });
-    mention_skips(client, updated.map(|it| it.name().to_owned()).collect()).await;
-    Ok(failed)
-}
-
-/// Mentions the machines that skip these global units. Their rollouts count them as updated.
-async fn mention_skips(client: &Client, names: Vec<String>) {
-    if !names.is_empty()
-        && let Ok((statuses, _)) = client.watch_units(names).await
-    {
-        for message in statuses.iter().filter_map(skip_message) {
-            output::eprint(&message);
+    // a rollout does not tell the machines that skip a global unit from those that run it
+    let mut global_updates = Vec::new();
+    for change in changes.iter().filter(|it| it.global && !it.is_template()) {
+        if in_rollout.contains(change.name()) {
+            wait.omit_success_of(change.name());
+            global_updates.push(change.name().to_owned());
         }
     }
+    let not_reached = wait.run(client, &mut watch).await;
+    failed.extend(not_reached.context("Error waiting for units")?);
+    global_updates.retain(|name| !failed.contains(name));
+    if !global_updates.is_empty() {
+        let (statuses, _) = client.watch_units(global_updates).await?;
+        for status in &statuses {
+            output::print(&success_message(status));
+        }
+    }
+    Ok(failed)
 }
 
 /// The results of the requests that carry out changes.

@@ -49,6 +49,14 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
             return Phase::Pending(status.pending_reason.clone());
         }
     }
+    let has_rejected =
+        |state: &&MachineUnitState| state.rejected_hash == status.hash && !state.starting;
+    if matches!(goal, Goal::Loaded | Goal::Started)
+        && let Some(state) = state_on_its_machine(status).filter(has_rejected)
+        && !state.problem.is_empty()
+    {
+        return failed(status, state);
+    }
     match goal {
         Goal::Submitted => Phase::Reached,
         Goal::Loaded => load_phase(status),
@@ -115,7 +123,9 @@ fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
 fn load_phase(status: &UnitStatus) -> Phase {
     match current_state(status) {
         Some(state) if !state.problem.is_empty() => failed(status, state),
-        Some(_) if status.current_state == "loaded" => Phase::Reached,
+        Some(_) if status.current_state == "loaded" => {
+            on_previous_machine(status).map_or(Phase::Reached, Phase::InProgress)
+        }
         _ => Phase::InProgress(describe(status)),
     }
 }
@@ -150,15 +160,8 @@ fn stop_phase(status: &UnitStatus) -> Phase {
     let Some(state) = current_state(status) else {
         return Phase::InProgress(describe(status));
     };
-    let is_running_elsewhere = |other: &&MachineUnitState| {
-        other.machine_id != state.machine_id && other.active_state().is_up()
-    };
-    if let Some(previous) = status.states.iter().find(is_running_elsewhere) {
-        return Phase::InProgress(format!(
-            "still {} on its previous machine {}",
-            previous.active,
-            format::machine_id(&previous.machine_id, false)
-        ));
+    if let Some(description) = on_previous_machine(status) {
+        return Phase::InProgress(description);
     }
     let is_unloaded = status.current_state == "loaded";
     match state.active_state() {
@@ -168,6 +171,22 @@ fn stop_phase(status: &UnitStatus) -> Phase {
         _ if !state.problem.is_empty() => failed(status, state),
         _ => Phase::InProgress(describe(status)),
     }
+}
+
+/// Describes a unit that is still up on a machine which it is leaving, as a job is until its run ends.
+pub(crate) fn on_previous_machine(status: &UnitStatus) -> Option<String> {
+    let is_elsewhere = |state: &&MachineUnitState| {
+        state.machine_id != status.machine_id && state.active_state().is_up()
+    };
+    let previous = status.states.iter().find(is_elsewhere)?;
+    let machine = format::machine_id(&previous.machine_id, false);
+    let is_scheduled = !status.machine_id.is_empty();
+    is_scheduled.then(|| {
+        format!(
+            "still {} on its previous machine {machine}",
+            previous.active
+        )
+    })
 }
 
 fn unload_phase(status: &UnitStatus) -> Phase {

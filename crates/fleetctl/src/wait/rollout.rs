@@ -33,6 +33,8 @@ pub(super) struct FollowedRollouts {
     services: BTreeMap<String, FollowedRollout>,
     /// The units that did not get the new version.
     pub(super) failed: HashSet<String>,
+    /// The units whose success is not printed.
+    pub(super) unreported: HashSet<String>,
     addresses: MachineAddresses,
     /// When a rollout last changed; none after a stall was reported.
     last_change: Option<Instant>,
@@ -130,7 +132,7 @@ impl FollowedRollouts {
         followed.settle_time = Duration::from_secs(rollout.settle_seconds);
         let mut messages = Vec::new();
         let has_ended = if rollout.id == followed.id {
-            messages.extend(followed.report_updated(rollout, addresses));
+            messages.extend(followed.report_updated(rollout, addresses, &self.unreported));
             messages.extend(followed.report_failure(rollout, addresses));
             messages.extend(followed.report_end(rollout));
             matches!(rollout.state.as_str(), "succeeded" | "failed")
@@ -174,10 +176,18 @@ impl FollowedRollouts {
 }
 
 impl FollowedRollout {
-    fn report_updated(&mut self, rollout: &Rollout, addresses: &MachineAddresses) -> Vec<Message> {
+    fn report_updated(
+        &mut self,
+        rollout: &Rollout,
+        addresses: &MachineAddresses,
+        unreported: &HashSet<String>,
+    ) -> Vec<Message> {
         let mut messages = Vec::new();
         for name in &self.units {
-            if is_updated(rollout, name) && self.updated.insert(name.clone()) {
+            if is_updated(rollout, name)
+                && self.updated.insert(name.clone())
+                && !unreported.contains(name)
+            {
                 messages.push(Message::Result(launched(rollout, name, addresses)));
             }
         }

@@ -29,7 +29,7 @@ pub(crate) struct TrackedUnit {
     pub(crate) settle_time: Duration,
     /// Whether the request changes the unit file or the desired state, or starts the unit again.
     is_change: bool,
-    /// What machines reported before the request.
+    /// What machines reported before the request; for a global unit, as long as they report it.
     states_before: Vec<MachineUnitState>,
     /// Whether the cluster's records have shown the request.
     confirmed: bool,
@@ -84,6 +84,8 @@ impl TrackedUnit {
     /// Records a new status.
     pub(crate) fn update(&mut self, mut status: UnitStatus) {
         if status.global {
+            // a machine that has reported a change has made another attempt
+            self.states_before.retain(|it| status.states.contains(it));
             // machines on which the unit keeps running still report its earlier crashes
             let is_untouched = |state: &&mut MachineUnitState| {
                 state.activity() == Activity::Running && self.states_before.contains(state)
@@ -164,7 +166,8 @@ impl TrackedUnit {
     /// Whether the machine has not reported yet what has become of the requested start.
     fn is_outdated(&self) -> bool {
         let is_unchanged = if self.status.global {
-            let mut failed = (self.status.states.iter()).filter(|it| global::failure(it).is_some());
+            let states = self.status.states.iter();
+            let mut failed = states.filter(|state| global::failure(state).is_some());
             failed.all(|state| self.states_before.contains(state))
         } else {
             !self.acted && self.status.states == self.states_before

@@ -51,15 +51,6 @@ pub(super) fn success_message(status: &UnitStatus) -> String {
     }
 }
 
-/// The message for a global unit that some of its machines skip.
-pub(crate) fn skip_message(status: &UnitStatus) -> Option<String> {
-    let skips = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
-    let skipped: Vec<&MachineUnitState> = status.states.iter().filter(skips).collect();
-    let (name, reason) = (&status.name, &skipped.first()?.ending);
-    let machines = machines(skipped.len());
-    Some(format!("Unit {name} is skipped on {machines}: {reason}"))
-}
-
 fn machines(count: usize) -> String {
     match count {
         1 => "1 machine".to_owned(),

@@ -166,9 +166,15 @@ impl Systemd for DbusSystemd {
 
     async fn try_restart(&self, name: &UnitName) -> Result<(), SystemdError> {
         let unit = name.as_str();
+        // systemd 247 ignores `TryRestartUnit` for a unit that starts or waits for `RestartSec=`
+        let status = self.status(std::slice::from_ref(name)).await?;
+        let method = match status.get(name).map(Status::active_state) {
+            Some(ActiveState::Activating | ActiveState::Restarting) => "RestartUnit",
+            _ => "TryRestartUnit",
+        };
         let (_, restarted) = tokio::join!(
             self.call_manager::<()>("ResetFailedUnit", &unit),
-            self.queue_job("TryRestartUnit", name),
+            self.queue_job(method, name),
         );
         restarted.map(drop)
     }

@@ -15,8 +15,8 @@ use crate::{Systemd, object_path};
 const REQUIREMENTS: [&str; 3] = ["Requires", "Requisite", "BindsTo"];
 
 impl DbusSystemd {
-    /// Names the unit that has failed among those which `name` needs, directly or through others. If none
-    /// has, names those that are not active.
+    /// Names the unit that has failed among those which `name` needs, directly or through others.
+    /// If none has, names those that are not active.
     pub(crate) async fn explain_dependency(
         &self,
         name: &UnitName,

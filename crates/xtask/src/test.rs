@@ -192,7 +192,7 @@ const RELEASES: [&str; 3] = ["bullseye", "trixie", "forky"];
 
 /// The stories in which the version of systemd matters.
 const SYSTEMD_STORIES: &str = "activation:: jobs:: readiness:: systemd_versions:: unit_lifecycle:: \
-                               timers:: unmet_needs:: busy_sockets:: a_busy_mount \
+                               timers:: unmet_needs:: busy_sockets::a_service a_busy_mount \
                                fencing::a_fenced_unit_stops fencing::a_fenced_unit_cannot";
 
 fn prepare_labs(all: bool) -> Result<()> {

@@ -108,8 +108,8 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Writes all updates so far, and then what the journal adds to the runs that have ended. The journal
-    /// is slow, so unit states do not wait for it.
+    /// Writes all updates so far, and then what the journal adds to the runs that have ended.
+    /// The journal is slow, so unit states do not wait for it.
     pub(crate) async fn flush_with_lines(
         &self,
         machine: &MachineId,

@@ -83,6 +83,7 @@ impl TrackedUnit {
 
     /// Records a new status.
     pub(crate) fn update(&mut self, mut status: UnitStatus) {
+        self.note_late_explanations(&status);
         if status.global {
             // a machine that has reported a change has made another attempt
             self.states_before.retain(|it| status.states.contains(it));
@@ -103,6 +104,22 @@ impl TrackedUnit {
         }
         self.phase = phase;
         self.status = status;
+    }
+
+    /// A machine adds the reason of a crash when it has found it in the journal. That is no new attempt.
+    fn note_late_explanations(&mut self, status: &UnitStatus) {
+        for state in status.states.iter().filter(|it| !it.crash.is_empty()) {
+            let unexplained = MachineUnitState {
+                crash: String::new(),
+                ..state.clone()
+            };
+            let mut states_before = self.states_before.iter_mut();
+            if let Some(before) = states_before.find(|before| **before == unexplained)
+                && matches!(state.activity(), Activity::Failed | Activity::Restarting)
+            {
+                before.clone_from(state);
+            }
+        }
     }
 
     /// Records a new status and the goal that follows from it: that of a unit on the move.
@@ -341,6 +358,17 @@ mod tests {
         assert_eq!(unit.outcome(false), None);
         unit.phase_since -= CONFIRMATION_LIMIT;
         assert!(matches!(unit.outcome(false), Some(Err(_))));
+    }
+
+    #[test]
+    fn the_late_explanation_of_an_earlier_crash_is_no_new_failure() {
+        let failed = || state("launched", "failed", false);
+        let mut unit = start(&status("launched", failed())).starting_again();
+        let crash = "crashed: killed".to_owned();
+        let explained = failed().map(|state| MachineUnitState { crash, ..state });
+        assert_eq!(outcome_of(&mut unit, explained), None);
+        let running = state("launched", "active", false);
+        assert_eq!(outcome_of(&mut unit, running), Some(true));
     }
 
     #[test]

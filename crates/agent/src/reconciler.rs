@@ -251,7 +251,10 @@ impl<S: Systemd> Reconciler<S> {
                 unit.operation.end_pause_if_due(now);
             }
         }
-        reset_units.iter().for_each(|name| self.publish(name));
+        for name in &reset_units {
+            self.publish(name);
+            self.check_dependents_of(name);
+        }
         if self.is_schedule_confirmed() {
             removals::cancel_obsolete_stops(&mut self.units, &self.schedule, &self.agent.files);
             self.agent.registry.follow_epoch(self.schedule.epoch);

@@ -229,6 +229,11 @@ impl ManagedUnit {
         self.operation.in_progress || self.operation.paused_until().is_some()
     }
 
+    /// Whether fleetd is stopping the unit, or tries that again after a pause.
+    pub(crate) fn is_being_stopped(&self) -> bool {
+        matches!(self.phase, Phase::Stopping { .. }) && self.is_busy()
+    }
+
     /// Records the status that systemd reports. Returns whether the unit came up or went
     /// down.
     pub(crate) fn observe(&mut self, status: Status) -> bool {

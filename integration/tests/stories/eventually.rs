@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use integration::{Cluster, Machine, wait_for};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// The time limit for an effect.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `read` returns a text that contains all `parts`, and returns that text.
 pub(crate) fn wait_for_text(parts: &[&str], read: impl Fn() -> Result<String>) -> Result<String> {

@@ -1,10 +1,19 @@
 //! Unit types other than services.
 
 use anyhow::{Context, Result, ensure};
-use integration::Cluster;
+use integration::{Cluster, Machine, wait_for};
 
-use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
+use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text, wait_until_destroyed};
 use crate::support::{SLEEP, ensure_failed_with, stories};
+
+const MOUNT: &str = "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\n";
+
+/// Starts a process that keeps a file in [`MOUNT`] open.
+fn keep_mount_busy(machine: &Machine) -> Result<()> {
+    let user = "exec sleep infinity >/srv/data/log";
+    machine.read(["systemd-run", "--service-type=exec", "sh", "-c", user])?;
+    wait_for_text(&["log"], || machine.read(["ls", "/srv/data"])).map(drop)
+}
 
 /// Starts a unit, waits until it is active, destroys it, and checks that its file has been removed.
 fn start_and_destroy(cluster: &Cluster, name: &str, text: &str, sub: &str) -> Result<()> {
@@ -78,12 +87,11 @@ stories! {
     a_busy_mount_stays_after_a_failed_restart(1)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let m1 = cluster.machine("m1")?;
-        cluster.start("srv-data.mount", "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\n")?;
-        m1.read(["systemd-run", "--unit=user", "--service-type=exec", "sh", "-c", "exec sleep infinity >/srv/data/log"])?;
-        wait_for_text(&["log"], || m1.read(["ls", "/srv/data"]))?;
+        cluster.start("srv-data.mount", MOUNT)?;
+        keep_mount_busy(m1)?;
         ensure_failed_with(&cluster.try_fleetctl("restart srv-data.mount")?, "target is busy")?;
         wait_for_output(cluster, "list-unit-files --no-legend --fields=dstate,state", "launched\tlaunched")?;
-        cluster.write_unit("app/srv-data.mount", "[Mount]\nWhat=tmpfs\nWhere=/srv/data\nType=tmpfs\nOptions=size=1M\n")?;
+        cluster.write_unit("app/srv-data.mount", &format!("{MOUNT}Options=size=1M\n"))?;
         ensure_failed_with(&cluster.try_fleetctl("apply app")?, "target is busy")?;
         for _ in 0..2 {
             ensure_failed_with(&cluster.try_fleetctl("stop srv-data.mount")?, "target is busy")?;
@@ -93,6 +101,30 @@ stories! {
             ensure_failed_with(&cluster.try_fleetctl("apply app")?, "target is busy")?;
         }
         m1.read_file("/srv/data/log").map(drop)
+    }
+
+    a_busy_mount_does_not_restart_its_dependents_at_each_attempt_to_stop_it(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let m1 = cluster.machine("m1")?;
+        cluster.start("srv-data.mount", MOUNT)?;
+        cluster.start("web.service", &format!("[Unit]\nRequiresMountsFor=/srv/data\n{SLEEP}"))?;
+        keep_mount_busy(m1)?;
+        let count_in_log = |message: &str, unit: &str| {
+            let log = m1.journal("fleet.service")?;
+            anyhow::Ok(log.lines().filter(|line| line.contains(message) && line.contains(unit)).count())
+        };
+        let wait_for_web = |activity: &str| {
+            wait_for_output(cluster, &format!("list-units --no-legend --state {activity}"), "web.service")
+        };
+        ensure_failed_with(&cluster.try_fleetctl("stop srv-data.mount")?, "target is busy")?;
+        wait_for("three attempts to stop the mount", TIMEOUT, || match count_in_log("stopping unit", "srv-data.mount") {
+            Ok(3..) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })?;
+        wait_for_web("dependency-stopped")?;
+        ensure!(count_in_log("starting unit", "web.service")? == 1, "web.service was started between the attempts");
+        cluster.fleetctl("start srv-data.mount")?;
+        wait_for_web("running")
     }
 
     install_sections_apply_until_the_next_boot(1)

@@ -105,7 +105,8 @@ fn is_back(
 ) -> bool {
     let unit = units.get(dependency);
     match status.active_state() {
-        ActiveState::Active => true,
+        // after a failed stop, the next attempt would stop the dependent again
+        ActiveState::Active => !unit.is_some_and(ManagedUnit::is_being_stopped),
         ActiveState::Inactive => unit.is_some_and(ManagedUnit::has_finished),
         // a unit that is only part of another one (`PartOf=`) does not need it
         ActiveState::Failed => {

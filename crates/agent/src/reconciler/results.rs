@@ -36,10 +36,13 @@ impl<S: Systemd> Reconciler<S> {
 
     fn handle_result(&mut self, result: TaskResult) {
         match result {
-            TaskResult::Stopped(name, result) => self.update_unit(&name, |unit| {
-                unit.stopped(result?);
-                Ok(())
-            }),
+            TaskResult::Stopped(name, result) => {
+                self.update_unit(&name, |unit| {
+                    unit.stopped(result?);
+                    Ok(())
+                });
+                self.check_dependents_of(&name);
+            }
             TaskResult::FilesPrepared { batch, starts } => self.start_prepared(batch, &starts),
             TaskResult::StartQueued(name, result) => {
                 self.agent.systemd.changes().push(name.clone());

@@ -69,6 +69,14 @@ impl<S: Systemd> Reconciler<S> {
             && endings::restart_dependents(&mut self.units, &self.agent.files, status)
     }
 
+    /// Lets the next status check start the dependents of a unit that has stayed up, unless fleetd
+    /// still tries to stop it. systemd reports no change when fleetd ends its attempts.
+    pub(super) fn check_dependents_of(&self, name: &UnitName) {
+        if self.units.get(name).is_some_and(ManagedUnit::is_up) {
+            self.agent.systemd.changes().push(name.clone());
+        }
+    }
+
     /// Searches the journal for the reason if a unit has crashed for the first time since its start.
     pub(super) fn explain_failure(&mut self, name: &UnitName) {
         let unit = self.units.get_mut(name);

@@ -38,13 +38,17 @@ pub(crate) async fn complete_restarts(
     files: &UnitFiles,
     names: &[UnitName],
 ) {
-    for name in names.iter().filter(|name| files.is_outdated(name)) {
+    let outdated: Vec<&UnitName> = names.iter().filter(|it| files.is_outdated(it)).collect();
+    if outdated.is_empty() {
+        return;
+    }
+    if let Err(error) = systemd.reload().await {
+        tracing::warn!(error = %with_causes(&error), "cannot complete interrupted restarts");
+        return;
+    }
+    for name in outdated {
         tracing::info!(unit = %name, "completing an interrupted restart");
-        let restarted = async {
-            systemd.reload().await?;
-            restart(systemd, files, name).await
-        };
-        if let Err(error) = restarted.await {
+        if let Err(error) = restart(systemd, files, name).await {
             tracing::warn!(unit = %name, error = %with_causes(&error), "cannot restart unit");
         }
     }

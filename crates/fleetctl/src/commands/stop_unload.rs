@@ -6,12 +6,13 @@ use std::process::ExitCode;
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
 use fleet::v2::UnitStatus;
+use unitfile::UnitName;
 
 use super::activated::{is_activated, launch};
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
-use crate::unit_argument::{UnitArgument, expand_patterns, is_template};
+use crate::unit_argument::{UnitArgument, expand_patterns};
 use crate::wait::{Goal, on_previous_machine};
 use crate::{orphans, output};
 
@@ -148,7 +149,7 @@ fn report_unstoppable(units: &[UnitStatus]) -> bool {
 }
 
 fn is_instance(unit: &UnitStatus) -> bool {
-    unit.name.contains('@') && !is_template(&unit.name)
+    UnitName::parse(&unit.name).is_ok_and(|name| name.template().is_some())
 }
 
 /// The change that a unit needs. `None` if it has reached the goal.

@@ -37,7 +37,7 @@ const ROUTINE_MESSAGES: [&str; 10] = [
     STARTED,
     "be02cf6855d2428ba40df7e9d022f03d", // Failed to start
     "de5b426a63be47a7b6ac3eaac82e2f6f", // Stopping
-    "9d1aaa27d60140bd96365438aad20286", // Stopped
+    STOPPED,
     RESTARTED,
     SUCCEEDED,
     FAILED,
@@ -48,6 +48,8 @@ const ROUTINE_MESSAGES: [&str; 10] = [
 const STARTING: &str = "7d4958e842da4a758f6c1cdc7b36dcc5";
 /// The message that a start job has succeeded.
 const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
+/// The message that a stop job has ended.
+const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
 /// The message that a run has ended without an error.
 const SUCCEEDED: &str = "7ad2d189f7e94e70a38c781354912448";
 /// The message that a run has failed, with its result.
@@ -189,7 +191,8 @@ fn choose_message(
     has_stop_commands: bool,
 ) -> Option<String> {
     let messages = match subject {
-        Subject::FailedRun(_) => {
+        Subject::FailedRun(started_at) => {
+            let entries = without_previous_run(entries, started_at);
             let run: Vec<&Entry> = first_run(entries).iter().rev().collect();
             failed_run::explain(name, &run, has_stop_commands)
         }
@@ -225,6 +228,17 @@ fn without_name(name: &UnitName, entry: &Entry) -> String {
         Some(text) => text.replace("/run/systemd/unit-root/", "/"),
         None => text,
     }
+}
+
+/// Returns the entries after the last stop before `started_at`. The journal is read from the beginning
+/// of that second, in which an update has often stopped the previous version.
+fn without_previous_run(entries: &[Entry], started_at: SystemTime) -> &[Entry] {
+    let is_earlier_stop = |entry: &Entry| {
+        let sent_at = entry.sent_at.parse().map(Duration::from_micros);
+        entry.id == STOPPED && sent_at.is_ok_and(|it| UNIX_EPOCH + it < started_at)
+    };
+    let stop = entries.iter().position(is_earlier_stop);
+    stop.map_or(entries, |stop| &entries[..stop])
 }
 
 /// Returns the entries before the first restart.
@@ -396,6 +410,20 @@ mod tests {
             explanation(RUN, &entries).as_deref(),
             Some("bad configuration")
         );
+    }
+
+    #[test]
+    fn messages_of_the_previous_version_explain_nothing() {
+        let stopped = r#"{"MESSAGE_ID":"9d1aaa27d60140bd96365438aad20286","MESSAGE":"Stopped a.service.",
+            "_SOURCE_REALTIME_TIMESTAMP":"200000"}"#;
+        let last = r#"{"PRIORITY":"6","MESSAGE":"shutting down"}"#;
+        let started_at = |millis| Subject::FailedRun(UNIX_EPOCH + Duration::from_millis(millis));
+        let line = explanation(started_at(300), &[FAILED, EXITED, stopped, last]);
+        let status = "Main process exited, code=exited, status=1/FAILURE";
+        assert_eq!(line.as_deref(), Some(status));
+        // this stop has ended the failed run
+        let line = explanation(started_at(100), &[stopped, FAILED, EXITED, last]);
+        assert_eq!(line.as_deref(), Some("shutting down"));
     }
 
     #[test]

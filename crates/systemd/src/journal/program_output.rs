@@ -19,8 +19,8 @@ const ERROR_WORDS: [&str; 9] = [
     "panic",
     "panicked",
 ];
-/// The beginnings of lines that introduce a stack trace or a usage, without their indentation.
-const TRACE_BEGINNINGS: [&str; 13] = [
+/// The beginnings of lines that introduce a stack trace, a usage or a hint, without their indentation.
+const TRACE_BEGINNINGS: [&str; 14] = [
     "Traceback (most recent call last)",
     "The above exception was",
     "During handling of the above exception",
@@ -34,6 +34,7 @@ const TRACE_BEGINNINGS: [&str; 13] = [
     "Try '",
     "Try `",
     "For more information, try",
+    "dmesg(1) may have more information",
 ];
 /// The beginnings of indented lines with a stack frame.
 const FRAME_BEGINNINGS: [&str; 3] = ["at ", "File \"", "... "];
@@ -219,5 +220,14 @@ mod tests {
         assert_eq!(explanation(grep), "grep: unrecognized option '--bad'");
         let go = "flag provided but not defined: -bad\nUsage of app:\n  -port int\n    \tport to listen on";
         assert_eq!(explanation(go), "flag provided but not defined: -bad");
+    }
+
+    #[test]
+    fn the_hint_of_mount_explains_nothing() {
+        let mount = "mount: /srv: special device data does not exist.\n       dmesg(1) may have more information";
+        assert_eq!(
+            explanation(mount),
+            "mount: /srv: special device data does not exist."
+        );
     }
 }

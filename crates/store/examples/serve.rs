@@ -11,7 +11,7 @@ use std::time::Duration;
 use store::{ClusterOptions, Options, Store};
 use tokio::net::TcpListener;
 
-#[path = "../tests/cluster/peers.rs"]
+#[path = "../tests/server/cluster/peers.rs"]
 mod peers;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]

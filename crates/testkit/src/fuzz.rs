@@ -24,6 +24,8 @@ const MAX_TIME: Duration = Duration::from_secs(300);
 const MAX_MEMORY: u64 = 256 * 1024;
 
 /// Runs `target` for `count` seeds, or for as many as the environment sets.
+///
+/// The limits apply to the whole process: see [`in_own_process`](crate::in_own_process).
 pub fn run(count: u64, mut target: impl FnMut(&mut Rng) + Send + 'static) {
     let first = env_number("FUZZ_SEED").unwrap_or(0);
     let count = env_number("FUZZ_INPUTS").unwrap_or(count);

@@ -5,14 +5,17 @@
 //! | [`Rng`] | random numbers that a seed repeats |
 //! | [`determinism`] | the same for the product's own random numbers, and simulated clocks |
 //! | [`fuzz`] | nearly valid inputs, with limits on time and memory |
+//! | [`in_own_process`] | a process for one test, which can then measure it |
 //! | [`scenario`] | tests as text files with their expected output |
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 pub mod determinism;
 pub mod fuzz;
+mod own_process;
 mod rng;
 pub mod scenario;
 
+pub use own_process::in_own_process;
 pub use rng::Rng;
 
 /// Returns the number in an environment variable, such as a seed. Panics if it is no number.

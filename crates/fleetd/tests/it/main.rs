@@ -11,6 +11,7 @@ mod embedded_store;
 mod events;
 mod fenced_units;
 mod fleetctl_1_0;
+mod fuzz;
 mod handover;
 mod http;
 mod journal;

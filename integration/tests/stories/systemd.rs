@@ -38,10 +38,9 @@ fn run_inside(machine: &Machine, program: &str, how: &str) -> Result<()> {
         &format!("chmod +x {path} && FLOTILLA_SYSTEMD=dbus {path} {how} 2>&1"),
     ])?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    ensure!(
-        output.status.success() && printed.contains("test result: ok"),
-        "{printed}"
-    );
+    // a program also succeeds if its arguments select no test
+    let has_passed = printed.contains("test result: ok") && !printed.contains("ok. 0 passed");
+    ensure!(output.status.success() && has_passed, "{printed}");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ fn wait_for_mark(cluster: &Cluster, machine: &str) -> Result<()> {
 }
 
 stories! {
-    a_socket_starts_its_service(2)
+    a_socket_starts_its_service(2, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("echo.socket", include_str!("../../../unitfiles/examples/echo.socket"))?;
         cluster.write_unit("echo.service", include_str!("../../../unitfiles/examples/echo.service"))?;
@@ -45,7 +45,7 @@ stories! {
         Ok(())
     }
 
-    a_timer_starts_its_service(1)
+    a_timer_starts_its_service(1, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("mark.service", MARK)?;
         cluster.write_unit("mark.timer", "[Timer]\nOnActiveSec=1s\nAccuracySec=100ms\n")?;
@@ -55,7 +55,7 @@ stories! {
         wait_for_mark(cluster, "m1")
     }
 
-    a_timer_and_its_service_can_be_started_together(1)
+    a_timer_and_its_service_can_be_started_together(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("mark.service", MARK)?;
         cluster.write_unit("mark.timer", "[Timer]\nOnActiveSec=1s\nAccuracySec=100ms\n")?;
@@ -80,7 +80,7 @@ stories! {
         wait_for_mark(cluster, "m1")
     }
 
-    a_path_starts_its_service(1)
+    a_path_starts_its_service(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("mark.service", MARK)?;
         cluster.write_unit("mark.path", "[Path]\nPathExists=/root/go\n")?;
@@ -92,7 +92,7 @@ stories! {
         cluster.fleetctl("destroy mark.path mark.service").map(drop)
     }
 
-    a_successful_oneshot_counts_as_started(1)
+    a_successful_oneshot_counts_as_started(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let printed = cluster.start("mark.service", MARK)?;
         ensure!(printed.contains("Unit mark.service launched on "), "{printed}");

@@ -12,7 +12,6 @@ use crate::support::{
     stderr_of, wait_until_moved,
 };
 
-#[test]
 fn nginx_serves_every_request_during_a_bad_and_a_good_release() -> Result<()> {
     const TEMPLATE: &str = "examples/nginx/nginx@.service";
     const CONFIGURATION: &str = "examples/nginx/credentials/nginx.conf";
@@ -53,7 +52,6 @@ fn nginx_serves_every_request_during_a_bad_and_a_good_release() -> Result<()> {
     })
 }
 
-#[test]
 fn redis_keeps_its_data_during_an_update_a_drain_and_a_power_loss() -> Result<()> {
     const UNIT: &str = "sessions.service";
     run_story("app-redis-s", 3, Backing::EmbeddedStore, |cluster| {
@@ -93,7 +91,6 @@ fn redis_keeps_its_data_during_an_update_a_drain_and_a_power_loss() -> Result<()
     })
 }
 
-#[test]
 fn postgres_fails_over_with_its_data_on_shared_storage() -> Result<()> {
     run_story("app-postgres-s", 3, Backing::EmbeddedStore, |cluster| {
         let query = |machine: &str, password: &str, sql: &str| {
@@ -139,7 +136,6 @@ fn postgres_fails_over_with_its_data_on_shared_storage() -> Result<()> {
     })
 }
 
-#[test]
 fn a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine() -> Result<()> {
     run_story("app-nightly-s", 3, Backing::EmbeddedStore, |cluster| {
         copy_unit_files(cluster, "shop")?;
@@ -165,4 +161,13 @@ fn ensure_backed_up_once(cluster: &Cluster, machine: &str) -> Result<()> {
     let runs = journal.matches("Backed up the shop").count();
     ensure!(runs == 1, "{runs} runs:\n{journal}");
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        nginx_serves_every_request_during_a_bad_and_a_good_release,
+        redis_keeps_its_data_during_an_update_a_drain_and_a_power_loss,
+        postgres_fails_over_with_its_data_on_shared_storage,
+        a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine,
+    }
 }

@@ -141,7 +141,7 @@ stories! {
         ensure_undisturbed(cluster, &others)
     }
 
-    the_commands_of_the_guide_work(3)
+    the_commands_of_the_guide_work(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         copy_unit_files(cluster, "shop")?;
         run_commands(cluster, DEPLOY_GUIDE, "Deploy an application")
@@ -149,7 +149,6 @@ stories! {
 }
 
 /// Without the embedded store, the machines of the lab have no certificates, and thus no users.
-#[test]
 fn a_load_balancer_follows_the_web_servers() -> Result<()> {
     run_story("balancer-s", 2, Backing::EmbeddedStore, |cluster| {
         copy_unit_files(cluster, "shop")?;
@@ -164,4 +163,10 @@ fn a_load_balancer_follows_the_web_servers() -> Result<()> {
         let machine = cluster.wait_active("balancer.service")?;
         wait_for_page(cluster.machine(&machine)?, 80)
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_load_balancer_follows_the_web_servers,
+    }
 }

@@ -104,7 +104,6 @@ stories! {
     }
 }
 
-#[test]
 fn the_conformance_suite_runs_against_any_server() -> Result<()> {
     let cluster = cluster("conform-tcp", 2, Backing::EmbeddedStore)?;
     listen_on_tcp(&cluster, "m2")?;
@@ -122,7 +121,6 @@ fn the_conformance_suite_runs_against_any_server() -> Result<()> {
 }
 
 /// The client is a package from PyPI that was generated from the discovery document of fleet 1.0.
-#[test]
 fn a_python_client_for_fleet_1_0_works_unchanged() -> Result<()> {
     let python = python_with_client()?;
     let cluster = cluster("python", 2, Backing::EmbeddedStore)?;
@@ -187,7 +185,6 @@ fn run(command: &mut Command) -> Result<()> {
 }
 
 /// The scripts run outside of the cluster and reach it through SSH.
-#[test]
 fn deployment_scripts_for_fleet_1_0_run_unchanged() -> Result<()> {
     let cluster = cluster("scripts", 3, Backing::EmbeddedStore)?;
     let fleet = Fleet::built()?;
@@ -221,4 +218,12 @@ fn deployment_scripts_for_fleet_1_0_run_unchanged() -> Result<()> {
         ensure!(left.is_empty(), "{name} leaves units behind: {left}");
     }
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        the_conformance_suite_runs_against_any_server,
+        a_python_client_for_fleet_1_0_works_unchanged,
+        deployment_scripts_for_fleet_1_0_run_unchanged,
+    }
 }

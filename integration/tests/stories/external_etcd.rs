@@ -80,7 +80,6 @@ fn revision(etcd: &Etcd) -> Result<String> {
     Ok(status[0]["Status"]["header"]["revision"].to_string())
 }
 
-#[test]
 fn a_full_etcd_is_explained_and_can_be_cleaned() -> Result<()> {
     run_story("full-e", 1, Backing::Etcd, |cluster| {
         let before = start_jobs(cluster, 2)?;
@@ -105,31 +104,25 @@ fn a_full_etcd_is_explained_and_can_be_cleaned() -> Result<()> {
 }
 
 /// Takes several minutes, because fleetd looks at etcd once a minute.
-mod the_leader_compacts_the_history {
-    use super::*;
-
-    #[test]
-    fn on_etcd() -> Result<()> {
-        run_story("compacted-e", 1, Backing::Etcd, |cluster| {
-            let etcd = cluster.lab.etcd();
-            let before = revision(&etcd)?;
-            let option = "echo etcd_compaction_retention=1m >>/etc/fleet/fleet.conf";
-            let restart = format!("{option} && systemctl restart fleet");
-            cluster.machine("m1")?.read(["sh", "-c", &restart])?;
-            wait_for("the compaction", Duration::from_secs(240), || {
-                let earlier = etcd.ctl(["get", "/", &format!("--rev={before}")]);
-                match earlier.map_err(|error| format!("{error:#}")) {
-                    Err(error) if error.contains("has been compacted") => Ok(()),
-                    other => Err(format!("{other:?}")),
-                }
-            })?;
-            start_test_unit(cluster, "next.service").map(drop)
-        })
-    }
+fn the_leader_compacts_the_history() -> Result<()> {
+    run_story("compacted-e", 1, Backing::Etcd, |cluster| {
+        let etcd = cluster.lab.etcd();
+        let before = revision(&etcd)?;
+        let option = "echo etcd_compaction_retention=1m >>/etc/fleet/fleet.conf";
+        let restart = format!("{option} && systemctl restart fleet");
+        cluster.machine("m1")?.read(["sh", "-c", &restart])?;
+        wait_for("the compaction", Duration::from_secs(240), || {
+            let earlier = etcd.ctl(["get", "/", &format!("--rev={before}")]);
+            match earlier.map_err(|error| format!("{error:#}")) {
+                Err(error) if error.contains("has been compacted") => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })?;
+        start_test_unit(cluster, "next.service").map(drop)
+    })
 }
 
 /// With the steps of the guide, no unit stops.
-#[test]
 fn a_cluster_moves_to_an_external_etcd_and_back() -> Result<()> {
     run_story("external-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nFence=yes\n"))?;
@@ -143,4 +136,12 @@ fn a_cluster_moves_to_an_external_etcd_and_back() -> Result<()> {
         change_records(cluster, "sed -i /^etcd_servers=/d /etc/fleet/fleet.conf")?;
         ensure_undisturbed(cluster, &before)
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_full_etcd_is_explained_and_can_be_cleaned,
+        the_leader_compacts_the_history,
+        a_cluster_moves_to_an_external_etcd_and_back,
+    }
 }

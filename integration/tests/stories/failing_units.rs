@@ -9,7 +9,7 @@ use crate::eventually::{wait_for_output, wait_until_destroyed};
 use crate::support::{SLEEP, stories};
 
 stories! {
-    start_reports_a_service_that_exits_immediately(1)
+    start_reports_a_service_that_exits_immediately(1, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         for (case, program, restart, started) in [
             ("a", "false", "no", false),
@@ -28,7 +28,7 @@ stories! {
         Ok(())
     }
 
-    a_failed_unit_can_be_replaced(1)
+    a_failed_unit_can_be_replaced(1, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         for round in 0..10 {
             cluster.write_unit("web.service", &format!("[Service]\nExecStart=/bin/false {round}\n"))?;
@@ -40,7 +40,7 @@ stories! {
         Ok(())
     }
 
-    a_failing_unit_is_rescheduled(2)
+    a_failing_unit_is_rescheduled(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("bad.service", "[Service]\nExecStart=/bin/false\n[X-Fleet]\nRescheduleAfter=2\n")?;
         cluster.try_fleetctl("start bad.service")?;
@@ -87,7 +87,7 @@ stories! {
         Ok(())
     }
 
-    a_failing_unit_is_reported_and_does_not_delay_others(1)
+    a_failing_unit_is_reported_and_does_not_delay_others(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("bad.service", "[Service]\nType=oneshot\nExecStart=/bin/false\n")?;
         cluster.write_unit("worse.service", "[Service]\nExecStart=relative/path\n")?;

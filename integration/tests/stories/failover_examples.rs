@@ -142,7 +142,6 @@ fn fail_over(
     Ok(())
 }
 
-#[test]
 fn the_examples_answer_at_their_addresses_after_each_fault() -> Result<()> {
     run_story(
         "failover-examples-s",
@@ -179,4 +178,10 @@ fn the_examples_answer_at_their_addresses_after_each_fault() -> Result<()> {
             expect(cluster, "curl -s --noproxy '*' 10.99.200.53", "Welcome")
         },
     )
+}
+
+mod long {
+    crate::support::tests! {
+        the_examples_answer_at_their_addresses_after_each_fault,
+    }
 }

@@ -100,7 +100,7 @@ fn backup_or_restore(cluster: &Cluster, restore: bool) -> Result<()> {
 
 stories! {
     /// According to the backup, the unit runs on its earlier machine, which has claimed it.
-    a_fenced_unit_never_runs_twice_after_a_restore_from_backup(3)
+    a_fenced_unit_never_runs_twice_after_a_restore_from_backup(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let first = cluster.machine("m1")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {first}"))?;
@@ -179,7 +179,7 @@ stories! {
 
     /// Only the unit file decides how long a stop may take, not the process nor drop-ins on the
     /// machine.
-    a_fenced_unit_cannot_extend_its_stop_timeout(3)
+    a_fenced_unit_cannot_extend_its_stop_timeout(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let first = cluster.machine("m1")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {first}"))?;
@@ -210,7 +210,7 @@ stories! {
     }
 
     /// The stop may take three minutes, but a reboot proves that the unit has stopped.
-    a_fenced_unit_moves_as_soon_as_its_lost_machine_has_rebooted(3)
+    a_fenced_unit_moves_as_soon_as_its_lost_machine_has_rebooted(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let first = cluster.machine("m1")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {first}"))?;
@@ -237,7 +237,7 @@ stories! {
         })
     }
 
-    a_fenced_unit_that_stops_slowly_does_not_delay_others(2)
+    a_fenced_unit_that_stops_slowly_does_not_delay_others(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let only = "TimeoutStopSec=60\n[X-Fleet]\nFence=yes\nConstraint=name!=m1\n";
         cluster.start("slow.service", &format!("[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; while :; do sleep 1; done'\n{only}"))?;
@@ -252,7 +252,7 @@ stories! {
         Ok(())
     }
 
-    a_fenced_unit_stops_while_its_machine_is_disconnected(2)
+    a_fenced_unit_stops_while_its_machine_is_disconnected(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let first = cluster.machine("m1")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {first}"))?;
@@ -285,7 +285,6 @@ stories! {
 }
 
 /// Without a quorum, the machine cannot find out whether the unit runs elsewhere.
-#[test]
 fn nothing_starts_a_fenced_unit_on_a_machine_that_boots_alone() -> Result<()> {
     run_story("fenced-boot-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("db.service", DB)?;
@@ -316,4 +315,10 @@ fn nothing_starts_a_fenced_unit_on_a_machine_that_boots_alone() -> Result<()> {
         }
         cluster.wait_active("db.service").map(drop)
     })
+}
+
+mod long {
+    crate::support::tests! {
+        nothing_starts_a_fenced_unit_on_a_machine_that_boots_alone,
+    }
 }

@@ -39,7 +39,7 @@ fn set_store_frozen(cluster: &Cluster, freeze: bool) -> Result<()> {
 
 stories! {
     /// All leases expire during the outage, but the leaving machine does not count as lost.
-    a_leaving_machine_hands_its_units_over_after_a_store_outage(3)
+    a_leaving_machine_hands_its_units_over_after_a_store_outage(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let first = cluster.machine("m1")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {first}"))?;
@@ -67,7 +67,7 @@ stories! {
     }
 
     /// No other machine can take the units, so the shutdown does not wait for that.
-    a_store_outage_does_not_delay_a_shutdown(2)
+    a_store_outage_does_not_delay_a_shutdown(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let only = "Constraint=name!=m1\n";
         cluster.start("web.service", &format!("{WEB}{only}"))?;

@@ -121,7 +121,6 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
     })
 }
 
-#[test]
 fn a_followed_journal_has_no_gaps_and_no_repetitions() -> Result<()> {
     run_story("follow-s", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster)?;
@@ -169,7 +168,6 @@ fn a_followed_journal_has_no_gaps_and_no_repetitions() -> Result<()> {
     })
 }
 
-#[test]
 fn a_machine_that_is_off_is_named_and_a_viewer_reads_the_others() -> Result<()> {
     run_story("off-s", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster)?;
@@ -215,4 +213,11 @@ fn a_machine_that_is_off_is_named_and_a_viewer_reads_the_others() -> Result<()> 
         ensure!(!refused.status.success(), "a viewer can stop units");
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_followed_journal_has_no_gaps_and_no_repetitions,
+        a_machine_that_is_off_is_named_and_a_viewer_reads_the_others,
+    }
 }

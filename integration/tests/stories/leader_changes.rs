@@ -55,22 +55,21 @@ fn the_loss_of_the_leader_stops_no_unit() -> Result<()> {
     lose_leaders("leaders", IDLE)
 }
 
-#[test]
-fn short_interruptions_stop_no_unit() -> Result<()> {
-    interrupt_machines("interrupted", IDLE)
-}
-
-/// These take the processors from all other stories, so only `cargo xtask test --all` runs them.
-mod under_load {
+mod long {
     use super::*;
 
     #[test]
-    fn the_loss_of_the_leader_stops_no_unit() -> Result<()> {
+    fn short_interruptions_stop_no_unit() -> Result<()> {
+        interrupt_machines("interrupted", IDLE)
+    }
+
+    #[test]
+    fn the_loss_of_the_leader_stops_no_unit_under_load() -> Result<()> {
         lose_leaders("leaders-busy", LOAD)
     }
 
     #[test]
-    fn short_interruptions_stop_no_unit() -> Result<()> {
+    fn short_interruptions_stop_no_unit_under_load() -> Result<()> {
         interrupt_machines("interrupted-busy", LOAD)
     }
 }

@@ -115,7 +115,7 @@ stories! {
     }
 
     /// Its lease has expired, but its schedule is unchanged because a sticky unit waits for it.
-    retained_units_keep_running_when_their_machine_reconnects(3)
+    retained_units_keep_running_when_their_machine_reconnects(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         // m1 may run the store
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nSticky=yes\nConstraint=name!=m1\n"))?;
@@ -152,7 +152,7 @@ stories! {
         Ok(())
     }
 
-    units_wait_for_a_cordoned_machine_during_its_grace_time(2)
+    units_wait_for_a_cordoned_machine_during_its_grace_time(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         // m1 may run the store
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nConstraint=name!=m1\n"))?;
@@ -180,7 +180,7 @@ stories! {
         wait_until_moved(cluster, "free.service", "m2").map(drop)
     }
 
-    a_machine_runs_no_more_units_than_its_memory_allows(2)
+    a_machine_runs_no_more_units_than_its_memory_allows(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let kib = cluster.machine("m1")?.read(["sed", "-n", "s/^MemTotal: *\\([0-9]*\\) kB/\\1/p", "/proc/meminfo"])?;
         let kib: u64 = kib.trim().parse()?;

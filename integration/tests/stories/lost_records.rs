@@ -35,7 +35,6 @@ fn a_store_that_lost_its_data_stops_no_unit() -> Result<()> {
 }
 
 /// The machine notices that it has lost records, and copies those of the others.
-#[test]
 fn a_store_restored_from_a_recent_copy_stops_no_unit() -> Result<()> {
     run_story("odd-moment-s", 3, Backing::EmbeddedStore, |cluster| {
         let machine = cluster.machine("m1")?;
@@ -56,7 +55,6 @@ fn a_store_restored_from_a_recent_copy_stops_no_unit() -> Result<()> {
 }
 
 /// Deletes one kind of record after the other, then all of them.
-#[test]
 fn deleted_records_stop_no_unit() -> Result<()> {
     run_story("odd-deleted-e", 3, Backing::Etcd, |cluster| {
         let before = start_jobs(cluster, 6)?;
@@ -114,4 +112,11 @@ fn import_orphans(cluster: &Cluster, before: &RunningUnits) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        a_store_restored_from_a_recent_copy_stops_no_unit,
+        deleted_records_stop_no_unit,
+    }
 }

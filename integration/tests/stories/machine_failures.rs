@@ -139,7 +139,7 @@ stories! {
         ensure_other_units_undisturbed(cluster, &before, &victim)
     }
 
-    a_restart_of_the_store_restarts_no_unit(2)
+    a_restart_of_the_store_restarts_no_unit(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         start_jobs_on_several_machines(cluster, 4)?;
         let before = running_units(cluster)?;
@@ -157,7 +157,7 @@ stories! {
         Ok(())
     }
 
-    stopping_and_restarting_fleet_does_not_hang(2)
+    stopping_and_restarting_fleet_does_not_hang(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         start_jobs_on_several_machines(cluster, 6)?;
         for verb in ["restart", "stop", "start", "restart", "stop"] {
@@ -188,7 +188,6 @@ stories! {
 }
 
 /// The store accepts connections, but does not answer.
-#[test]
 fn commands_fail_quickly_while_the_store_is_unreachable() -> Result<()> {
     let lab = integration::Lab::unique("store-away")?;
     let cluster = Cluster::boot(
@@ -221,4 +220,10 @@ fn commands_fail_quickly_while_the_store_is_unreachable() -> Result<()> {
     }
     cluster.lab.etcd().thaw()?;
     cluster.wait_for_members(2)
+}
+
+mod long {
+    crate::support::tests! {
+        commands_fail_quickly_while_the_store_is_unreachable,
+    }
 }

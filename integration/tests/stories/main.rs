@@ -1,6 +1,7 @@
 //! Stories: tests on real machines. They need root; `cargo xtask test` runs them.
 //!
-//! Most stories run on both kinds of store: see [`support::stories`].
+//! Only `cargo xtask test --all` runs the tests in modules named `long`. Most stories exist for both
+//! kinds of store: see [`support::stories`].
 #![allow(clippy::unwrap_used)]
 
 mod activation;

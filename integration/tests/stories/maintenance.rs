@@ -74,7 +74,7 @@ stories! {
         Ok(())
     }
 
-    rebalance_spreads_units_evenly(2)
+    rebalance_spreads_units_evenly(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let m2 = cluster.machine("m2")?.id().to_owned();
         cluster.fleetctl(&format!("cordon {m2}"))?;
@@ -110,7 +110,7 @@ stories! {
         Ok(())
     }
 
-    a_drain_moves_units_that_stop_slowly_one_at_a_time(2)
+    a_drain_moves_units_that_stop_slowly_one_at_a_time(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let ids = ["m1", "m2"].map(|name| cluster.machine(name).map(|machine| machine.id().to_owned()));
         let [m1, m2] = ids;
@@ -132,7 +132,7 @@ stories! {
         wait_for_output(cluster, &format!("events {m2} --lines 1"), "drained")
     }
 
-    a_drain_continues_without_its_command_and_under_another_leader(3)
+    a_drain_continues_without_its_command_and_under_another_leader(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("slow@.service", "[Service]\nExecStartPre=/bin/sleep 0.3\nExecStart=/bin/sleep infinity\n")?;
         cluster.fleetctl("start $(seq -f slow@%g 1 9)")?;

@@ -42,7 +42,6 @@ fn wait_for_sample(cluster: &Cluster, expression: &str) -> Result<()> {
     )
 }
 
-#[test]
 fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<()> {
     run_story("monitoring-s", 3, Backing::EmbeddedStore, |cluster| {
         deploy(cluster)?;
@@ -118,4 +117,10 @@ fn deploy(cluster: &Cluster) -> Result<()> {
     cluster
         .start("nap.service", &format!("{SLEEP}[X-Fleet]\nSticky=yes\n"))
         .map(drop)
+}
+
+mod long {
+    crate::support::tests! {
+        prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines,
+    }
 }

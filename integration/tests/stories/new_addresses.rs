@@ -106,7 +106,6 @@ fn machines_find_each_other_after_all_addresses_have_changed() -> Result<()> {
     })
 }
 
-#[test]
 fn a_standby_returns_from_another_address() -> Result<()> {
     run_story("standby-s", 2, |cluster| {
         let standby = cluster.machine("m2")?;
@@ -120,7 +119,6 @@ fn a_standby_returns_from_another_address() -> Result<()> {
     })
 }
 
-#[test]
 fn one_command_connects_machines_that_cannot_find_each_other() -> Result<()> {
     run_story("reconnect-s", 3, |cluster| {
         let machines = cluster.lab.machines();
@@ -141,7 +139,6 @@ fn one_command_connects_machines_that_cannot_find_each_other() -> Result<()> {
     })
 }
 
-#[test]
 fn others_rejoin_a_recovered_cluster_from_new_addresses() -> Result<()> {
     run_story("recovered-s", 3, |cluster| {
         let machines = cluster.lab.machines();
@@ -163,7 +160,6 @@ fn others_rejoin_a_recovered_cluster_from_new_addresses() -> Result<()> {
     })
 }
 
-#[test]
 fn a_user_file_works_after_its_members_were_replaced() -> Result<()> {
     run_story("user-file-s", 1, |cluster| {
         cluster.fleetctl("cluster user add alice --role viewer --file /root/alice.json")?;
@@ -192,7 +188,6 @@ fn a_user_file_works_after_its_members_were_replaced() -> Result<()> {
     })
 }
 
-#[test]
 fn machines_find_each_other_in_a_network_with_ipv6_only() -> Result<()> {
     run_story("ipv6-s", 3, |cluster| {
         let machines = cluster.lab.machines();
@@ -207,7 +202,6 @@ fn machines_find_each_other_in_a_network_with_ipv6_only() -> Result<()> {
     })
 }
 
-#[test]
 fn machines_find_each_other_by_a_name() -> Result<()> {
     run_story("by-name-s", 3, |cluster| {
         let [first, others @ ..] = cluster.lab.machines() else {
@@ -228,4 +222,15 @@ fn machines_find_each_other_by_a_name() -> Result<()> {
         cluster.wait_for_members(3)?;
         wait_for_status(cluster, "Any 1 of 3 machines may fail")
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_standby_returns_from_another_address,
+        one_command_connects_machines_that_cannot_find_each_other,
+        others_rejoin_a_recovered_cluster_from_new_addresses,
+        a_user_file_works_after_its_members_were_replaced,
+        machines_find_each_other_in_a_network_with_ipv6_only,
+        machines_find_each_other_by_a_name,
+    }
 }

@@ -159,7 +159,6 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
     ensure_files_exist(m1, "/usr/share/man/man1/fleetctl-cluster-init.1.gz")
 }
 
-#[test]
 fn an_rpm_is_installed_upgraded_and_removed() -> Result<()> {
     let mut lab = Lab::unique("package-rpm")?;
     lab.boot(1)?;
@@ -195,4 +194,10 @@ fn an_rpm_is_installed_upgraded_and_removed() -> Result<()> {
         "{printed}"
     );
     unit.ensure_undisturbed()
+}
+
+mod long {
+    crate::support::tests! {
+        an_rpm_is_installed_upgraded_and_removed,
+    }
 }

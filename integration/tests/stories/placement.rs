@@ -37,7 +37,7 @@ stories! {
         wait_until_destroyed(cluster, "everywhere.service")
     }
 
-    conflicting_instances_run_on_different_machines(2)
+    conflicting_instances_run_on_different_machines(2, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("web@.service", &format!("{SLEEP}[X-Fleet]\nConflicts=web@*.service\n"))?;
         cluster.fleetctl("submit web@.service")?;

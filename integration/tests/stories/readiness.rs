@@ -56,7 +56,6 @@ fn boot_together(cluster: &Cluster) -> Result<()> {
     })
 }
 
-#[test]
 fn a_machine_boots_without_the_others() -> Result<()> {
     run_story("alone-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.lab.machines().iter().try_for_each(Machine::kill)?;
@@ -103,4 +102,10 @@ fn a_fleetd_that_hangs_is_restarted() -> Result<()> {
         cluster.wait_for_members(1)?;
         ensure_undisturbed(cluster, &before)
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_machine_boots_without_the_others,
+    }
 }

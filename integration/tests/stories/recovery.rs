@@ -35,7 +35,6 @@ fn running_jobs(machine: &Machine) -> Result<Vec<String>> {
 }
 
 /// The administrator does what the guide says, and then the power returns on both machines at once.
-#[test]
 fn removed_machines_start_nothing_when_their_power_returns() -> Result<()> {
     run_story("power-back-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_jobs(cluster, 6)?;
@@ -124,7 +123,6 @@ fn machines_whose_power_returns_join_the_recovered_cluster() -> Result<()> {
 }
 
 /// The others were only cut off, so that they have continued as well.
-#[test]
 fn two_clusters_become_one_when_they_meet() -> Result<()> {
     run_story("meet-s", 3, Backing::EmbeddedStore, |cluster| {
         let mut staying = start_jobs(cluster, 6)?;
@@ -161,4 +159,11 @@ fn ensure_each_runs_once(cluster: &Cluster) -> Result<()> {
             Err(format!("{jobs:?}"))
         }
     })
+}
+
+mod long {
+    crate::support::tests! {
+        removed_machines_start_nothing_when_their_power_returns,
+        two_clusters_become_one_when_they_meet,
+    }
 }

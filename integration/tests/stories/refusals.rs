@@ -78,7 +78,7 @@ stories! {
         Ok(())
     }
 
-    errors_are_short_and_name_the_cause(1)
+    errors_are_short_and_name_the_cause(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("broken.service", "[Service]\nExecStart=/bin/true\nno equals sign\n")?;
         cluster.write_unit("nowhere.service", &format!("{SLEEP}[X-Fleet]\nMachineMetadata=region=moon\n"))?;

@@ -42,7 +42,6 @@ fn ensure_versions(cluster: &Cluster, version: u32) -> Result<()> {
     Ok(())
 }
 
-#[test]
 fn a_service_and_its_helper_are_released_together() -> Result<()> {
     run_story("release-pair-s", 2, Backing::EmbeddedStore, |cluster| {
         const RUNS: &str = "/bin/sleep infinity";
@@ -81,7 +80,6 @@ fn write_job(cluster: &Cluster, result: &str) -> Result<()> {
     )
 }
 
-#[test]
 fn a_running_job_ends_before_it_is_replaced_or_moved() -> Result<()> {
     run_story("release-job-s", 2, Backing::EmbeddedStore, |cluster| {
         let job = "backup.service";
@@ -117,7 +115,6 @@ fn a_running_job_ends_before_it_is_replaced_or_moved() -> Result<()> {
     })
 }
 
-#[test]
 fn a_release_is_judged_as_on_one_machine() -> Result<()> {
     run_story("release-judged-s", 2, Backing::EmbeddedStore, |cluster| {
         // a service that becomes the job of a timer does not run before its time
@@ -168,4 +165,12 @@ fn a_release_is_judged_as_on_one_machine() -> Result<()> {
         ensure!(cluster.fleetctl("cat gpu")?.contains("sleep 1d"));
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_service_and_its_helper_are_released_together,
+        a_running_job_ends_before_it_is_replaced_or_moved,
+        a_release_is_judged_as_on_one_machine,
+    }
 }

@@ -29,7 +29,6 @@ fn units_of(before: &RunningUnits, is_included: impl Fn(&str) -> bool) -> Runnin
         .collect()
 }
 
-#[test]
 fn any_one_of_three_machines_may_lose_its_power() -> Result<()> {
     run_story("power-s", 3, Backing::EmbeddedStore, |cluster| {
         start_jobs(cluster, 6)?;
@@ -91,7 +90,6 @@ fn a_machine_repairs_its_identity() -> Result<()> {
     })
 }
 
-#[test]
 fn a_machine_that_was_removed_while_it_was_off_must_join_again() -> Result<()> {
     run_story("removed-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_jobs(cluster, 6)?;
@@ -121,7 +119,6 @@ fn a_machine_that_was_removed_while_it_was_off_must_join_again() -> Result<()> {
     })
 }
 
-#[test]
 fn either_of_two_machines_may_be_switched_off() -> Result<()> {
     run_story("one-off-s", 2, Backing::EmbeddedStore, |cluster| {
         cluster.write_unit("job@.service", SLEEP)?;
@@ -176,7 +173,6 @@ fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
     })
 }
 
-#[test]
 fn a_backup_can_be_restored_on_any_machine() -> Result<()> {
     run_story("restore-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_jobs(cluster, 6)?;
@@ -216,4 +212,13 @@ fn a_backup_brings_the_cluster_back_on_a_new_machine() -> Result<()> {
         })?;
         cluster.grow(2, &fleet()?)
     })
+}
+
+mod long {
+    crate::support::tests! {
+        any_one_of_three_machines_may_lose_its_power,
+        a_machine_that_was_removed_while_it_was_off_must_join_again,
+        either_of_two_machines_may_be_switched_off,
+        a_backup_can_be_restored_on_any_machine,
+    }
 }

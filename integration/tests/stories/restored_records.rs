@@ -7,7 +7,6 @@ use crate::support::{SLEEP, run_story, running_units};
 
 /// The machines may need longer than their leases to find the restored records. systemd stops the fenced
 /// units then, and they start again as soon as the leader has made a new schedule.
-#[test]
 fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
     run_story("restored-units-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("log.service", &format!("{SLEEP}[X-Fleet]\nGlobal=yes\n"))?;
@@ -47,4 +46,10 @@ fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
         );
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_restore_moves_no_unit_and_holds_up_no_fenced_one,
+    }
 }

@@ -152,7 +152,6 @@ fn apply_during(cluster: &Cluster, fault: impl FnOnce() -> Result<()>) -> Result
     })
 }
 
-#[test]
 fn a_global_unit_is_updated_machine_by_machine() -> Result<()> {
     run_story("rollout-global-s", 3, Backing::EmbeddedStore, |cluster| {
         let write = |command: &str| {
@@ -180,7 +179,6 @@ fn a_global_unit_is_updated_machine_by_machine() -> Result<()> {
     })
 }
 
-#[test]
 fn an_interrupted_rollout_ends_in_one_version() -> Result<()> {
     run_story("rollout-faults-s", 3, Backing::EmbeddedStore, |cluster| {
         write_app(cluster, "/bin/sleep infinity")?;
@@ -219,4 +217,11 @@ fn an_interrupted_rollout_ends_in_one_version() -> Result<()> {
         }
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_global_unit_is_updated_machine_by_machine,
+        an_interrupted_rollout_ends_in_one_version,
+    }
 }

@@ -235,7 +235,6 @@ fn an_unknown_host_key_must_be_confirmed() -> Result<()> {
     Ok(())
 }
 
-#[test]
 fn status_and_journal_ask_the_machines_through_the_api() -> Result<()> {
     check_status_and_journal(&ssh_cluster("status", 2)?)
 }
@@ -404,4 +403,10 @@ pub(crate) fn listen_on_tcp(cluster: &Cluster, name: &str) -> Result<()> {
     machine.read(["systemctl", "restart", "fleet.socket"])?;
     machine.read(["systemctl", "start", "fleet.service"])?;
     cluster.wait_for_members(cluster.lab.machines().len())
+}
+
+mod long {
+    crate::support::tests! {
+        status_and_journal_ask_the_machines_through_the_api,
+    }
 }

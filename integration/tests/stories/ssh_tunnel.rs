@@ -69,7 +69,6 @@ fn the_api_and_all_machines_are_reachable_through_a_bastion() -> Result<()> {
     Ok(())
 }
 
-#[test]
 fn ssh_connections_time_out() -> Result<()> {
     let cluster = ssh_cluster("silence", 1)?;
     let fleet = Fleet::built()?;
@@ -92,7 +91,6 @@ fn ssh_connections_time_out() -> Result<()> {
     Ok(())
 }
 
-#[test]
 fn killing_fleetctl_ends_its_remote_commands() -> Result<()> {
     let cluster = ssh_cluster("killed", 2)?;
     let fleet = Fleet::built()?;
@@ -178,7 +176,6 @@ fn converse(operator: &Operator, line: &str, typed: &[(&str, &str)]) -> Result<C
     Ok(operator.command("timeout 30 sh talk").output()?.into())
 }
 
-#[test]
 fn a_key_file_works_without_an_ssh_agent() -> Result<()> {
     let cluster = ssh_cluster("keyfile", 2)?;
     let fleet = Fleet::built()?;
@@ -209,4 +206,12 @@ fn a_key_file_works_without_an_ssh_agent() -> Result<()> {
         run_on(m1, &line)?.expect(0, &format!("{}\n", machine.name()))?;
     }
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        ssh_connections_time_out,
+        killing_fleetctl_ends_its_remote_commands,
+        a_key_file_works_without_an_ssh_agent,
+    }
 }

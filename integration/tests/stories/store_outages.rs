@@ -57,7 +57,6 @@ fn has_line_with(journal: &str, words: &[&str]) -> bool {
 
 /// Revisions go backwards, and the backup lacks some running units. They keep running until they
 /// are imported.
-#[test]
 fn an_etcd_restored_from_a_backup_stops_no_unit() -> Result<()> {
     run_story("odd-restored-e", 2, Backing::Etcd, |cluster| {
         start_jobs(cluster, 4)?;
@@ -166,4 +165,10 @@ fn metric(page: &str, name: &str) -> Option<f64> {
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
     value.parse().ok()
+}
+
+mod long {
+    crate::support::tests! {
+        an_etcd_restored_from_a_backup_stops_no_unit,
+    }
 }

@@ -1,5 +1,8 @@
 //! What stories share: clusters, both kinds of store, and checks that units were not disturbed.
 
+mod declare;
+pub(crate) mod shared_cluster;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -8,6 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, wait_for};
+
+pub(crate) use self::declare::{stories, tests};
 
 /// A service that runs until it is stopped.
 pub(crate) const SLEEP: &str = "[Service]\nExecStart=/bin/sleep infinity\n";
@@ -28,27 +33,7 @@ pub(crate) fn fleet() -> Result<Fleet> {
     Ok(Fleet::built()?.conf("agent_ttl=5s").conf("verbosity=1"))
 }
 
-/// Defines stories that run twice, on the embedded store and on etcd:
-/// `name(machines) fn story(cluster: &mut Cluster) -> Result<()> { … }`.
-macro_rules! stories {
-    ($($(#[$doc:meta])* $story:ident($machines:literal) $body:item)*) => {$(
-        mod $story {
-            use super::*;
-            $body
-            #[test]
-            fn on_the_embedded_store() -> anyhow::Result<()> {
-                crate::support::run_story(concat!(stringify!($story), "-s"), $machines, integration::Backing::EmbeddedStore, story)
-            }
-            #[test]
-            fn on_etcd() -> anyhow::Result<()> {
-                crate::support::run_story(concat!(stringify!($story), "-e"), $machines, integration::Backing::Etcd, story)
-            }
-        }
-    )*};
-}
-pub(crate) use stories;
-
-/// Boots a cluster and runs a story. An error includes the logs of every fleetd.
+/// Boots a cluster and runs a story.
 pub(crate) fn run_story(
     name: &str,
     machines: usize,
@@ -56,7 +41,17 @@ pub(crate) fn run_story(
     story: fn(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     let mut cluster = cluster(&lab_name(name), machines, backing)?;
-    story(&mut cluster).map_err(|error| {
+    run_on(&mut cluster, name, backing, story)
+}
+
+/// Runs a story. An error includes the logs of every fleetd.
+fn run_on(
+    cluster: &mut Cluster,
+    name: &str,
+    backing: Backing,
+    story: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    story(cluster).map_err(|error| {
         // the test harness would hold back `eprintln!` until all stories have ended
         let _ = writeln!(std::io::stderr(), "{name}: {:.1000}", format!("{error:#}"));
         anyhow!("on {backing}: {error:#}\n{}", cluster.logs())

@@ -46,7 +46,7 @@ stories! {
         Ok(())
     }
 
-    the_last_lines_since_a_time_are_the_newest(1)
+    the_last_lines_since_a_time_are_the_newest(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.start("count.service", "[Service]\nType=oneshot\nExecStart=/usr/bin/seq 101 130\n")?;
         wait_for("the last lines", Duration::from_secs(60), || {

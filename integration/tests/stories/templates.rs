@@ -29,7 +29,6 @@ fn wait_until_removed(machine: &Machine, unit: &str) -> Result<()> {
 }
 
 /// Servers without certificates show the journal of one unit only.
-#[test]
 fn the_journal_of_a_failed_unit_has_the_instances_that_it_has_started() -> Result<()> {
     run_story("template-journal-s", 2, Backing::EmbeddedStore, |cluster| {
         cluster.write_unit("alert@.service", ALERT)?;
@@ -79,7 +78,7 @@ stories! {
         Ok(())
     }
 
-    a_socket_starts_an_instance_for_each_connection(2)
+    a_socket_starts_an_instance_for_each_connection(2, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("app/stamp.socket", "[Socket]\nListenStream=7777\nAccept=yes\n")?;
         cluster.write_unit("app/stamp@.service", "[Service]\nExecStart=/bin/echo hello\nStandardOutput=socket\n")?;
@@ -92,5 +91,11 @@ stories! {
         }
         cluster.fleetctl("destroy stamp.socket stamp@.service")?;
         wait_until_removed(cluster.machine(&home)?, "stamp@.service")
+    }
+}
+
+mod long {
+    crate::support::tests! {
+        the_journal_of_a_failed_unit_has_the_instances_that_it_has_started,
     }
 }

@@ -11,7 +11,6 @@ fn write_timer(cluster: &Cluster, options: &str) -> Result<()> {
     cluster.write_unit("app/backup.timer", &timer)
 }
 
-#[test]
 fn a_service_follows_the_requirements_and_conditions_of_its_timer() -> Result<()> {
     run_story("timer-machine-s", 2, Backing::EmbeddedStore, |cluster| {
         let apply_on = |machine: &str, options: &str| -> Result<()> {
@@ -98,4 +97,10 @@ fn a_job_that_outlasts_the_interval_of_its_timer_has_results() -> Result<()> {
         cluster.machine("m1")?.write_file("/srv/ok", "")?;
         wait_for_output(cluster, "runs backup", "succeeded")
     })
+}
+
+mod long {
+    crate::support::tests! {
+        a_service_follows_the_requirements_and_conditions_of_its_timer,
+    }
 }

@@ -7,7 +7,7 @@ use crate::eventually::wait_until_destroyed;
 use crate::support::{self, SLEEP, stories};
 
 stories! {
-    a_unit_can_be_started_stopped_unloaded_and_destroyed(2)
+    a_unit_can_be_started_stopped_unloaded_and_destroyed(2, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let printed = cluster.start("hello.service", SLEEP)?;
         ensure!(printed.contains("Unit hello.service launched on "), "{printed}");
@@ -35,7 +35,7 @@ stories! {
         Ok(())
     }
 
-    replace_runs_the_changed_unit_file(1)
+    replace_runs_the_changed_unit_file(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.start("job.service", "[Service]\nExecStart=/bin/sleep 1111\n")?;
         cluster.write_unit("job.service", "[Service]\nExecStart=/bin/sleep 2222\n")?;
@@ -48,7 +48,6 @@ stories! {
 }
 
 /// `units_directory=` of fleet 1.0 is a directory that systemd does not search.
-#[test]
 fn units_run_from_a_custom_units_directory() -> Result<()> {
     let fleet = support::fleet()?.conf("units_directory=/run/fleet/units/");
     let cluster = Cluster::boot(
@@ -80,4 +79,10 @@ fn units_run_from_a_custom_units_directory() -> Result<()> {
     let links = machine.read(["find", "/run/systemd/system", "-name", "app.service"])?;
     ensure!(links.is_empty(), "left behind: {links}");
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        units_run_from_a_custom_units_directory,
+    }
 }

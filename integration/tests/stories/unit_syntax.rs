@@ -144,7 +144,7 @@ fn properties(
 stories! {
     /// The files are those of people: with comments in commands, line ends of Windows, and in
     /// UTF-16.
-    files_start_as_people_save_them(1) fn story(cluster: &mut Cluster) -> Result<()> {
+    files_start_as_people_save_them(1, shared) fn story(cluster: &mut Cluster) -> Result<()> {
         let windows = "[Service]\r\nExecStart=/bin/sleep \\\r\n    # 5min\r\n  infinity\r\n";
         let utf16: Vec<u8> = format!("\u{feff}{windows}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         cluster.fleetctl_machine()?.write_file("/root/units/utf16.service", utf16)?;

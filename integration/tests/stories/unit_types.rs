@@ -40,7 +40,7 @@ fn start_and_destroy(cluster: &Cluster, name: &str, text: &str, sub: &str) -> Re
 }
 
 stories! {
-    every_unit_type_that_has_a_file_can_be_started(1)
+    every_unit_type_that_has_a_file_can_be_started(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("once.service", "[Service]\nType=oneshot\nExecStart=/bin/true\n")?;
         cluster.fleetctl("load once.service")?;
@@ -51,7 +51,7 @@ stories! {
         Ok(())
     }
 
-    targets_and_slices_can_be_started_through_the_api(1)
+    targets_and_slices_can_be_started_through_the_api(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         // fleetctl appends `.service` to `all.target`, as in fleet 1.0; the API does not
         let put = |name: &str, section: &str, option: &str, value: &str| -> Result<String> {
@@ -103,7 +103,7 @@ stories! {
         m1.read_file("/srv/data/log").map(drop)
     }
 
-    a_busy_mount_does_not_restart_its_dependents_at_each_attempt_to_stop_it(1)
+    a_busy_mount_does_not_restart_its_dependents_at_each_attempt_to_stop_it(1, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let m1 = cluster.machine("m1")?;
         cluster.start("srv-data.mount", MOUNT)?;
@@ -127,7 +127,7 @@ stories! {
         wait_for_web("running")
     }
 
-    install_sections_apply_until_the_next_boot(1)
+    install_sections_apply_until_the_next_boot(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.start("main.service", SLEEP)?;
         let side = format!("{SLEEP}[Install]\nWantedBy=main.service\nAlias=side-by-side.service\n");

@@ -6,7 +6,6 @@ use integration::Backing;
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{SLEEP, ensure_failed_with, run_story, stderr_of, wait_until_moved};
 
-#[test]
 fn apply_fails_each_time_for_a_unit_that_cannot_run() -> Result<()> {
     run_story("cannot-run-s", 1, Backing::EmbeddedStore, |cluster| {
         for (name, option, cause) in [
@@ -86,7 +85,6 @@ fn a_crashed_unit_is_reported_and_started_before_its_pause_ends() -> Result<()> 
     })
 }
 
-#[test]
 fn an_update_waits_for_dependent_jobs_and_reports_broken_dependents() -> Result<()> {
     run_story("dependents-s", 1, Backing::EmbeddedStore, |cluster| {
         let m1 = cluster.machine("m1")?;
@@ -170,4 +168,11 @@ fn start_and_restart_wait_for_a_global_unit_that_has_failed() -> Result<()> {
         );
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! {
+        apply_fails_each_time_for_a_unit_that_cannot_run,
+        an_update_waits_for_dependent_jobs_and_reports_broken_dependents,
+    }
 }

@@ -30,7 +30,6 @@ fn act(browser: &Browser, path: &str, action: &str, command: &str) -> Result<()>
     browser.shows("#requested", &format!("{action} requested"))
 }
 
-#[test]
 fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
     let (cluster, fleet) = boot("page-live", 3)?;
     let mut page = cluster.web_page(&fleet, "alice", "operator")?;
@@ -230,4 +229,10 @@ fn take_all_actions(cluster: &Cluster, browser: &Browser) -> Result<()> {
     act(browser, path, "Stop", "fleetctl stop db.service")?;
     wait_for_state(cluster, unit, "inactive")?;
     browser.reloads_until(path, "#events", " UTC stopped db.service")
+}
+
+mod long {
+    crate::support::tests! {
+        an_open_page_explains_a_bad_release_and_lost_machines,
+    }
 }

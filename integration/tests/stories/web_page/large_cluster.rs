@@ -14,7 +14,6 @@ const UNITS: usize = 10_000;
 /// The most operations that etcd accepts in one transaction.
 const BATCH: usize = 128;
 
-#[test]
 fn views_stay_small_and_find_the_one_failed_unit() -> Result<()> {
     let fleet = Fleet::built()?
         .conf("agent_ttl=120s")
@@ -109,4 +108,10 @@ fn multiply(cluster: &Cluster) -> Result<()> {
         ensure!(txn.wait()?.success(), "etcdctl txn has failed");
     }
     Ok(())
+}
+
+mod long {
+    crate::support::tests! {
+        views_stay_small_and_find_the_one_failed_unit,
+    }
 }

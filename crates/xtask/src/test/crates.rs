@@ -1,0 +1,85 @@
+//! Runs the tests of the crates.
+
+use std::cmp::Reverse;
+use std::process::Command;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Result, ensure};
+
+use super::processors;
+use super::programs::{TestProgram, cargo_test};
+use crate::build::run_in_workspace;
+use crate::chaos::random_seed;
+
+/// The threads of a test program for each processor. Most tests wait for timers or other programs.
+const THREADS_PER_PROCESSOR: usize = 4;
+
+/// The number of random histories for which the scheduler's cache is compared with planning from
+/// nothing.
+const HISTORIES_WITH_ALL: &str = "10000";
+
+/// Runs the test programs and the examples in doc comments. Their random inputs are the same each
+/// time, with `all` new ones.
+///
+/// # Errors
+/// A test failed; the message names its program.
+pub(super) fn run(mut programs: Vec<TestProgram>, all: bool) -> Result<()> {
+    let threads = THREADS_PER_PROCESSOR * processors();
+    let mut variables = vec![("RUST_TEST_THREADS", threads.to_string())];
+    if all {
+        let seed = random_seed()?;
+        println!("PROPTEST_RNG_SEED={seed}");
+        variables.push(("PROPTEST_RNG_SEED", seed.to_string()));
+    }
+    // large programs run long, and must not be the last to start
+    programs.sort_by_key(|program| Reverse(program.path.metadata().map(|file| file.len()).ok()));
+    let commands = programs.into_iter().map(|program| {
+        let mut command = Command::new(program.path);
+        command.current_dir(program.directory);
+        command.envs(variables.clone());
+        (program.name, command)
+    });
+    let mut examples = cargo_test();
+    examples.args(["--doc", "--quiet"]);
+    run_concurrently(commands.chain([("doc comments".to_owned(), examples)]))?;
+    if all {
+        let mut histories = cargo_test();
+        histories.args(["--test=plans", "histories"]);
+        histories.env("PROPTEST_CASES", HISTORIES_WITH_ALL);
+        run_in_workspace(histories.envs(variables))?;
+    }
+    Ok(())
+}
+
+/// Runs one command for each processor at a time. cargo would run one after the other, and leave
+/// the processors idle while the last test of each program waits.
+fn run_concurrently(commands: impl Iterator<Item = (String, Command)> + Send) -> Result<()> {
+    let queue = Mutex::new(commands);
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let (failed, failures) = std::sync::mpsc::channel();
+    std::thread::scope(|scope| {
+        for _ in 0..processors() {
+            scope.spawn(|| {
+                while let Some((name, command)) = next() {
+                    if let Err(error) = run_and_print(&name, command) {
+                        // the receiver outlives the threads
+                        let _ = failed.send(format!("{name}: {error:#}"));
+                    }
+                }
+            });
+        }
+    });
+    let failures = Vec::from_iter(failures.try_iter());
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
+    Ok(())
+}
+
+/// Prints the output of a command in one piece, when it has ended.
+fn run_and_print(name: &str, mut command: Command) -> Result<()> {
+    println!("-- {name}: started");
+    let output = command.output()?;
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    print!("-- {name}\n{stderr}{stdout}");
+    ensure!(output.status.success(), "{}", output.status);
+    Ok(())
+}

@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use address::{AddressFiles, Grant};
-use fleet::Assignment;
 use fleet::address::{UnitAddress, address_of_service, address_service, gone_after};
+use fleet::{Assignment, MachineId};
+use machine::{Failure, Wait};
 use registry::{ClaimOutcome, Membership, Registry};
 use systemd::{Status, Systemd};
 use tokio::sync::{mpsc, watch};
@@ -20,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use crate::failure::{Failure, with_causes};
+use crate::failure::with_causes;
 use crate::fence::{Fence, claim_backoff, unaware_of_rollback};
 use crate::publisher::Publisher;
 use crate::task_result::TaskResult;
@@ -210,10 +211,8 @@ impl<S: Systemd> Addresses<S> {
                         let complain = async {
                             sleep((since + PATIENCE).saturating_duration_since(Instant::now()))
                                 .await;
-                            let problem =
-                                format!("machine {machine} may still have {ip} (Address=)");
-                            self.problems
-                                .set(&needed, Failure::waiting(problem), &task.results);
+                            let wait = Wait::Address(ip, machine);
+                            self.problems.set(&needed, wait.into(), &task.results);
                             std::future::pending::<()>().await;
                         };
                         tokio::select! {
@@ -263,7 +262,7 @@ impl<S: Systemd> Addresses<S> {
             gone_after,
         );
         let outcome = claim.await;
-        let problem = match outcome {
+        let wait = match outcome {
             Ok(ClaimOutcome::Held(_)) => {
                 let noticed_after = unaware_of_rollback(membership.ttl) + gone_after;
                 let may_be_elsewhere = rollback.is_some_and(|it| it.elapsed() < noticed_after);
@@ -280,20 +279,18 @@ impl<S: Systemd> Addresses<S> {
                     self.granted().insert(ip, granted);
                     return Ok(Claimed::Held);
                 }
-                format!("etcd was restored to an earlier state, and another machine may have {ip}")
+                Wait::AddressAfterRollback(ip)
             }
             Ok(ClaimOutcome::HeldBy(machine)) => {
                 self.revoke_address(ip).await;
                 self.write_need(needed);
-                return Ok(Claimed::HeldBy(service, machine.short().to_owned()));
+                return Ok(Claimed::HeldBy(service, machine));
             }
-            Ok(ClaimOutcome::Malformed(key)) => {
-                format!("malformed claim {key}; delete it once no machine has {ip}")
-            }
-            Ok(ClaimOutcome::NotAssigned) => "it is being moved to another machine".to_owned(),
+            Ok(ClaimOutcome::Malformed(key)) => Wait::MalformedAddressClaim(ip, key),
+            Ok(ClaimOutcome::NotAssigned) => Wait::Reassigned,
             Err(error) => return Err(Failure::transient(with_causes(&error))),
         };
-        Err(Failure::waiting(problem))
+        Err(wait.into())
     }
 
     /// Renews the grant of an address with the machine's lease, and checks its service. Returns when the
@@ -435,5 +432,5 @@ enum Claimed {
     /// This machine may have it.
     Held,
     /// Another machine may still have it: the name of the claim, and the machine.
-    HeldBy(UnitName, String),
+    HeldBy(UnitName, MachineId),
 }

@@ -4,30 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use fleet::UnitState;
 use registry::Registry;
-use systemd::{Status, Systemd, SystemdError};
+use systemd::{Systemd, SystemdError};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
 use crate::counters::Counters;
 use crate::credentials::CredentialSource;
-use crate::failure::with_causes;
 use crate::fence::Fence;
-use crate::jobs::Jobs;
 use crate::liveness::Liveness;
 use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;
 use crate::revision_file::RevisionFile;
 use crate::runs::{RunObserver, RunWriter};
-use crate::templates::template_status;
+use crate::start_stop::StartStop;
+use crate::task_result::TaskResult;
 use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
-
-/// Pause after systemd did not answer.
-const STATUS_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs the units that are assigned to this machine.
 #[derive(Debug)]
@@ -160,71 +156,21 @@ impl<S: Systemd> Agent<S> {
     /// Whether fenced units may be running that this agent or an earlier one has started.
     pub fn may_run_fenced(&self) -> bool {
         let files = self.files.scan().unwrap_or_default();
-        let mut launched = files.iter().filter(|(_, file)| file.phase.is_launched());
-        self.fence.has_claims() || launched.any(|(name, _)| self.files.fenced_file(name).is_some())
+        let launched = files.values().filter(|found| found.phase.is_launched());
+        let mut versions = launched.filter_map(|found| found.file.version());
+        self.fence.has_claims() || versions.any(|version| version.spec.requirements.fence)
     }
 
-    pub(crate) fn jobs(&self) -> Jobs<'_, S> {
-        Jobs {
+    pub(crate) fn start_stop<'a>(
+        &'a self,
+        results: &'a UnboundedSender<TaskResult>,
+    ) -> StartStop<'a, S> {
+        StartStop {
             systemd: &self.systemd,
             files: &self.files,
             runs: &self.runs,
             counters: &self.counters,
+            results,
         }
-    }
-
-    /// Returns the status of units. Waits until systemd answers, and omits units that it refuses to
-    /// report.
-    pub(crate) async fn read_status(&self, names: &[UnitName]) -> BTreeMap<UnitName, Status> {
-        let (templates, units): (Vec<UnitName>, Vec<UnitName>) =
-            names.iter().cloned().partition(UnitName::is_template);
-        let mut status = self.read_unit_status(&units).await;
-        status.extend(templates.into_iter().map(|name| (name, template_status())));
-        status
-    }
-
-    async fn read_unit_status(&self, names: &[UnitName]) -> BTreeMap<UnitName, Status> {
-        if names.is_empty() {
-            return BTreeMap::new();
-        }
-        loop {
-            match self.systemd.status(names).await {
-                Ok(status) => return status,
-                Err(error) if !error.is_transient() => return self.read_each_status(names).await,
-                Err(error) => {
-                    tracing::warn!(error = %with_causes(&error), "cannot read unit status; retrying");
-                    self.liveness.waits_for_systemd();
-                }
-            }
-            tokio::time::sleep(STATUS_RETRY_PAUSE).await;
-        }
-    }
-
-    /// Returns since when units have their states. Empty if systemd does not answer.
-    pub(crate) async fn read_state_times(
-        &self,
-        units: &BTreeMap<UnitName, Status>,
-    ) -> BTreeMap<UnitName, SystemTime> {
-        if units.is_empty() {
-            return BTreeMap::new();
-        }
-        let times = self.systemd.state_times(units).await;
-        times.unwrap_or_else(|error| {
-            tracing::debug!(error = %with_causes(&error), "cannot read the times of unit states");
-            BTreeMap::new()
-        })
-    }
-
-    async fn read_each_status(&self, names: &[UnitName]) -> BTreeMap<UnitName, Status> {
-        let mut all_status = BTreeMap::new();
-        for name in names {
-            match self.systemd.status(std::slice::from_ref(name)).await {
-                Ok(status) => all_status.extend(status),
-                Err(error) => {
-                    tracing::warn!(unit = %name, error = %with_causes(&error), "cannot read unit status");
-                }
-            }
-        }
-        all_status
     }
 }

@@ -5,11 +5,12 @@ use std::error::Error;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use fleet::credentials::{UsedCredential, used_credentials};
+use fleet::credentials::UsedCredential;
 use futures_util::future::BoxFuture;
-use unitfile::{Hash, UnitFile};
+use machine::{Failure, Version};
+use unitfile::Hash;
 
-use crate::failure::{Failure, with_causes};
+use crate::failure::with_causes;
 use crate::unit_files::{Credential, Credentials, UnitFiles};
 
 /// The result of [`CredentialSource::read`].
@@ -21,17 +22,17 @@ pub trait CredentialSource: Debug + Send + Sync {
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult>;
 }
 
-/// Returns the credentials of each file that names any, or why one is missing.
+/// Returns the credentials of each version that names any, or why one is missing.
 pub(crate) async fn read_credentials(
     source: Option<&dyn CredentialSource>,
     unit_files: &UnitFiles,
-    files: &BTreeMap<Hash, Arc<UnitFile>>,
+    versions: &[Arc<Version>],
 ) -> BTreeMap<Hash, Result<Credentials, Failure>> {
     let mut all = BTreeMap::new();
-    for (hash, file) in files {
-        let used = used_credentials(file);
-        if !used.is_empty() {
-            all.insert(*hash, read_all(source, unit_files, &used).await);
+    for version in versions {
+        let used = &version.spec.credentials;
+        if !used.is_empty() && !all.contains_key(&version.hash) {
+            all.insert(version.hash, read_all(source, unit_files, used).await);
         }
     }
     all

@@ -1,68 +1,27 @@
-//! Why an operation on a unit failed, in a line that `fleetctl status` shows.
+//! Turns errors into the failures that the planner knows.
 
 use std::error::Error;
 
+use machine::{Failure, FailureKind};
 use systemd::SystemdError;
 
 use crate::unit_files::FileError;
 
-/// A failed operation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Failure {
-    /// What failed and why, in one line.
-    pub(crate) problem: String,
-    pub(crate) kind: FailureKind,
-}
-
-/// What a failure means for the next attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FailureKind {
-    /// Nothing is wrong: the unit waits for another unit or machine.
-    Waiting,
-    /// Another attempt may succeed.
-    Transient,
-    /// This machine cannot write unit files, which affects other units as well.
-    Unwritable,
-    /// The operation needs another unit on this machine, and succeeds as soon as that is there.
-    MissingUnit,
-    /// The operation fails until the unit or its assignment changes.
-    Permanent,
-}
-
-impl Failure {
-    pub(crate) fn new(kind: FailureKind, problem: impl Into<String>) -> Failure {
-        let problem = problem.into();
-        Failure { problem, kind }
+/// The failure of an operation that systemd did not carry out.
+pub(crate) fn systemd_failure(operation: &str, error: &SystemdError) -> Failure {
+    let kind = match error {
+        SystemdError::TriggeredUnitMissing { .. } => FailureKind::MissingUnit,
+        // a dependency that an administrator may install later
+        error if error.is_no_such_unit() => FailureKind::MissingUnit,
+        error if error.is_transient() => FailureKind::Transient,
+        _ => FailureKind::Permanent,
+    };
+    let mut problem = format!("{operation} failed: {}", with_causes(error));
+    if kind != FailureKind::Permanent && matches!(error, SystemdError::Refused { .. }) {
+        let cause = problem.trim_end_matches('.');
+        problem = format!("{cause}; fleetd retries automatically");
     }
-
-    pub(crate) fn waiting(problem: impl Into<String>) -> Failure {
-        Failure::new(FailureKind::Waiting, problem)
-    }
-
-    pub(crate) fn transient(problem: impl Into<String>) -> Failure {
-        Failure::new(FailureKind::Transient, problem)
-    }
-
-    pub(crate) fn permanent(problem: impl Into<String>) -> Failure {
-        Failure::new(FailureKind::Permanent, problem)
-    }
-
-    /// The failure of an operation that systemd did not carry out.
-    pub(crate) fn of_systemd(operation: &str, error: &SystemdError) -> Failure {
-        let kind = match error {
-            SystemdError::TriggeredUnitMissing { .. } => FailureKind::MissingUnit,
-            // a dependency that somebody may install later
-            error if error.is_no_such_unit() => FailureKind::MissingUnit,
-            error if error.is_transient() => FailureKind::Transient,
-            _ => FailureKind::Permanent,
-        };
-        let mut problem = format!("{operation} failed: {}", with_causes(error));
-        if kind != FailureKind::Permanent && matches!(error, SystemdError::Refused { .. }) {
-            let cause = problem.trim_end_matches('.');
-            problem = format!("{cause}; fleetd retries automatically");
-        }
-        Failure::new(kind, problem)
-    }
+    Failure::new(kind, problem)
 }
 
 /// Problems with files are transient: an operator frees disk space or removes the file that is in

@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use machine::Failure;
 use registry::{Backoff, Membership, Registry};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use crate::failure::Failure;
 use crate::unit_files::UnitFiles;
 
 pub(crate) use recovery::StartedUnit;

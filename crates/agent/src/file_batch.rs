@@ -3,194 +3,156 @@
 mod install;
 mod reload;
 mod remove;
-mod restart;
+mod results;
 mod write;
 
-pub(crate) use restart::complete_restarts;
-pub(crate) use write::run_blocking;
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fleet::{Assignment, Requirements};
+use fleet::Assignment;
+use machine::{FileChange, Outcome, UnitEvent, Version};
 use systemd::Systemd;
-use unitfile::{Hash, UnitFile, UnitName};
+use unitfile::UnitName;
 
 use crate::agent::Agent;
-use crate::failure::Failure;
-use crate::runs::{Resumed, resume};
-use crate::start_gate::StartGate;
+use crate::failure::{systemd_failure, with_causes};
+use crate::runs::resume;
+use crate::unit_files::UnitFiles;
+use results::Results;
 use write::FileWriter;
 
-/// Unit files to remove and to write, and the units to start afterwards.
+/// The actions of a batch, in the order in which they are carried out. [`machine::Action`] describes
+/// them.
 #[derive(Debug, Default)]
 pub(crate) struct FileBatch {
-    pub(crate) removals: Vec<UnitName>,
-    pub(crate) writes: BTreeMap<UnitName, Hash>,
-    pub(crate) starts: BTreeMap<UnitName, Assignment>,
-    /// Units to restart if they are up, when systemd has loaded their files.
+    /// Each with whether other units refer to it.
+    pub(crate) removals: Vec<(UnitName, bool)>,
+    pub(crate) writes: Vec<Arc<Version>>,
+    pub(crate) checks: Vec<UnitName>,
+    pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
+    pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
-    pub(crate) start_gate: StartGate,
-    /// Unit files that need not be read from the registry.
-    pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
-}
-
-/// The result of a batch.
-#[derive(Debug, Default)]
-pub(crate) struct PreparedBatch {
-    pub(crate) changes: FileChanges,
-    /// Units whose files are in place but that must not start yet.
-    pub(crate) start_blockers: BTreeMap<UnitName, Failure>,
-    /// Jobs that need no start, because they have succeeded already.
-    pub(crate) finished_jobs: BTreeSet<UnitName>,
-}
-
-/// The change to each unit's file, or why it failed.
-pub(crate) type FileChanges = BTreeMap<UnitName, Result<FileChange, Failure>>;
-
-/// A change to a unit file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FileChange {
-    /// The file and everything that belongs to it was removed.
-    Removed,
-    /// The file was written.
-    Written {
-        hash: Hash,
-        /// Why its `[Install]` links could not be created.
-        install_problem: Option<String>,
-        /// Whether systemd would not notice the change.
-        must_reload: bool,
-    },
-    /// The right file was there already.
-    Unchanged,
+    pub(crate) resumes: Vec<(Arc<Version>, Assignment)>,
 }
 
 impl FileBatch {
+    /// Claims and resumes follow a write or a check, and a reload precedes a restart.
     pub(crate) fn is_empty(&self) -> bool {
-        self.removals.is_empty() && self.writes.is_empty() && self.starts.is_empty()
+        self.removals.is_empty()
+            && self.writes.is_empty()
+            && self.checks.is_empty()
+            && self.restarts.is_empty()
     }
 
-    /// Puts all files in place and prepares the starts. A failure affects only its own unit.
-    pub(crate) async fn apply<S: Systemd>(mut self, agent: &Agent<S>) -> PreparedBatch {
-        let Agent {
-            files,
-            registry,
-            fence,
-            ..
-        } = agent;
-        let systemd = agent.systemd();
-        // an operator may have deleted the file of a unit to start
-        for (name, assignment) in &self.starts {
-            if !files.path(name).exists() {
-                self.writes.insert(name.clone(), assignment.hash);
-            }
-        }
-        let mut changes = remove::remove_files(systemd, files, &agent.runs, self.removals).await;
+    /// Carries out all actions, and returns an event for each unit. A failure affects only its own unit.
+    pub(crate) async fn apply<S: Systemd>(
+        mut self,
+        agent: &Agent<S>,
+    ) -> Vec<(UnitName, UnitEvent)> {
+        let (systemd, files) = (agent.systemd(), &agent.files);
+        let mut results = Results::default();
+        remove::remove_files(systemd, files, &agent.runs, &self.removals, &mut results).await;
+        self.mark_outdated(files);
         let writer = FileWriter {
             files,
-            registry,
             own_units: &agent.own_units,
             credentials: agent.credentials.as_deref(),
         };
-        let is_written = |name: &&UnitName| self.writes.contains_key(*name);
-        restart::prepare(files, self.restarts.iter().filter(is_written));
-        changes.extend(writer.write(&self.writes, &self.known_files).await);
-        let mut new_links =
-            install::create_links(systemd, files, agent.in_unit_path, &mut changes).await;
-        agent.own_units.remove_taken_aliases(&mut new_links);
-
-        let requirements: BTreeMap<UnitName, Requirements> = self
-            .starts
-            .keys()
-            .map(|name| (name.clone(), files.requirements(name)))
-            .collect();
-        let mut start_blockers = self
-            .start_gate
-            .blockers(files, registry, &requirements)
-            .await;
-        let mut claimed_units = Vec::new();
-        for (name, assignment) in &self.starts {
-            let is_ready =
-                !matches!(changes.get(name), Some(Err(_))) && !start_blockers.contains_key(name);
-            if !is_ready || !requirements[name].fence {
-                continue;
-            }
-            match fence.claim_before_start(name, assignment).await {
-                Ok(true) => claimed_units.push(name.clone()),
-                Ok(false) => {}
-                Err(failure) => drop(start_blockers.insert(name.clone(), failure)),
-            }
-        }
-
-        let must_reload = (!claimed_units.is_empty() && fence.needs_reload())
-            || changes.values().any(must_reload);
-        let reloaded = reload::reload_if_needed(
+        self.must_reload |= writer.write(&self.writes, &mut results).await;
+        let linker = install::Linker {
             systemd,
-            fence,
-            &agent.counters,
-            &mut changes,
-            &new_links,
-            must_reload,
-        );
-        if let Err(failure) = reloaded.await {
-            // without the reload, systemd would not stop these units with the lease
-            start_blockers.extend(
-                claimed_units
-                    .into_iter()
-                    .map(|name| (name, failure.clone())),
+            files,
+            in_unit_path: agent.in_unit_path,
+        };
+        let mut new_links = linker.create_links(&self.writes, &mut results).await;
+        agent.own_units.remove_taken_aliases(&mut new_links);
+        for name in &self.checks {
+            // an administrator may have deleted it
+            let exists = files.path(name).exists();
+            results.set_change(
+                name,
+                if exists {
+                    FileChange::Unchanged
+                } else {
+                    FileChange::Uncertain
+                },
             );
         }
-        for name in self.starts.keys() {
-            changes
-                .entry(name.clone())
-                .or_insert(Ok(FileChange::Unchanged));
-        }
-        for name in &self.restarts {
-            if changes.get(name).is_some_and(Result::is_ok)
-                && let Err(error) = restart::restart(systemd, files, name).await
-            {
-                changes.insert(name.clone(), Err(Failure::of_systemd("restart", &error)));
+
+        let claimed = self.claim(agent, &mut results).await;
+        let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
+        let changed = results.changed();
+        match reload::reload_if_needed(systemd, &agent.counters, &changed, &new_links, must_reload)
+            .await
+        {
+            Ok(true) => agent.fence.reloaded(),
+            Ok(false) => {}
+            // without the reload, systemd would not stop the claimed units with the lease
+            Err(error) => {
+                for name in changed.iter().chain(claimed).chain(&self.restarts) {
+                    results.revoke(name, systemd_failure("reload", &error));
+                }
             }
         }
-        // a machine that starts units without the cluster cannot read their runs
-        let is_member = self.start_gate.machine.is_some();
-        self.starts.retain(|name, _| {
-            is_member && changes[name].is_ok() && !start_blockers.contains_key(name)
-        });
+
+        self.restart(systemd, files, &mut results).await;
+        self.resumes
+            .retain(|(version, _)| results.continues(&version.spec.names.record));
         let stamps = systemd.timer_stamps();
-        let Resumed { finished, blocked } = Box::pin(resume(
-            &self.starts,
-            files,
-            registry,
+        for (name, outcome) in Box::pin(resume(
+            &self.resumes,
+            &agent.registry,
             stamps,
             &agent.run_writer,
+            files,
         ))
-        .await;
-        start_blockers.extend(blocked);
-        PreparedBatch {
-            changes,
-            start_blockers,
-            finished_jobs: finished,
+        .await
+        {
+            results.set_outcome(&name, outcome);
+        }
+        results.into_events()
+    }
+
+    /// Marks the units that keep running while their files are replaced. The mark exists until systemd
+    /// has accepted the restart: if fleetd ends in between, the next agent completes it.
+    fn mark_outdated(&self, files: &UnitFiles) {
+        for unit in self.writes.iter().map(|it| &it.spec.names.record) {
+            // without its mark, the unit is updated all the same
+            if let Err(error) = files.mark_outdated(unit, self.restarts.contains(unit)) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot write restart mark");
+            }
         }
     }
-}
 
-fn must_reload(change: &Result<FileChange, Failure>) -> bool {
-    let written = change.as_ref();
-    written.is_ok_and(|change| {
-        matches!(
-            change,
-            FileChange::Written {
-                must_reload: true,
-                ..
+    /// Returns the units that were claimed.
+    async fn claim<S: Systemd>(&self, agent: &Agent<S>, results: &mut Results) -> Vec<&UnitName> {
+        let mut claimed = Vec::new();
+        for (version, assignment) in &self.claims {
+            let name = &version.spec.names.record;
+            if !results.continues(name) {
+                continue;
             }
-        )
-    })
-}
+            match agent.fence.claim_before_start(version, assignment).await {
+                Ok(()) => claimed.push(name),
+                Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
+            }
+        }
+        claimed
+    }
 
-fn all_failed(names: impl IntoIterator<Item = UnitName>, failure: &Failure) -> FileChanges {
-    names
-        .into_iter()
-        .map(|name| (name, Err(failure.clone())))
-        .collect()
+    async fn restart(&self, systemd: &impl Systemd, files: &UnitFiles, results: &mut Results) {
+        for unit in &self.restarts {
+            if !results.continues(unit) {
+                continue;
+            }
+            if let Err(error) = systemd.try_restart(unit).await {
+                results.revoke(unit, systemd_failure("restart", &error));
+                continue;
+            }
+            results.set_outcome(unit, Outcome::Done);
+            if let Err(error) = files.mark_outdated(unit, false) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot remove restart mark");
+            }
+        }
+    }
 }

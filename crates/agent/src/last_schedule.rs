@@ -12,22 +12,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::{MachineId, Requirements, requirements};
+use fleet::MachineId;
+use machine::Version;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use unitfile::{Hash, UnitFile, UnitName};
 
+use crate::blocking::run_blocking;
 use crate::failure::with_causes;
-use crate::file_batch::run_blocking;
 use crate::unit_files::{Directories, FileError, UnitFiles};
 
 /// Shortest time between two writes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The units that are to run on this machine, and the templates that it has, with the hashes of the files
-/// that are in place.
-pub(crate) type AssignedUnits = BTreeMap<UnitName, Option<Hash>>;
+/// The [units to start alone](machine::Machine::units_to_start_alone); none before the schedule is
+/// confirmed.
+pub(crate) type UnitsToSave = Option<BTreeMap<UnitName, Option<Arc<Version>>>>;
 
 /// The content of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,23 +53,18 @@ impl SavedFile {
     }
 }
 
-/// Whether a unit can run on no other machine.
-pub(crate) fn runs_only_here(requirements: &Requirements) -> bool {
-    (requirements.global || requirements.sticky) && !requirements.fence
-}
-
 /// Saves the schedule whenever `assigned` changes. Never returns.
 pub(crate) async fn keep_last_schedule(
     files: &Arc<UnitFiles>,
     machine: MachineId,
-    mut assigned: watch::Receiver<AssignedUnits>,
+    mut assigned: watch::Receiver<UnitsToSave>,
 ) {
     let mut saved = LastSchedule::read(&files.directories, &machine);
     while assigned.changed().await.is_ok() {
-        let units = assigned.borrow_and_update().clone();
+        let units = assigned.borrow_and_update().clone().unwrap_or_default();
         let (files, previous, machine) = (Arc::clone(files), saved.clone(), machine.clone());
         let written = run_blocking(move || {
-            let schedule = previous.updated(&files, &machine, &units);
+            let schedule = previous.updated(&machine, units);
             if schedule != previous {
                 schedule.write(&files.directories)?;
             }
@@ -108,8 +104,8 @@ impl LastSchedule {
         }
     }
 
-    /// Returns the unit files, without damaged ones.
-    pub(crate) fn files(&self) -> BTreeMap<UnitName, UnitFile> {
+    /// Returns the versions of the units, without damaged ones.
+    pub(crate) fn versions(&self) -> Vec<Arc<Version>> {
         let decode = |(name, saved): (&String, &SavedFile)| {
             let decoded = UnitName::parse(name).ok().zip(saved.decode());
             if decoded.is_none() {
@@ -118,41 +114,31 @@ impl LastSchedule {
                     "ignoring a damaged entry of the saved schedule"
                 );
             }
-            decoded
+            decoded.map(|(name, file)| Version::new(&name, file.hash(), Arc::new(file)))
         };
         self.units.iter().filter_map(decode).collect()
     }
 
     /// Returns the schedule with the present units. One whose new file is not in place yet keeps the
     /// previous one.
-    fn updated(&self, files: &UnitFiles, machine: &MachineId, units: &AssignedUnits) -> Self {
-        let mut saved = BTreeMap::new();
-        let mut templates = Vec::new();
-        for (name, hash) in units.iter().filter(|(name, _)| !name.is_template()) {
-            let previous = self.units.get(name.as_str());
-            let Some(file) = read_file(files, name, *hash).or_else(|| previous.cloned()) else {
-                continue;
-            };
-            // most files have no such section, and parsing all of them would be expensive
-            if !file.text.contains(requirements::SECTION) {
-                continue;
-            }
-            let content = file.decode().unwrap_or_default();
-            let requirements = Requirements::from_unit_file(name, &content);
-            if runs_only_here(&requirements) {
-                let references = requirements.templates.into_iter();
-                templates.extend(references.map(|reference| reference.template));
-                saved.insert(name.to_string(), file);
-            }
-        }
-        for template in templates {
-            let hash = units.get(&template).copied().flatten();
-            let file = read_file(files, &template, hash);
-            saved.extend(file.map(|file| (template.to_string(), file)));
-        }
+    fn updated(
+        &self,
+        machine: &MachineId,
+        units: BTreeMap<UnitName, Option<Arc<Version>>>,
+    ) -> Self {
+        let entry = |(name, version): (UnitName, Option<Arc<Version>>)| {
+            let present = version
+                .filter(|it| !it.is_edited())
+                .map(|version| SavedFile {
+                    hash: version.hash.to_string(),
+                    text: version.file.to_string(),
+                });
+            let file = present.or_else(|| self.units.get(name.as_str()).cloned())?;
+            Some((name.to_string(), file))
+        };
         LastSchedule {
             machine: machine.to_string(),
-            units: saved,
+            units: units.into_iter().filter_map(entry).collect(),
         }
     }
 
@@ -192,13 +178,4 @@ fn read_private(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, problem));
     }
     fs::read(path)
-}
-
-/// Reads a unit file if it has this hash.
-fn read_file(files: &UnitFiles, name: &UnitName, hash: Option<Hash>) -> Option<SavedFile> {
-    let text = fs::read_to_string(files.path(name)).ok()?;
-    (Some(Hash::of(&text)) == hash).then(|| SavedFile {
-        hash: Hash::of(&text).to_string(),
-        text,
-    })
 }

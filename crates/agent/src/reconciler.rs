@@ -1,194 +1,138 @@
-//! Compares the machine's schedule with the units that are there, and starts the steps that make
-//! them match.
+//! Follows the machine's schedule, and publishes the states of its units.
 //!
-//! Everything that happens wakes one loop: a new schedule, a changed unit in systemd, the result of
-//! a background task, a renewed lease, or a retry that is due. [`Reconciler::reconcile`] then looks
-//! at the complete state, so that no event is needed to be correct. Slow work runs in background
-//! tasks, which report a [`TaskResult`].
-//!
-//! `status`, `steps`, `results` and `fencing` are the stages of the loop, and share its state. The
-//! other modules get the parts that they need.
-
-mod addresses;
-mod crashes;
-mod endings;
-mod fencing;
-mod finishing_jobs;
-mod handovers;
-mod removals;
-mod results;
-mod status;
-mod steps;
-mod tasks;
-mod triggers;
+//! Everything that happens wakes one loop: a new schedule, a changed unit in systemd, the result of a
+//! background task, a renewed lease, or the time that the latest plan has named. The planner then looks
+//! at the complete state, so that no event is needed to be correct.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::DesiredState;
+use machine::{Basis, Intent, Intents};
 use registry::{Membership, ScheduleWatch};
 use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
+use crate::addresses::{NeededAddress, NeededAddresses};
 use crate::agent::{Agent, AgentError};
-use crate::file_batch::complete_restarts;
-use crate::last_schedule::AssignedUnits;
+use crate::driver::Driver;
+use crate::event_queue::Cause;
+use crate::failure::with_causes;
+use crate::fence::StartedUnit;
+use crate::last_schedule::UnitsToSave;
 use crate::task_result::TaskResult;
-use crate::unit::{ManagedUnit, ManagedUnits};
-use finishing_jobs::FinishingJobs;
-use handovers::Handovers;
-use tasks::Tasks;
 
 /// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
 /// does not keep a processor busy.
 const PAUSE_FACTOR: u32 = 3;
 /// Pauses below the resolution of the timer are skipped.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
-/// A point in time for timers that are not needed.
-const FAR_FUTURE: Duration = Duration::from_secs(3600);
 
-/// The desired and the actual state of this machine's units, and the tasks in progress.
+/// The schedule of this machine, and the driver that follows it.
 pub(crate) struct Reconciler<S> {
     agent: Arc<Agent<S>>,
+    driver: Driver<S>,
     schedule: ScheduleWatch,
     memberships: watch::Receiver<Membership>,
-    units: ManagedUnits,
-    /// Whether a batch of unit files is being changed. There is one at a time.
-    changing_files: bool,
-    handovers: Handovers,
-    finishing_jobs: FinishingJobs,
-    /// The schedule as it is saved for a boot without the cluster.
-    assigned_units: watch::Sender<AssignedUnits>,
+    /// The schedule as the planner takes it.
+    intents: Intents,
+    /// What is saved for a boot without the cluster.
+    units_to_save: watch::Sender<UnitsToSave>,
     /// Orphaned units that were logged.
     orphans: BTreeSet<UnitName>,
     /// Whether the lease had not been renewed in time at the last reconciliation.
     lease_overdue: bool,
-    /// How often systemd has stopped the fenced units because the lease had expired.
-    lease_expiries: u64,
-    /// The latest rollback of etcd that was handled.
+    /// The latest rollback of the store that was handled.
     handled_rollback: Option<Instant>,
-    tasks: Tasks,
-    next_status_check: Instant,
 }
 
 impl<S: Systemd> Reconciler<S> {
-    /// Adopts the units of an earlier agent: reads their files and their status, and publishes
-    /// both. Only completes what that agent has begun.
+    /// Adopts the units of an earlier agent, and publishes their states.
     pub(crate) async fn adopt(
         agent: &Arc<Agent<S>>,
         memberships: watch::Receiver<Membership>,
     ) -> Result<Self, AgentError> {
-        let files = agent.files.scan()?;
-        let names: Vec<UnitName> = files.keys().cloned().collect();
         let machine = memberships.borrow().machine.id.clone();
+        let schedule = agent.registry.watch_schedule(&machine).await;
         let mut reconciler = Reconciler {
             agent: Arc::clone(agent),
-            schedule: agent.registry.watch_schedule(&machine).await,
+            handled_rollback: agent.registry.last_rollback(),
+            driver: Driver::adopt(agent, Some(machine)).await?,
+            schedule,
             memberships,
-            units: files
-                .into_iter()
-                .map(|(name, file)| (name, file.into()))
-                .collect(),
-            changing_files: false,
-            handovers: Handovers::default(),
-            finishing_jobs: FinishingJobs::default(),
-            assigned_units: watch::Sender::default(),
+            intents: Intents::default(),
+            units_to_save: watch::Sender::default(),
             orphans: BTreeSet::new(),
             lease_overdue: false,
-            lease_expiries: 0,
-            handled_rollback: agent.registry.last_rollback(),
-            tasks: Tasks::new(),
-            next_status_check: Instant::now(),
         };
-        tracing::info!(units = names.len(), "adopting units");
-        complete_restarts(agent.systemd(), &agent.files, &names).await;
-        let status = agent.read_status(&names).await;
-        let running = status.iter().filter(|(_, status)| status.is_up());
-        let running: Vec<UnitName> = running.map(|(name, _)| name.clone()).collect();
-        agent.systemd.remember(&running).await;
-        agent
-            .runs
-            .observe(agent.systemd(), &agent.files, &names)
-            .await;
-        endings::read_endings(
-            &mut reconciler.units,
-            agent.systemd(),
-            &agent.files,
-            &status,
-        )
-        .await;
-        reconciler.read_state_times(&status).await;
-        reconciler.observe(status);
+        tracing::info!(
+            units = reconciler.driver.machine.versions().count(),
+            "adopting units"
+        );
+        reconciler.read_schedule();
+        reconciler.publish(Vec::new());
         agent.publisher.end_baseline();
-        reconciler.restart_dependents().await;
         reconciler.recover_fence();
         Ok(reconciler)
     }
 
     /// Returns the channel on which background tasks report their results.
     pub(crate) fn result_sender(&self) -> mpsc::UnboundedSender<TaskResult> {
-        self.tasks.sender()
+        self.driver.result_sender()
     }
 
     /// Returns the schedule as far as it has to be saved.
-    pub(crate) fn assigned_units(&self) -> watch::Receiver<AssignedUnits> {
-        self.assigned_units.subscribe()
+    pub(crate) fn units_to_save(&self) -> watch::Receiver<UnitsToSave> {
+        self.units_to_save.subscribe()
     }
 
-    /// Reconciles after each event that may need it. Never returns.
+    /// Reconciles after each event. Never returns.
     pub(crate) async fn run(&mut self) {
+        self.reconcile();
+        // the first plan has noted the requests that it found
+        if let Err(error) = self.agent.files.begin_marking_start_requests() {
+            tracing::warn!(error = %with_causes(&error), "cannot write launch mark");
+        }
         loop {
+            self.handle_event().await;
             let started = Instant::now();
             self.reconcile();
             let pause = started.elapsed() * PAUSE_FACTOR;
             if pause >= MIN_PAUSE {
                 sleep(pause).await;
             }
-            while !self.handle_event().await {}
         }
     }
 
-    /// Starts all steps that are due.
     fn reconcile(&mut self) {
         self.lease_overdue = self.memberships.borrow().is_overdue();
-        // the actual state
-        self.follow_schedule();
-        self.handle_failed_units();
-        self.complete_unreported_stops();
-        self.handle_lease_expiry();
-        let confirmed = self.is_schedule_confirmed().then_some(&self.schedule);
-        self.handovers
-            .follow(&self.units, confirmed, &self.agent.files);
+        let is_confirmed = self.is_schedule_confirmed();
+        self.intents.basis = if self.lease_overdue || self.is_schedule_outdated() {
+            Basis::Outdated
+        } else if is_confirmed {
+            Basis::Confirmed
+        } else {
+            Basis::Unconfirmed
+        };
+        if is_confirmed {
+            self.agent.registry.follow_epoch(self.schedule.epoch);
+        }
         self.handle_rollback();
-        self.release_unused_claims();
-        // the steps to the desired state
-        self.start_steps();
-        let needed = addresses::needed(&self.units, &self.schedule, &self.agent.files);
-        self.agent.addresses.set_needed(needed);
-        // what has been reached
-        let publisher = &self.agent.publisher;
-        removals::forget_removed_units(&mut self.units, &self.schedule, publisher);
-        let completed = self
-            .is_schedule_confirmed()
-            .then(|| removals::completed(&self.units, &self.schedule));
-        publisher.set_completed_removals(completed.unwrap_or_default());
-        self.update_assigned_units();
+        self.driver.act(&self.intents);
+        self.agent.addresses.set_needed(self.needed_addresses());
+        self.publish(Vec::new());
+        let mut completed = self.schedule.removals.clone();
+        completed.retain(|name, _| is_confirmed && !self.driver.machine.has(name));
+        self.agent.publisher.set_completed_removals(completed);
+        if is_confirmed {
+            self.log_orphans();
+            self.save_schedule();
+        }
     }
 
-    /// Waits for an event and handles it. Returns whether it makes a reconciliation necessary.
-    async fn handle_event(&mut self) -> bool {
-        let change_queue = self.agent.systemd.changes();
-        let next_status_check = self.next_status_check;
-        let changed_units = async {
-            sleep_until(next_status_check).await;
-            change_queue.next().await
-        };
-        let next_retry = self.next_retry();
-        let next_handover_check = self.handovers.next_check();
-        let next_job_check = self.finishing_jobs.next_check();
+    async fn handle_event(&mut self) {
         let (exclusive_for, mut renewals) = {
             let membership = self.memberships.borrow();
             (membership.exclusive_for(), membership.renewals())
@@ -198,90 +142,105 @@ impl<S: Systemd> Reconciler<S> {
             renewed.await.is_ok()
         };
         tokio::select! {
-            () = self.schedule.changed() => true,
-            changed = changed_units => self.check_status(changed).await,
-            result = self.tasks.next_result() => self.handle_results(result),
-            Ok(()) = self.memberships.changed() => {
-                self.recover_fence();
-                true
+            () = self.schedule.changed() => self.read_schedule(),
+            news = self.driver.wait() => {
+                let address_problems = self.driver.observe_news(news).await;
+                // before the next plan, or the events would omit a state that lasts only until then
+                self.publish(address_problems);
             }
-            true = lease_renewed, if self.lease_overdue => true,
-            () = sleep_until(next_retry) => true,
-            () = sleep_until(next_handover_check) => {
-                let machine = self.memberships.borrow().machine.id.clone();
-                self.handovers.check(machine, &self.agent.registry, &mut self.tasks);
-                false
-            }
-            () = sleep_until(next_job_check) => {
-                self.finishing_jobs.check(&self.units, &self.agent.registry, &mut self.tasks);
-                true
-            }
+            Ok(()) = self.memberships.changed() => self.recover_fence(),
+            true = lease_renewed, if self.lease_overdue => {}
         }
     }
 
-    fn next_retry(&self) -> Instant {
-        let retries = self
-            .units
-            .values()
-            .filter_map(|unit| unit.operation.paused_until());
-        let restarts = self
-            .units
-            .values()
-            .filter_map(|unit| unit.restart_backoff.restart_at());
-        let earliest = retries.chain(restarts).min();
-        earliest.unwrap_or_else(|| Instant::now() + FAR_FUTURE)
+    fn read_schedule(&mut self) {
+        let assigned = self.schedule.assignments.iter();
+        let assigned = assigned.map(|(name, assignment)| (name.clone(), assignment.into()));
+        let removed = self.schedule.removals.keys();
+        let removed = removed.map(|name| (name.clone(), Intent::Remove));
+        self.intents.units = assigned.chain(removed).collect();
     }
 
-    /// Adds the units of the schedule, and gives failed operations another chance where the
-    /// assignment has changed or the pause is over.
-    fn follow_schedule(&mut self) {
-        for name in self.schedule.assignments.keys() {
-            if !self.units.contains_key(name) {
-                self.units.insert(name.clone(), ManagedUnit::default());
+    /// Publishes the states that may have changed, and those of `more_units`.
+    fn publish(&mut self, more_units: Vec<UnitName>) {
+        let machine = &mut self.driver.machine;
+        for name in machine.take_changed().into_iter().chain(more_units) {
+            let mut state = machine.report(&name);
+            if let Some(state) = state.as_mut().filter(|state| state.problem.is_empty()) {
+                self.agent.addresses.problems.add_to(&name, state);
             }
-        }
-        let now = Instant::now();
-        let mut reset_units = Vec::new();
-        for (name, unit) in &mut self.units {
-            let assignment = self.schedule.assignments.get(name);
-            let starts_again = assignment.is_some_and(|it| unit.follow_start_request(it));
-            if unit.operation.reset_if_reassigned(assignment) || starts_again {
-                reset_units.push(name.clone());
+            let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_timer(&name)
+            {
+                Cause::Known("the machine's lease was not renewed in time (Fence=)")
+            } else if machine.is_explaining_crash(&name) {
+                Cause::Pending
             } else {
-                unit.operation.end_pause_if_due(now);
-            }
-        }
-        for name in &reset_units {
-            self.publish(name);
-            self.check_dependents_of(name);
-        }
-        if self.is_schedule_confirmed() {
-            removals::cancel_obsolete_stops(&mut self.units, &self.schedule, &self.agent.files);
-            self.agent.registry.follow_epoch(self.schedule.epoch);
-            removals::log_orphans(&self.units, &self.schedule, &mut self.orphans);
+                Cause::InState
+            };
+            self.agent.publisher.set_state(&name, state, cause);
         }
     }
 
-    fn update_assigned_units(&self) {
-        if !self.is_schedule_confirmed() {
-            return;
-        }
-        let assignments = &self.schedule.assignments;
-        let is_needed = |name: &UnitName| {
-            let assignment = assignments.get(name);
-            assignment.is_some_and(|it| it.desired == DesiredState::Launched || name.is_template())
-        };
-        let assigned = || self.units.iter().filter(|(name, _)| is_needed(name));
-        self.assigned_units.send_if_modified(|known| {
-            let is_known =
-                |(name, unit): (&UnitName, &ManagedUnit)| known.get(name) == Some(&unit.file);
-            if assigned().count() == known.len() && assigned().all(is_known) {
-                return false;
+    fn needed_addresses(&self) -> NeededAddresses {
+        let mut needed = NeededAddresses::new();
+        for user in self.driver.machine.address_users() {
+            let (unit, requirements) = (&user.spec.names.record, &user.spec.requirements);
+            for address in &requirements.addresses {
+                needed.entry(address.ip()).or_insert_with(|| NeededAddress {
+                    address: address.clone(),
+                    unit: unit.clone(),
+                    assignment: self.schedule.assignments.get(unit).cloned(),
+                    start_first: requirements.start_first,
+                    is_before_handover: user.is_before_handover,
+                });
             }
-            *known = assigned()
-                .map(|(name, unit)| (name.clone(), unit.file))
-                .collect();
-            true
+        }
+        needed
+    }
+
+    /// Checks in the background which of the running fenced units belong to this machine.
+    fn recover_fence(&mut self) {
+        let machine = &self.driver.machine;
+        let started_units = machine
+            .versions()
+            .filter(|(_, version)| version.spec.requirements.fence)
+            .filter(|(name, _)| machine.is_launched(name) || machine.may_be_up(name))
+            .map(|(name, version)| StartedUnit {
+                version: Arc::clone(version),
+                is_up: machine.may_be_up(name),
+                assignment: self.schedule.assignments.get(name).cloned(),
+            });
+        let fence = Arc::clone(&self.agent.fence);
+        let task = fence.recover(started_units.collect(), self.result_sender());
+        self.driver.spawn(task);
+    }
+
+    /// After a rollback of the store, other machines may have claims on units that run here, and the
+    /// published states are old.
+    fn handle_rollback(&mut self) {
+        let last_rollback = self.agent.registry.last_rollback();
+        if self.handled_rollback != last_rollback {
+            self.handled_rollback = last_rollback;
+            self.recover_fence();
+            self.agent.publisher.reset();
+        }
+    }
+
+    /// Logs each orphan once.
+    fn log_orphans(&mut self) {
+        let orphans: BTreeSet<UnitName> = self.driver.machine.orphans().cloned().collect();
+        for unit in orphans.difference(&self.orphans) {
+            tracing::warn!(%unit, "unit is missing in the schedule; it keeps running");
+        }
+        self.orphans = orphans;
+    }
+
+    fn save_schedule(&self) {
+        let units = self.driver.machine.units_to_start_alone();
+        self.units_to_save.send_if_modified(|known| {
+            let is_new = known.as_ref() != Some(&units);
+            *known = Some(units);
+            is_new
         });
     }
 
@@ -295,7 +254,7 @@ impl<S: Systemd> Reconciler<S> {
         !self.is_schedule_outdated() && self.schedule.generation == Some(generation)
     }
 
-    /// Whether the schedule belongs to an earlier epoch: etcd was rolled back since.
+    /// Whether the schedule belongs to an earlier epoch: the store was rolled back since.
     fn is_schedule_outdated(&self) -> bool {
         self.schedule.epoch < self.agent.registry.epoch()
     }

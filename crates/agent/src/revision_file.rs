@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use registry::{Membership, Registry};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
+use crate::blocking::wait_for_disk;
 use crate::failure::with_causes;
 use crate::unit_files::{Directories, FileError};
 
@@ -87,14 +87,5 @@ impl RevisionFile {
         })?;
         *saved = Some(progress);
         Ok(())
-    }
-}
-
-/// Runs I/O that takes seconds on a busy disk. Another thread takes over the runtime's timers and
-/// sockets meanwhile, on which the machine's lease depends.
-fn wait_for_disk<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::CurrentThread => work(),
-        _ => tokio::task::block_in_place(work),
     }
 }

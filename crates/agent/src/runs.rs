@@ -11,7 +11,7 @@ mod writer;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) use observer::RunObserver;
-pub(crate) use resume::{Resumed, resume};
+pub(crate) use resume::resume;
 pub(crate) use writer::RunWriter;
 
 fn unix_millis(time: SystemTime) -> u64 {

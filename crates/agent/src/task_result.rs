@@ -1,41 +1,25 @@
-//! What background tasks report to the reconciler.
+//! What background tasks report to the driver.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use fleet::handover::HandoverState;
-use systemd::{JobResult, Status};
+use machine::{Observation, UnitEvent};
 use tokio::sync::oneshot;
 use unitfile::UnitName;
-
-use crate::failure::Failure;
-use crate::file_batch::PreparedBatch;
 
 /// The result of a background task.
 #[derive(Debug)]
 pub(crate) enum TaskResult {
-    /// A unit is down, or could not be stopped.
-    Stopped(UnitName, Result<Status, Failure>),
-    /// The files of a batch were changed.
-    FilesPrepared {
-        batch: PreparedBatch,
-        /// The units to start next.
-        starts: BTreeSet<UnitName>,
-    },
-    /// systemd has accepted or refused a start job.
-    StartQueued(UnitName, Result<(), Failure>),
-    /// A start job has ended.
-    StartEnded(UnitName, JobResult),
-    /// The reason of a unit's first crash after its start.
-    CrashExplained(UnitName, String),
-    /// The progress of units that run here until another machine has started them.
-    HandoversChecked(BTreeMap<UnitName, HandoverState>),
-    /// An operator has stopped these running jobs, which were to leave this machine.
-    JobsStopped(Vec<UnitName>),
-    /// Claims and lease timer were checked. These fenced units run here, but this machine cannot
-    /// claim them.
-    FenceChecked(Vec<UnitName>),
+    /// These observations belong together: no plan is made between them. Without any, the driver only
+    /// looks at claims and lease again.
+    Observed(Vec<Observation>),
     /// The addresses of a unit were added, or cannot be added for another reason than before.
     AddressesChecked(UnitName),
-    /// Not a result: a question whether the reconciler still works.
+    /// Not a result: a question whether the driver still works.
     Probe(oneshot::Sender<()>),
+}
+
+impl TaskResult {
+    /// The events of some units.
+    pub(crate) fn of_units(events: impl IntoIterator<Item = (UnitName, UnitEvent)>) -> TaskResult {
+        let observation = |(name, event)| Observation::Unit(name, event);
+        TaskResult::Observed(events.into_iter().map(observation).collect())
+    }
 }

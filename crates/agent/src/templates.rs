@@ -4,10 +4,11 @@
 //! Only their files matter: systemd reports nothing about a template itself, and cannot start it.
 
 use fleet::ActiveState;
+use machine::Failure;
 use systemd::{Status, Systemd, SystemdError};
 use unitfile::UnitName;
 
-use crate::failure::Failure;
+use crate::failure::systemd_failure;
 use crate::unit_files::UnitFiles;
 
 /// The status of a template: loaded, and never active.
@@ -39,24 +40,24 @@ pub(crate) async fn remove_template(
     systemd: &impl Systemd,
     files: &UnitFiles,
     template: &UnitName,
+    is_referenced: bool,
 ) -> Result<(), Failure> {
     let instances = systemd
         .instances(template)
         .await
-        .map_err(|error| Failure::of_systemd("remove", &error))?;
+        .map_err(|error| systemd_failure("remove", &error))?;
     tracing::info!(%template, "removing template");
     files.remove(template)?;
-    let is_used = !instances.is_empty() && files.refer_to(template);
     for (instance, status) in instances {
         if files.is_managed(&instance) {
             continue;
         }
         let changed = match status.active_state() {
-            ActiveState::Active if !is_used => systemd.stop(&instance).await.map(drop),
+            ActiveState::Active if !is_referenced => systemd.stop(&instance).await.map(drop),
             ActiveState::Failed => systemd.reset_failed(&instance).await,
             _ => Ok(()),
         };
-        changed.map_err(|error| Failure::of_systemd("stop", &error))?;
+        changed.map_err(|error| systemd_failure("stop", &error))?;
     }
     Ok(())
 }

@@ -12,7 +12,6 @@ mod fence;
 mod history;
 mod launch_marks;
 mod records;
-mod requirements;
 #[cfg(test)]
 mod tests;
 
@@ -21,13 +20,12 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::Arc;
 
-use fleet::{Ending, Requirements};
+use fleet::spec::UnitNames;
+use machine::{FileState, Found, Phase, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::lifecycle::Phase;
-pub(crate) use addresses::UnitAddresses;
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
@@ -85,19 +83,6 @@ pub(crate) struct UnitFiles {
     /// The drop-ins of fenced units. They survive a reboot if the unit files do.
     fence_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
-    /// The units with `Address=`.
-    addresses: Mutex<BTreeMap<UnitName, UnitAddresses>>,
-}
-
-/// A unit file that fleetd has written, as a new agent finds it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ManagedFile {
-    /// The hash of the file; none if the file is missing or incomplete.
-    pub(crate) hash: Option<Hash>,
-    /// How far an earlier agent has taken the unit since the machine booted.
-    pub(crate) phase: Phase,
-    /// How the run of the unit ended, if it is down and an earlier agent has noted it.
-    pub(crate) ending: Option<Ending>,
 }
 
 /// The name under which a file is written before it is renamed. systemd ignores it.
@@ -130,7 +115,6 @@ impl UnitFiles {
         let mut files = UnitFiles {
             fence_drop_ins,
             history: UnitHistory::default(),
-            addresses: Mutex::default(),
             directories,
         };
         files.restore_records()?;
@@ -141,7 +125,7 @@ impl UnitFiles {
     }
 
     /// Returns all units with a record. Ignores malformed records with a warning.
-    pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, ManagedFile>, FileError> {
+    pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, Found>, FileError> {
         let directory = &self.directories.records;
         let units = records::names_in(directory)?;
         Ok(units
@@ -155,46 +139,30 @@ impl UnitFiles {
 
     /// Reads the unit files that were not edited after fleetd had written them, without templates.
     pub(crate) fn read_all(&self) -> Vec<UnitFile> {
-        let managed = self.scan().unwrap_or_default().into_iter();
-        let units = managed.filter(|(name, _)| !name.is_template());
-        let unedited = units.filter_map(|(name, managed)| {
-            let text = fs::read_to_string(self.path(&name)).ok()?;
-            let file = UnitFile::from_canonical(&text).ok()?;
-            (Some(file.hash()) == managed.hash).then_some(file)
+        let names = records::names_in(&self.directories.records).unwrap_or_default();
+        let units = names.iter().filter(|name| !name.is_template());
+        let unedited = units.filter_map(|name| {
+            let file = UnitFile::from_canonical(&fs::read_to_string(self.path(name)).ok()?).ok()?;
+            (Some(file.hash()) == records::read_hash(&self.record_path(name))).then_some(file)
         });
         unedited.collect()
     }
 
-    /// Whether a unit that fleetd manages refers to a template.
-    pub(crate) fn refer_to(&self, template: &UnitName) -> bool {
-        let managed = self.scan().unwrap_or_default();
-        let mut units = managed.keys().filter(|name| !name.is_template());
-        units.any(|name| {
-            let text = fs::read_to_string(self.path(name)).unwrap_or_default();
-            let file = UnitFile::from_canonical(&text).unwrap_or_default();
-            let references = Requirements::from_unit_file(name, &file).templates;
-            references.iter().any(|it| it.template == *template)
-        })
-    }
-
     /// Returns the path of a unit's file.
     pub(crate) fn path(&self, name: &UnitName) -> PathBuf {
-        self.directories.units.join(name.as_str())
-    }
-
-    /// Whether a unit's file has an `[Install]` section.
-    pub(crate) fn has_install_section(&self, name: &UnitName) -> bool {
-        let text = fs::read(self.path(name)).unwrap_or_default();
-        UnitFile::parse(&text).is_ok_and(|file| file.has_section("Install"))
+        self.directories
+            .units
+            .join(UnitNames::of(name).file.as_str())
     }
 
     /// Writes a unit's file. Fails if there is one that fleetd has not written. Returns whether
     /// systemd must reload its files, because it may not notice the change.
     ///
     /// The file of a fenced unit never exists without the drop-in that prevents its start.
-    pub(crate) fn write(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
+    pub(crate) fn write(&self, version: &Version) -> Result<bool, FileError> {
+        let Version { hash, file, spec } = version;
+        let (name, hash) = (&spec.names.record, *hash);
         let path = self.path(name);
-        let (text, hash) = (file.to_string(), file.hash());
         let is_new = !self.is_managed(name);
         if is_new {
             if path.symlink_metadata().is_ok() {
@@ -203,11 +171,10 @@ impl UnitFiles {
             self.write_record(name, hash)?;
             self.history.begin(name);
         }
-        let requirements = Requirements::from_unit_file(name, file);
-        let is_fenced = requirements.fence;
+        let is_fenced = spec.requirements.fence;
         let mut must_reload = is_fenced && self.write_fence(name, file)?;
-        must_reload |= self.write_addresses(name, &requirements)?;
-        replace_file(&path, &text)?;
+        must_reload |= self.write_addresses(name, &spec.requirements)?;
+        replace_file(&path, &file.to_string())?;
         if !is_fenced {
             self.remove_fence(name)?;
         }
@@ -227,40 +194,55 @@ impl UnitFiles {
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
         self.remove_credentials(name)?;
-        self.remove_launch_mark(name)?;
-        self.remove_outdated_mark(name)?;
+        self.remove_marks(name)?;
         self.remove_record(name)?;
         self.history.end(name);
         Ok(())
     }
 
-    fn find(&self, name: &UnitName) -> Option<ManagedFile> {
+    fn find(&self, name: &UnitName) -> Option<Found> {
         let path = self.record_path(name);
         let Some(hash) = records::read_hash(&path) else {
             tracing::warn!(path = %path.display(), "ignoring malformed record of a unit file");
             return None;
         };
         let phase = self.marked_phase(name);
-        Some(ManagedFile {
-            hash: self.check_file(name, hash, phase),
+        Some(Found {
+            file: self.check_file(name, hash, phase),
             phase,
             ending: self.marked_ending(name),
+            is_outdated: self.is_outdated(name),
+            start_request: self.marked_start_request(name),
         })
     }
 
-    /// Returns the recorded hash if it applies to the file that is there.
+    /// Compares the file that is there with the hash of the one that fleetd has written.
     ///
     /// An edited file of a started unit counts as unchanged, because replacing it would stop the
-    /// unit. Otherwise an edited file counts as missing and is written again.
-    fn check_file(&self, name: &UnitName, recorded: Hash, phase: Phase) -> Option<Hash> {
+    /// unit. Otherwise an edited file is written again.
+    fn check_file(&self, name: &UnitName, hash: Hash, phase: Phase) -> FileState {
         let path = self.path(name);
-        let text = fs::read_to_string(&path).ok()?;
-        if Hash::of(&text) == recorded {
-            let is_complete = phase.is_launched() || !self.lacks_credentials(name, &text);
-            return is_complete.then_some(recorded);
+        let text = fs::read_to_string(&path).ok();
+        let file = text.as_deref().and_then(|text| {
+            let edited = |_| UnitFile::parse(text.as_bytes());
+            UnitFile::from_canonical(text).or_else(edited).ok()
+        });
+        let version = Version::new(name, hash, Arc::new(file.unwrap_or_default()));
+        let is_complete = match text {
+            None => false,
+            Some(text) if Hash::of(&text) == hash => {
+                phase.is_launched() || !self.lacks_credentials(&version.spec)
+            }
+            Some(_) => {
+                tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");
+                phase.is_launched()
+            }
+        };
+        if is_complete {
+            FileState::Present(version)
+        } else {
+            FileState::Uncertain(version)
         }
-        tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");
-        phase.is_launched().then_some(recorded)
     }
 
     /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use fleet::run::{Run, RunLog, activated_unit};
+use fleet::run::{Run, RunLog};
 use fleet::{Cluster, MachineId, Unit};
 use unitfile::{UnitName, UnitType};
 
@@ -54,7 +54,10 @@ pub(crate) async fn histories(
 fn selected_jobs(cluster: &Cluster, selection: &Selection) -> BTreeSet<UnitName> {
     let job = |unit: &Unit| {
         let job = match unit.name.unit_type() {
-            UnitType::Timer => activated_unit(&unit.name, &cluster.files.get(&unit.hash)?.file)?,
+            UnitType::Timer => {
+                let kind = fleet::Kind::of(&unit.name, &cluster.files.get(&unit.hash)?.file);
+                kind.activated_unit()?.clone()
+            }
             _ if unit.requirements.as_ref()?.is_job => unit.name.clone(),
             _ => return None,
         };

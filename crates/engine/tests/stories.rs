@@ -500,6 +500,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         since: 0,
         ending: None,
         restarts: 0,
+        wait: String::new(),
     }
 }
 

@@ -10,6 +10,10 @@ use unitfile::UnitName;
 
 use crate::{DesiredState, UnitState};
 
+/// The [`crash`](UnitState::crash) of a service that has ended without an error, and that systemd
+/// restarts. It has not crashed, but a rollout must notice it all the same.
+pub const CLEAN_EXIT: &str = "exited without an error, and is restarted because of Restart=";
+
 /// What a unit is doing on a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Activity {
@@ -91,6 +95,31 @@ impl ActiveState {
     /// Whether the unit is active, is starting or stopping, or is about to be restarted.
     pub fn is_up(self) -> bool {
         !matches!(self, ActiveState::Inactive | ActiveState::Failed)
+    }
+}
+
+/// The state of a unit in systemd, as `systemctl list-units` shows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Status {
+    /// `LoadState`, such as `loaded` or `not-found`.
+    pub load: String,
+    /// `ActiveState`, such as `active` or `failed`.
+    pub active: String,
+    /// `SubState`, such as `running`.
+    pub sub: String,
+    /// Whether a start or restart job is queued or running.
+    pub starting: bool,
+}
+
+impl Status {
+    /// Whether the unit is active, is starting or stopping, or has a queued start job.
+    pub fn is_up(&self) -> bool {
+        self.starting || self.active_state().is_up()
+    }
+
+    /// Returns the ActiveState, reduced to the differences that matter.
+    pub fn active_state(&self) -> ActiveState {
+        ActiveState::parse(&self.active, &self.sub)
     }
 }
 

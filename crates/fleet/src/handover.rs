@@ -84,6 +84,7 @@ mod tests {
             since: 0,
             ending: None,
             restarts: 0,
+            wait: String::new(),
         }
     }
 

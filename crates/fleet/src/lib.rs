@@ -5,6 +5,7 @@
 //! | [`cluster`] | a snapshot of all records, kept up to date with [`RecordChange`]s |
 //! | [`activity`] | what a unit is doing on a machine, and why it is not running |
 //! | [`unit`], [`machine`] | units and machines, as their records describe them |
+//! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
@@ -35,6 +36,7 @@ pub mod event;
 pub mod fence;
 pub mod glob;
 pub mod handover;
+mod kind;
 pub mod limits;
 pub mod machine;
 mod pending_reason;
@@ -46,6 +48,7 @@ pub mod requirements;
 pub mod resources;
 pub mod rollout;
 pub mod run;
+pub mod spec;
 pub mod text;
 mod time_span;
 pub mod unit;
@@ -54,12 +57,13 @@ pub mod v1;
 pub mod v2;
 mod versions;
 
-pub use activity::{ActiveState, Activity, Ending};
+pub use activity::{ActiveState, Activity, Ending, Status};
 pub use change::{Change, EvictionReason};
 pub use change_set::{ChangeSet, ChangedItem};
 pub use claim_expiry::ClaimExpiry;
 pub use cluster::Cluster;
 pub use event::{Event, EventKind};
+pub use kind::Kind;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};
 pub use pending_reason::{is_skipped, pending_reason};
 pub use protocol::Protocols;
@@ -69,6 +73,7 @@ pub use remedy::closest_machine;
 pub use requirements::Requirements;
 pub use resources::Resources;
 pub use rollout::Rollout;
+pub use spec::UnitSpec;
 pub use time_span::{format_time_span, parse_time_span};
 pub use unit::{Assignment, DesiredState, FailedAttempt, Reschedule, Unit, UnitRecord, UnitState};
 pub use unknown_fields::UnknownFields;

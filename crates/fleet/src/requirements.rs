@@ -6,7 +6,6 @@
 
 mod expression;
 mod instances;
-mod job_wait;
 mod option_names;
 mod parse;
 mod port;
@@ -25,7 +24,6 @@ use crate::address::UnitAddress;
 
 pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
-pub use job_wait::{DEFAULT_JOB_WAIT, JobWait};
 pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE};
 pub use port::Port;
 pub use references::TemplateReference;
@@ -84,7 +82,9 @@ pub struct Requirements {
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is active on
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
-    /// Whether the unit is a job, which ends by itself (`Type=oneshot`).
+    /// `WaitForJobSec=`: how many seconds a running job may continue before it is replaced or moved.
+    pub job_wait: Option<u64>,
+    /// Whether the unit is a [job](crate::Kind::Job).
     pub is_job: bool,
     /// The templates that systemd instantiates for the unit. The machine must have their files.
     pub templates: Vec<TemplateReference>,

@@ -5,9 +5,6 @@
 //! All times are in milliseconds since the Unix epoch, by the clock of the machine.
 
 use serde::{Deserialize, Serialize};
-use unitfile::{UnitFile, UnitName, UnitType, expand_specifiers};
-
-use crate::Requirements;
 
 /// How many runs of a unit a machine keeps.
 pub const MAX_RUNS: usize = 10;
@@ -101,7 +98,7 @@ pub struct RunLog {
     /// When the last successful run ended. It may be older than all `runs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_success: Option<u64>,
-    /// The latest start of a job that [runs once](runs_once).
+    /// The latest start of a job that [runs once](crate::UnitSpec::runs_once).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub launch: Option<Launch>,
     /// When a timer with `Persistent=yes` last elapsed, or else when it was first started.
@@ -180,44 +177,6 @@ impl RunLog {
 
     fn run_mut(&mut self, started: u64) -> Option<&mut Run> {
         self.runs.iter_mut().find(|run| run.started == started)
-    }
-}
-
-/// Whether one successful run of a launched unit counts for the whole cluster.
-///
-/// A job that stays active (`RemainAfterExit=`) or belongs to its machine prepares that machine. It
-/// runs again after a move or a reboot.
-pub fn runs_once(file: &UnitFile, requirements: &Requirements) -> bool {
-    let belongs_to_machine =
-        requirements.global || requirements.sticky || requirements.machine_id.is_some();
-    requirements.is_job && !belongs_to_machine && !is_enabled(file, "Service", "RemainAfterExit")
-}
-
-/// Whether a timer takes its stamp along to other machines. A global timer has one on each.
-pub fn has_shared_stamp(file: &UnitFile, requirements: &Requirements) -> bool {
-    !requirements.global && is_enabled(file, "Timer", "Persistent")
-}
-
-/// Reads a boolean as systemd does.
-pub(crate) fn is_enabled(file: &UnitFile, section: &str, option: &str) -> bool {
-    let value = file.values(section, option).last().unwrap_or_default();
-    ["1", "yes", "y", "true", "t", "on"].contains(&value.to_lowercase().as_str())
-}
-
-/// The unit that a timer, socket or path unit starts. `None` for other units.
-pub fn activated_unit(name: &UnitName, file: &UnitFile) -> Option<UnitName> {
-    if name.is_template() {
-        return None;
-    }
-    let (section, option) = match name.unit_type() {
-        UnitType::Timer => ("Timer", "Unit"),
-        UnitType::Path => ("Path", "Unit"),
-        UnitType::Socket => ("Socket", "Service"),
-        _ => return None,
-    };
-    match file.values(section, option).last() {
-        Some(value) if !value.is_empty() => UnitName::parse(&expand_specifiers(value, name)).ok(),
-        _ => UnitName::parse(&format!("{}.service", name.stem())).ok(),
     }
 }
 

@@ -130,6 +130,10 @@ impl Systemd for DbusSystemd {
         self.explain(name, Subject::FailedRun(started_at)).await
     }
 
+    async fn has_only_exited_cleanly(&self, name: &UnitName, started_at: SystemTime) -> bool {
+        journal::has_only_exited_cleanly(self.bus(), name, started_at).await
+    }
+
     async fn latest_runs(
         &self,
         names: &[UnitName],

@@ -19,7 +19,7 @@ use unitfile::UnitName;
 
 use crate::Bus;
 pub(crate) use last_line::last_line;
-pub(crate) use logged_run::logged_run;
+pub(crate) use logged_run::{has_only_exited_cleanly, logged_run};
 
 /// Timeout of journalctl. Without its output the explanation is omitted.
 const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(4);

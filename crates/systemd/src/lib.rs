@@ -36,8 +36,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use fleet::Ending;
 use fleet::run::Run;
-use fleet::{ActiveState, Ending};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -68,6 +68,7 @@ pub use control_groups::ResourceUsage;
 pub use dbus::DbusSystemd;
 pub use error::SystemdError;
 pub use fake::{EndedInvocation, FakeSystemd, Invocation};
+pub use fleet::Status;
 pub use job::{Job, JobResult};
 pub use lease_timer::{LEASE_END_SERVICE, LEASE_TARGET};
 pub use own_job::OwnJob;
@@ -127,6 +128,16 @@ pub trait Systemd: Send + Sync + 'static {
         _started_at: SystemTime,
     ) -> impl Future<Output = Option<String>> + Send {
         std::future::ready(None)
+    }
+
+    /// Whether the journal says that runs of a service have ended since `started_at`, and that none of
+    /// them has failed.
+    fn has_only_exited_cleanly(
+        &self,
+        _name: &UnitName,
+        _started_at: SystemTime,
+    ) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
     }
 
     /// Returns the latest run of each service in `names`, without its last line. Services that have
@@ -222,28 +233,3 @@ fn instance_pattern(template: &UnitName) -> String {
 pub trait Reply<T>: Future<Output = Result<T, SystemdError>> + Send {}
 
 impl<T, F: Future<Output = Result<T, SystemdError>> + Send> Reply<T> for F {}
-
-/// The state of a unit in systemd, as `systemctl list-units` shows it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Status {
-    /// `LoadState`, such as `loaded` or `not-found`.
-    pub load: String,
-    /// `ActiveState`, such as `active` or `failed`.
-    pub active: String,
-    /// `SubState`, such as `running`.
-    pub sub: String,
-    /// Whether a start or restart job is queued or running.
-    pub starting: bool,
-}
-
-impl Status {
-    /// Whether the unit is active, is starting or stopping, or has a queued start job.
-    pub fn is_up(&self) -> bool {
-        self.starting || self.active_state().is_up()
-    }
-
-    /// Returns the ActiveState, reduced to the differences that matter.
-    pub fn active_state(&self) -> ActiveState {
-        ActiveState::parse(&self.active, &self.sub)
-    }
-}

@@ -138,6 +138,13 @@ impl UnitFile {
             .map(|option| option.value.as_str())
     }
 
+    /// Whether the last value of an option is true, as systemd reads booleans.
+    pub fn is_enabled(&self, section: &str, name: &str) -> bool {
+        let value = self.values(section, name).last().unwrap_or_default().trim();
+        let mut spellings = ["1", "yes", "y", "true", "t", "on"].into_iter();
+        spellings.any(|yes| value.eq_ignore_ascii_case(yes))
+    }
+
     /// The file without an option.
     #[must_use]
     pub fn without(&self, section: &str, name: &str) -> UnitFile {

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fleet::{DesiredState, UnitState};
+use machine::Failure;
 use tokio::sync::mpsc::UnboundedSender;
 use unitfile::UnitName;
 
 use super::NeededAddress;
-use crate::failure::{Failure, FailureKind};
 use crate::task_result::TaskResult;
 
 /// The problem of each address that has one.
@@ -46,9 +46,9 @@ impl Problems {
         let (unit, ip) = (&needed.unit, needed.address.ip());
         let problem = Problem {
             unit: unit.clone(),
-            text: failure.problem,
             // with start-first, the previous machine keeps the address while the unit is starting
-            delays_start: failure.kind == FailureKind::Waiting && !needed.start_first,
+            delays_start: failure.wait().is_some() && !needed.start_first,
+            text: failure.problem,
         };
         let previous = self.lock().insert(ip, problem.clone());
         if previous.as_ref() != Some(&problem) {

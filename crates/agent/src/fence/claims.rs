@@ -4,38 +4,34 @@ use std::time::Duration;
 
 use fleet::Assignment;
 use fleet::fence::{max_stop_time, stopped_after};
+use machine::{Failure, Version, Wait};
 use registry::ClaimOutcome;
 use systemd::Systemd;
 use unitfile::{UnitFile, UnitName};
 
 use super::Fence;
-use crate::failure::{Failure, with_causes};
+use crate::failure::with_causes;
 use crate::fence::{claim_backoff, unaware_of_rollback};
 
 impl<S: Systemd> Fence<S> {
-    /// Claims a unit that is about to start, and binds it to the lease. Returns false for a unit
-    /// that is not fenced.
+    /// Claims a fenced unit that is about to start, and binds it to the lease.
     pub(crate) async fn claim_before_start(
         &self,
-        name: &UnitName,
+        version: &Version,
         assignment: &Assignment,
-    ) -> Result<bool, Failure> {
-        let Some(file) = self.files.fenced_file(name) else {
-            return Ok(false);
-        };
+    ) -> Result<(), Failure> {
+        let (name, file) = (&version.spec.names.record, &*version.file);
         let _change = self.change.lock().await;
         let was_claimed = self.files.has_token(name);
-        let token = self.claim(name, &file, Some(assignment), false).await?;
-        if !was_claimed && self.may_run_elsewhere_after_rollback(name, &file) {
-            return Err(Failure::waiting(
-                "etcd was restored to an earlier state, and another machine may still be running the unit (Fence=)",
-            ));
+        let token = self.claim(name, file, Some(assignment), false).await?;
+        if !was_claimed && self.may_run_elsewhere_after_rollback(name, file) {
+            return Err(Wait::ClaimAfterRollback.into());
         }
         self.arm_lease_timer().await?;
-        if self.files.write_token(name, &file, token)? {
+        if self.files.write_token(name, file, token)? {
             self.files_changed();
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Claims a unit and returns its fencing token. `renew` replaces a malformed claim.
@@ -57,16 +53,11 @@ impl<S: Systemd> Fence<S> {
                 self.lock().claimed.insert(name.clone());
                 Ok(token)
             }
-            Ok(ClaimOutcome::HeldBy(machine)) => Err(Failure::waiting(format!(
-                "machine {} may still be running it (Fence=)",
-                machine.short()
-            ))),
+            Ok(ClaimOutcome::HeldBy(machine)) => Err(Wait::Claim(machine).into()),
             Ok(ClaimOutcome::Malformed(key)) => Err(Failure::transient(format!(
                 "malformed claim {key}; delete it once the unit runs nowhere (Fence=)"
             ))),
-            Ok(ClaimOutcome::NotAssigned) => {
-                Err(Failure::waiting("it is being moved to another machine"))
-            }
+            Ok(ClaimOutcome::NotAssigned) => Err(Wait::Reassigned.into()),
             Err(error) => Err(Failure::transient(with_causes(&error))),
         }
     }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use machine::Failure;
 use registry::Membership;
 use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 use super::Fence;
-use crate::failure::Failure;
+use crate::failure::systemd_failure;
 use crate::task_result::TaskResult;
 use crate::unit_files::FileError;
 
@@ -72,7 +73,7 @@ impl<S: Systemd> Fence<S> {
         self.arm_lease_timer().await?;
         if self.lock().lease_expired {
             // wakes the reconciler, which may have ended
-            let _ = results.send(TaskResult::FenceChecked(Vec::new()));
+            let _ = results.send(TaskResult::Observed(Vec::new()));
         }
         Ok(())
     }
@@ -100,7 +101,7 @@ impl<S: Systemd> Fence<S> {
             .systemd
             .arm_lease_timer(lease_end)
             .await
-            .map_err(|error| Failure::of_systemd("fence", &error))?;
+            .map_err(|error| systemd_failure("fence", &error))?;
         let mut state = self.lock();
         state.armed_until = Some(lease_end);
         state.lease_expired |= has_elapsed;

@@ -5,19 +5,20 @@ use std::sync::Arc;
 
 use fleet::Assignment;
 use fleet::address::address_of_service;
+use machine::{Failure, FailureKind, UnitEvent, Version};
 use systemd::Systemd;
 use tokio::sync::mpsc;
 use unitfile::UnitName;
 
 use super::Fence;
-use crate::failure::{Failure, FailureKind, with_causes};
+use crate::failure::with_causes;
 use crate::fence::claim_backoff;
 use crate::task_result::TaskResult;
 
 /// A fenced unit that fleetd has started on this machine.
 #[derive(Debug)]
 pub(crate) struct StartedUnit {
-    pub(crate) name: UnitName,
+    pub(crate) version: Arc<Version>,
     pub(crate) is_up: bool,
     pub(crate) assignment: Option<Assignment>,
 }
@@ -34,7 +35,8 @@ impl<S: Systemd> Fence<S> {
         loop {
             match self.find_unclaimable(&started_units).await {
                 Ok(unclaimable) => {
-                    return drop(results.send(TaskResult::FenceChecked(unclaimable)));
+                    let lost = unclaimable.into_iter().map(|it| (it, UnitEvent::ClaimLost));
+                    return drop(results.send(TaskResult::of_units(lost)));
                 }
                 Err(failure) => {
                     let problem = failure.problem;
@@ -71,7 +73,7 @@ impl<S: Systemd> Fence<S> {
         self.arm_lease_timer().await?;
         for unit in started_units.iter().filter(|unit| unit.is_up) {
             if !self.keep_claim(unit).await? {
-                unclaimable.push(unit.name.clone());
+                unclaimable.push(unit.version.spec.names.record.clone());
             }
         }
         Ok(unclaimable)
@@ -80,24 +82,22 @@ impl<S: Systemd> Fence<S> {
     /// Makes sure that this machine has a claim on a running unit. Returns false if it cannot have
     /// one.
     async fn keep_claim(&self, unit: &StartedUnit) -> Result<bool, Failure> {
-        let StartedUnit {
-            name, assignment, ..
-        } = unit;
+        let (name, file) = (&unit.version.spec.names.record, &*unit.version.file);
         if self.lock().claimed.contains(name) {
             return Ok(true);
         }
-        let Some(file) = self.files.fenced_file(name) else {
-            return Ok(false);
-        };
         // a machine with a token has had the claim, and may replace a malformed one
         let renew = self.files.has_token(name);
-        match self.claim(name, &file, assignment.as_ref(), renew).await {
+        match self
+            .claim(name, file, unit.assignment.as_ref(), renew)
+            .await
+        {
             Ok(token) => {
-                self.files.write_token(name, &file, token)?;
+                self.files.write_token(name, file, token)?;
                 Ok(true)
             }
             Err(failure) => match failure.kind {
-                FailureKind::Waiting | FailureKind::Permanent => Ok(false),
+                FailureKind::Waiting(_) | FailureKind::Permanent => Ok(false),
                 _ => Err(failure),
             },
         }

@@ -12,42 +12,24 @@ use std::sync::atomic::Ordering::Relaxed;
 use systemd::{Systemd, SystemdError};
 use unitfile::UnitName;
 
-use super::{FileChanges, all_failed};
 use crate::counters::Counters;
-use crate::failure::Failure;
-use crate::fence::Fence;
 use crate::templates::resolve_templates;
 
-/// Reloads systemd if `must_reload` is true or the changes need it. If that fails, all changes have
-/// failed.
-pub(super) async fn reload_if_needed<S: Systemd>(
-    systemd: &S,
-    fence: &Fence<S>,
+/// Reloads systemd if `must_reload` is true or the changes need it. Returns whether it did.
+pub(super) async fn reload_if_needed(
+    systemd: &impl Systemd,
     counters: &Counters,
-    changes: &mut FileChanges,
+    changed: &[UnitName],
     new_links: &[PathBuf],
     must_reload: bool,
-) -> Result<(), Failure> {
-    let changed: Vec<UnitName> = changes
-        .iter()
-        .filter(|(_, change)| change.is_ok())
-        .map(|(name, _)| name.clone())
-        .collect();
-    let reloaded = async {
-        let loaded = resolve_templates(systemd, changed.clone()).await?;
-        if must_reload || needs_reload(systemd, &loaded, new_links).await? {
-            tracing::info!("reloading systemd");
-            counters.reloads.fetch_add(1, Relaxed);
-            systemd.reload().await?;
-            fence.reloaded();
-        }
-        Ok(())
-    };
-    reloaded.await.map_err(|error| {
-        let failure = Failure::of_systemd("reload", &error);
-        changes.extend(all_failed(changed, &failure));
-        failure
-    })
+) -> Result<bool, SystemdError> {
+    let loaded = resolve_templates(systemd, changed.to_vec()).await?;
+    if !must_reload && !needs_reload(systemd, &loaded, new_links).await? {
+        return Ok(false);
+    }
+    tracing::info!("reloading systemd");
+    counters.reloads.fetch_add(1, Relaxed);
+    systemd.reload().await.map(|()| true)
 }
 
 async fn needs_reload(

@@ -1,49 +1,49 @@
 //! Removes unit files.
 
+use machine::{Failure, FileChange};
 use systemd::{Status, Systemd};
 use unitfile::UnitName;
 
-use super::{FileChange, FileChanges, all_failed};
-use crate::failure::{Failure, with_causes};
+use super::results::Results;
+use crate::failure::{systemd_failure, with_causes};
 use crate::runs::RunObserver;
 use crate::templates::remove_template;
 use crate::unit_files::UnitFiles;
 
+/// `removals` has each unit with whether others refer to it.
 pub(super) async fn remove_files(
     systemd: &impl Systemd,
     files: &UnitFiles,
     runs: &RunObserver,
-    names: Vec<UnitName>,
-) -> FileChanges {
-    let (templates, names): (Vec<_>, Vec<_>) = names.into_iter().partition(UnitName::is_template);
-    let mut changes = remove_unit_files(systemd, files, runs, names).await;
-    for template in templates {
-        let removed = remove_template(systemd, files, &template).await;
-        changes.insert(template, removed.map(|()| FileChange::Removed));
-    }
-    changes
-}
-
-async fn remove_unit_files(
-    systemd: &impl Systemd,
-    files: &UnitFiles,
-    runs: &RunObserver,
-    names: Vec<UnitName>,
-) -> FileChanges {
-    if names.is_empty() {
-        return FileChanges::new();
-    }
-    let status = match systemd.status(&names).await {
-        Ok(status) => status,
-        Err(error) => return all_failed(names, &Failure::of_systemd("remove", &error)),
+    removals: &[(UnitName, bool)],
+    results: &mut Results,
+) {
+    let mut report = |name: &UnitName, removed| match removed {
+        Ok(()) => results.set_change(name, FileChange::Removed),
+        Err(failure) => results.revoke(name, failure),
     };
-    remove_links(systemd, &names).await;
-    let mut changes = FileChanges::new();
-    for name in names {
-        let removed = remove_file(systemd, files, runs, &name, status.get(&name)).await;
-        changes.insert(name, removed.map(|()| FileChange::Removed));
+    let (templates, units): (Vec<_>, Vec<_>) =
+        removals.iter().partition(|(name, _)| name.is_template());
+    let names: Vec<UnitName> = units.into_iter().map(|(name, _)| name.clone()).collect();
+    if !names.is_empty() {
+        let status = systemd.status(&names).await;
+        if status.is_ok() {
+            remove_links(systemd, &names).await;
+        }
+        for name in &names {
+            let removed = match &status {
+                Ok(status) => remove_file(systemd, files, runs, name, status.get(name)).await,
+                Err(error) => Err(systemd_failure("remove", error)),
+            };
+            report(name, removed);
+        }
     }
-    changes
+    for (template, is_referenced) in templates {
+        report(
+            template,
+            remove_template(systemd, files, template, *is_referenced).await,
+        );
+    }
 }
 
 async fn remove_file(
@@ -54,7 +54,6 @@ async fn remove_file(
     status: Option<&Status>,
 ) -> Result<(), Failure> {
     if status.is_some_and(Status::is_up) {
-        systemd.changes().push(name.clone());
         return Err(Failure::transient(
             "the unit was started again before its file could be removed",
         ));
@@ -65,7 +64,7 @@ async fn remove_file(
     systemd
         .reset_failed(name)
         .await
-        .map_err(|error| Failure::of_systemd("reset-failed", &error))
+        .map_err(|error| systemd_failure("reset-failed", &error))
 }
 
 /// Removes the `[Install]` links. A failure is only logged, because systemd ignores dangling links.

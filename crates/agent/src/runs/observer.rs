@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use fleet::run::{Run, RunResult, RunUpdate, activated_unit, has_shared_stamp};
+use fleet::UnitSpec;
+use fleet::run::{Run, RunResult, RunUpdate};
+use machine::Version;
 use systemd::Systemd;
 use unitfile::{UnitName, UnitType};
 
 use super::{RunWriter, unix_millis};
 use crate::failure::with_causes;
-use crate::unit_files::UnitFiles;
 
 /// Passes what has changed in systemd on to a [`RunWriter`].
 #[derive(Debug)]
@@ -33,22 +34,20 @@ impl RunObserver {
         RunObserver { writer, seen }
     }
 
-    /// Looks at the jobs and timers among `names`. Call this before their states are published, and
+    /// Looks at the jobs and timers among `units`. Call this before their states are published, and
     /// before [`Systemd::endings`] lets systemd forget them.
-    pub(crate) async fn observe(
-        &self,
-        systemd: &impl Systemd,
-        files: &UnitFiles,
-        names: &[UnitName],
-    ) {
+    pub(crate) async fn observe(&self, systemd: &impl Systemd, units: &[Arc<Version>]) {
         let of_type = |unit_type| {
-            let units = names.iter().filter(|name| !name.is_template());
-            units.filter(move |name| name.unit_type() == unit_type)
+            let specs = units.iter().map(|version| &version.spec);
+            specs.filter(move |it| {
+                !it.names.record.is_template() && it.names.systemd.unit_type() == unit_type
+            })
         };
-        of_type(UnitType::Timer).for_each(|timer| self.observe_timer(systemd, files, timer));
+        of_type(UnitType::Timer).for_each(|timer| self.observe_timer(systemd, timer));
         let has_timer = |name: &UnitName| self.lock().timers.values().any(|unit| unit == name);
-        let is_job = |name: &&UnitName| files.is_job(name) || has_timer(name);
-        let jobs: Vec<UnitName> = of_type(UnitType::Service).filter(is_job).cloned().collect();
+        let jobs = of_type(UnitType::Service)
+            .filter(|it| it.kind.is_job() || has_timer(&it.names.systemd));
+        let jobs: Vec<UnitName> = jobs.map(|spec| spec.names.record.clone()).collect();
         if jobs.is_empty() {
             return;
         }
@@ -71,14 +70,12 @@ impl RunObserver {
         seen.timers.remove(name);
     }
 
-    fn observe_timer(&self, systemd: &impl Systemd, files: &UnitFiles, timer: &UnitName) {
-        let Some((file, requirements)) = files.file_with(timer, "[Timer]") else {
-            return;
-        };
-        if let Some(unit) = activated_unit(timer, &file) {
-            self.lock().timers.insert(timer.clone(), unit);
+    fn observe_timer(&self, systemd: &impl Systemd, spec: &UnitSpec) {
+        let timer = &spec.names.record;
+        if let Some(unit) = spec.kind.activated_unit() {
+            self.lock().timers.insert(timer.clone(), unit.clone());
         }
-        if has_shared_stamp(&file, &requirements)
+        if spec.has_shared_stamp()
             && let Some(stamp) = systemd.timer_stamps().and_then(|stamps| stamps.get(timer))
         {
             // rounded down, the stamp could precede the time at which the timer was due

@@ -4,12 +4,10 @@
 //! Each unit has a drop-in that pulls in one `fleet-address@.service` for each of its addresses. These
 //! services stop when no unit needs them.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{MutexGuard, PoisonError};
 
 use fleet::Requirements;
-use fleet::address::{ADDRESS_SERVICE, UnitAddress, address_service};
+use fleet::address::{ADDRESS_SERVICE, address_service};
 use unitfile::UnitName;
 
 use super::{
@@ -19,14 +17,6 @@ use super::{
 
 const DROP_IN: &str = "zz-fleet-address.conf";
 
-/// The addresses of a unit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnitAddresses {
-    pub(crate) addresses: Vec<UnitAddress>,
-    /// `MoveOrder=start-first`: the unit starts before the machine has them.
-    pub(crate) start_first: bool,
-}
-
 impl UnitFiles {
     /// Binds a unit to its addresses. Returns whether systemd must reload its files.
     pub(super) fn write_addresses(
@@ -34,7 +24,7 @@ impl UnitFiles {
         name: &UnitName,
         requirements: &Requirements,
     ) -> Result<bool, FileError> {
-        let addresses = requirements.addresses.clone();
+        let addresses = &requirements.addresses;
         if addresses.is_empty() || name.is_template() {
             return self.remove_addresses(name);
         }
@@ -55,18 +45,11 @@ impl UnitFiles {
         );
         let directory = self.fence_directory(name);
         create_directory(&directory, 0o755)?;
-        let is_new = write_if_changed(&directory.join(DROP_IN), &drop_in)?;
-        let addresses = UnitAddresses {
-            addresses,
-            start_first: requirements.start_first,
-        };
-        self.addresses().insert(name.clone(), addresses);
-        Ok(is_new)
+        write_if_changed(&directory.join(DROP_IN), &drop_in)
     }
 
     /// Removes what binds a unit to its addresses. Returns whether there was something.
     pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
-        self.addresses().remove(name);
         let directory = self.fence_directory(name);
         let path = directory.join(DROP_IN);
         if !path.exists() {
@@ -74,13 +57,6 @@ impl UnitFiles {
         }
         remove_file(&path)?;
         remove_empty_directory(&directory).map(|()| true)
-    }
-
-    /// The units with addresses.
-    pub(crate) fn addresses(&self) -> MutexGuard<'_, BTreeMap<UnitName, UnitAddresses>> {
-        self.addresses
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the template of the services that add addresses. systemd reads it when the first one

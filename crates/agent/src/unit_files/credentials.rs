@@ -11,8 +11,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use fleet::credentials::used_credentials;
-use unitfile::{UnitFile, UnitName};
+use fleet::UnitSpec;
+use unitfile::UnitName;
 
 use super::error::OrFileError as _;
 use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
@@ -84,12 +84,9 @@ impl UnitFiles {
     }
 
     /// Whether a unit file names credentials that are not there, as after a reboot.
-    pub(super) fn lacks_credentials(&self, name: &UnitName, text: &str) -> bool {
-        // most files have none, and parsing all of them would be expensive
-        text.contains("LoadCredential=")
-            && !self.drop_in_directory(name).join(DROP_IN).exists()
-            && UnitFile::parse(text.as_bytes())
-                .is_ok_and(|file| !used_credentials(&file).is_empty())
+    pub(super) fn lacks_credentials(&self, spec: &UnitSpec) -> bool {
+        let drop_in = || self.drop_in_directory(&spec.names.record).join(DROP_IN);
+        !spec.credentials.is_empty() && !drop_in().exists()
     }
 
     /// Returns where the machine has a credential of its own with this name, as `LoadCredential=`

@@ -45,12 +45,12 @@ impl UnitFiles {
     /// Writes the drop-ins of the units that are there. Earlier versions of fleetd fenced units at their
     /// first start, and the files about addresses are gone after a reboot.
     pub(crate) fn write_drop_ins(&self) -> Result<(), FileError> {
-        for name in self.scan()?.keys() {
-            if let Some((file, requirements)) = self.file_with_requirements(name) {
-                if requirements.fence {
-                    self.write_fence(name, &file)?;
+        for (name, found) in self.scan()? {
+            if let Some(version) = found.file.version() {
+                if version.spec.requirements.fence {
+                    self.write_fence(&name, &version.file)?;
                 }
-                self.write_addresses(name, &requirements)?;
+                self.write_addresses(&name, &version.spec.requirements)?;
             }
         }
         Ok(())

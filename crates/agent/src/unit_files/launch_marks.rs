@@ -9,11 +9,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use fleet::Ending;
+use machine::Phase;
 use unitfile::UnitName;
 
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, remove_file};
-use crate::lifecycle::Phase;
+use super::{FileError, UnitFiles, create_directory, remove_file};
 
 /// The content of the mark once fleetd is about to stop the unit.
 const STOPPING: &str = "stopping\n";
@@ -61,24 +61,61 @@ impl UnitFiles {
         }
     }
 
-    /// Notes that a running unit is about to get a new file, and must be restarted afterwards.
-    pub(crate) fn mark_outdated(&self, name: &UnitName) -> Result<(), FileError> {
+    /// Notes whether a running unit is about to get a new file, and must be restarted afterwards.
+    pub(crate) fn mark_outdated(
+        &self,
+        name: &UnitName,
+        is_outdated: bool,
+    ) -> Result<(), FileError> {
         let path = self.outdated_mark(name);
-        fs::write(&path, "").or_file_error("write", &path)
+        if is_outdated {
+            fs::write(&path, "").or_file_error("write", &path)
+        } else if self.is_outdated(name) {
+            remove_file(&path)
+        } else {
+            // the mark of a very long name cannot be written, nor removed
+            Ok(())
+        }
     }
 
     /// Whether a unit may still run with its previous file.
-    pub(crate) fn is_outdated(&self, name: &UnitName) -> bool {
+    pub(super) fn is_outdated(&self, name: &UnitName) -> bool {
         self.outdated_mark(name).exists()
     }
 
-    /// Notes that the restart of a unit was requested.
-    pub(crate) fn remove_outdated_mark(&self, name: &UnitName) -> Result<(), FileError> {
-        // the mark of a very long name cannot be written, nor removed
-        if !self.is_outdated(name) {
-            return Ok(());
+    /// Notes the latest request to start a unit that was handled.
+    pub(crate) fn mark_start_request(
+        &self,
+        name: &UnitName,
+        request: u64,
+    ) -> Result<(), FileError> {
+        self.begin_marking_start_requests()?;
+        let path = self.start_requests().join(name.as_str());
+        fs::write(&path, request.to_string()).or_file_error("write", &path)
+    }
+
+    /// Notes that a unit without the mark of a request has had none. Earlier releases write no such marks.
+    pub(crate) fn begin_marking_start_requests(&self) -> Result<(), FileError> {
+        create_directory(&self.start_requests(), 0o755)
+    }
+
+    pub(super) fn marked_start_request(&self, name: &UnitName) -> Option<u64> {
+        let directory = self.start_requests();
+        match fs::read_to_string(directory.join(name.as_str())) {
+            Ok(text) => text.parse().ok(),
+            Err(_) => directory.exists().then_some(0),
         }
-        remove_file(&self.outdated_mark(name))
+    }
+
+    /// Removes all marks of a unit.
+    pub(super) fn remove_marks(&self, name: &UnitName) -> Result<(), FileError> {
+        self.remove_launch_mark(name)?;
+        self.mark_outdated(name, false)?;
+        remove_file(&self.start_requests().join(name.as_str()))
+    }
+
+    fn start_requests(&self) -> PathBuf {
+        self.directories.marks.join(".fleet-start-requests")
     }
 
     fn outdated_mark(&self, name: &UnitName) -> PathBuf {

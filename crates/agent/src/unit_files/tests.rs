@@ -24,16 +24,20 @@ fn service(command: &str) -> UnitFile {
     UnitFile::parse(format!("[Service]\nExecStart={command}\n").as_bytes()).unwrap()
 }
 
+fn version(name: &UnitName, file: &UnitFile) -> Arc<Version> {
+    Version::new(name, file.hash(), Arc::new(file.clone()))
+}
+
 #[test]
 fn written_file_is_found_again() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
-    files.write(&web, &file).unwrap();
+    files.write(&version(&web, &file)).unwrap();
     files.mark_launched(&web).unwrap();
-    let expected = ManagedFile {
-        hash: Some(file.hash()),
+    let expected = Found {
+        file: FileState::Present(version(&web, &file)),
         phase: Phase::Launched,
-        ending: None,
+        ..Found::default()
     };
     assert_eq!(files.scan().unwrap()[&web], expected);
     let text = fs::read_to_string(files.path(&web)).unwrap();
@@ -48,7 +52,9 @@ fn unmanaged_file_is_neither_overwritten_nor_removed() {
     let TestFiles { files, _directory } = test_files();
     let ssh = unit("ssh.service");
     fs::write(files.path(&ssh), "not fleet's").unwrap();
-    let error = files.write(&ssh, &service("/bin/true")).unwrap_err();
+    let error = files
+        .write(&version(&ssh, &service("/bin/true")))
+        .unwrap_err();
     let message = "ssh.service already exists and is not managed by fleet";
     assert!(error.to_string().ends_with(message), "{error}");
     files.remove(&ssh).unwrap();
@@ -62,7 +68,7 @@ fn dangling_link_counts_as_an_unmanaged_file() {
     let TestFiles { files, _directory } = test_files();
     let web = unit("web.service");
     std::os::unix::fs::symlink("/nowhere", files.path(&web)).unwrap();
-    let written = files.write(&web, &service("/bin/true"));
+    let written = files.write(&version(&web, &service("/bin/true")));
     assert!(matches!(written, Err(FileError::NotManaged(_))));
 }
 
@@ -70,11 +76,14 @@ fn dangling_link_counts_as_an_unmanaged_file() {
 fn edited_file_is_kept_while_its_unit_is_launched() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
-    files.write(&web, &file).unwrap();
+    files.write(&version(&web, &file)).unwrap();
     fs::write(files.path(&web), "edited").unwrap();
-    assert_eq!(files.scan().unwrap()[&web].hash, None);
+    assert_eq!(files.scan().unwrap()[&web].file.present_hash(), None);
     files.mark_launched(&web).unwrap();
-    assert_eq!(files.scan().unwrap()[&web].hash, Some(file.hash()));
+    assert_eq!(
+        files.scan().unwrap()[&web].file.present_hash(),
+        Some(file.hash())
+    );
 }
 
 #[test]
@@ -82,14 +91,16 @@ fn file_can_be_written_after_a_crash_that_left_only_its_record() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
     replace_file(&files.record_path(&web), &file.hash().to_string()).unwrap();
-    let expected = ManagedFile {
-        hash: None,
-        phase: Phase::Loaded,
-        ending: None,
+    let expected = Found {
+        file: FileState::Uncertain(Version::new(&web, file.hash(), Arc::default())),
+        ..Found::default()
     };
     assert_eq!(files.scan().unwrap()[&web], expected);
-    files.write(&web, &file).unwrap();
-    assert_eq!(files.scan().unwrap()[&web].hash, Some(file.hash()));
+    files.write(&version(&web, &file)).unwrap();
+    assert_eq!(
+        files.scan().unwrap()[&web].file.present_hash(),
+        Some(file.hash())
+    );
 }
 
 #[test]
@@ -141,13 +152,13 @@ fn fenced_unit_is_never_without_its_drop_in() {
         .directories
         .units
         .join("db.service.d/zz-fleet-fence.conf");
-    assert!(files.write(&db, &fenced).unwrap());
+    assert!(files.write(&version(&db, &fenced)).unwrap());
     assert!(drop_in.exists() && !files.has_token(&db));
-    assert!(!files.write(&db, &service("/bin/true")).unwrap());
+    assert!(!files.write(&version(&db, &service("/bin/true"))).unwrap());
     assert!(!drop_in.exists());
 
     // an earlier version of fleetd wrote it at the first start
-    files.write(&db, &fenced).unwrap();
+    files.write(&version(&db, &fenced)).unwrap();
     fs::remove_file(&drop_in).unwrap();
     files.write_drop_ins().unwrap();
     assert!(drop_in.exists());
@@ -168,7 +179,7 @@ fn lost_records_are_restored_but_the_machines_own_files_stay_its_own() {
     ]
     .map(unit);
     for name in [&web, &edited, &started, &deleted] {
-        files.write(name, &file).unwrap();
+        files.write(&version(name, &file)).unwrap();
     }
     files.mark_launched(&started).unwrap();
     for name in [&edited, &started] {
@@ -182,8 +193,8 @@ fn lost_records_are_restored_but_the_machines_own_files_stay_its_own() {
     let found = files.scan().unwrap();
     let names: Vec<&UnitName> = found.keys().collect();
     assert_eq!(names, [&started, &web]);
-    assert_eq!(found[&web].hash, Some(file.hash()));
-    assert_eq!(found[&started].hash, Some(file.hash()));
+    assert_eq!(found[&web].file.present_hash(), Some(file.hash()));
+    assert_eq!(found[&started].file.present_hash(), Some(file.hash()));
     for own in [edited, unit("own.service")] {
         files.remove(&own).unwrap();
         assert!(files.path(&own).exists());
@@ -199,8 +210,8 @@ fn started_units_of_an_earlier_version_are_found_without_their_records() {
         unit("other.service"),
         service("/bin/true"),
     );
-    files.write(&web, &file).unwrap();
-    files.write(&other, &file).unwrap();
+    files.write(&version(&web, &file)).unwrap();
+    files.write(&version(&other, &file)).unwrap();
     files.mark_launched(&web).unwrap();
     fs::remove_dir_all(files.directories.units.join(".fleet-units")).unwrap();
     let upgraded = UnitFiles::open(files.directories.clone(), true).unwrap();
@@ -209,7 +220,10 @@ fn started_units_of_an_earlier_version_are_found_without_their_records() {
     fs::remove_dir_all(files.directories.units.join(".fleet-units")).unwrap();
     fs::remove_dir_all(&files.directories.records).unwrap();
     let files = UnitFiles::open(files.directories.clone(), true).unwrap();
-    assert_eq!(files.scan().unwrap()[&web].hash, Some(file.hash()));
+    assert_eq!(
+        files.scan().unwrap()[&web].file.present_hash(),
+        Some(file.hash())
+    );
     assert_eq!(files.scan().unwrap().len(), 1);
 }
 
@@ -217,9 +231,9 @@ fn started_units_of_an_earlier_version_are_found_without_their_records() {
 fn file_can_be_removed_while_its_record_is_missing() {
     let TestFiles { files, _directory } = test_files();
     let web = unit("web.service");
-    files.write(&web, &service("/bin/true")).unwrap();
+    files.write(&version(&web, &service("/bin/true"))).unwrap();
     fs::remove_dir_all(&files.directories.records).unwrap();
-    files.write(&web, &service("/bin/false")).unwrap();
+    files.write(&version(&web, &service("/bin/false"))).unwrap();
     fs::remove_dir_all(&files.directories.records).unwrap();
     files.remove(&web).unwrap();
     assert!(!files.path(&web).exists() && !files.is_managed(&web));

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use crate::test_machine::{SLEEP, TestMachine};
+use crate::test_machine::{PANICS, SLEEP, TestMachine};
 
 fn uses(version: &str) -> String {
     format!("{SLEEP}LoadCredential=password\n[X-Fleet]\nCredentialVersion=password:{version}\n")
@@ -73,4 +73,29 @@ async fn credentials_are_written_again_after_a_reboot() {
     machine.restart_agent().await;
     machine.wait_until_up("web.service").await;
     assert_eq!(fs::read(path(&machine, "web.service")).unwrap(), b"secret");
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_is_removed_although_its_credentials_were_lost_with_the_power() {
+    let mut machine = TestMachine::start().await;
+    machine.credentials.set("password", "1", "secret");
+    machine.launch(&[("web.service", &uses("1"))]).await;
+    machine.wait_until_running("web.service").await;
+    machine.reboot().await;
+    machine.remove(&["web.service"]).await;
+    machine.restart_agent().await;
+    machine.wait_until_absent("web.service").await;
+    assert!(!machine.unit_path("web.service").exists());
+}
+
+/// Its result would never arrive, and no further batch would begin.
+#[tokio::test(start_paused = true)]
+async fn panic_in_a_batch_ends_the_agent_so_that_another_one_takes_over() {
+    let mut machine = TestMachine::start().await;
+    machine.credentials.set("password", "1", PANICS);
+    machine.launch(&[("web.service", &uses("1"))]).await;
+    machine.wait_for_panic_of_agent().await;
+    machine.credentials.set("password", "1", "secret");
+    machine.start_agent();
+    machine.wait_until_running("web.service").await;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fleet::{Activity, Ending};
 use systemd::Systemd as _;
 
-use crate::test_machine::{SLEEP, TestMachine, unit};
+use crate::test_machine::{SLEEP, SLOW_STOP, TestMachine, unit};
 
 const HELPER: &str = "[Unit]
 Requires=queue.service
@@ -36,7 +36,11 @@ async fn stop_by_hand(machine: &TestMachine, name: &str) {
 #[tokio::test(start_paused = true)]
 async fn unit_runs_after_an_update_of_the_unit_that_it_requires() {
     let mut machine = TestMachine::start().await;
-    let units = [("queue.service", SLEEP), ("queue-helper.service", HELPER)];
+    // the helper is down for as long as the queue stops
+    let units = [
+        ("queue.service", SLOW_STOP),
+        ("queue-helper.service", HELPER),
+    ];
     machine.launch(&units).await;
     machine.wait_until_running("queue-helper.service").await;
     machine.systemd.clear_calls();

@@ -125,6 +125,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         since: 0,
         ending: None,
         restarts: 0,
+        wait: String::new(),
     };
     let states = [(unit("web.service"), Some(stopping))];
     other.publish(&states).await.unwrap();

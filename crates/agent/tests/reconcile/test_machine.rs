@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use unitfile::{UnitFile, UnitName};
 
+pub(crate) use self::credentials::PANICS;
 use self::credentials::TestCredentials;
 
 pub(crate) const SLEEP: &str = "[Service]\nExecStart=/bin/sleep 100000\n";
@@ -127,6 +128,11 @@ impl TestMachine {
             // an aborted task returns an error
             let _ = task.await;
         }
+    }
+
+    pub(crate) async fn wait_for_panic_of_agent(&mut self) {
+        let ended = tokio::time::timeout(TIMEOUT, self.agent_task.take().unwrap()).await;
+        assert!(ended.expect("the agent ends").unwrap_err().is_panic());
     }
 
     /// Reboots the machine: only its unit files and their records survive.

@@ -180,6 +180,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
             .as_ref()
             .map_or_else(String::new, Ending::explanation),
         restarts: state.restarts.into(),
+        wait: state.wait.clone(),
     }
 }
 

@@ -126,7 +126,11 @@ impl RecordedUnit {
             state.activity() == Activity::Restarting && !state.crash.is_empty() && !self.has_crashed
         };
         if let Some(state) = state.filter(is_first_crash) {
-            return Some((EventKind::Failed, state.crash.clone()));
+            let kind = match state.crash.as_str() {
+                crate::activity::CLEAN_EXIT => EventKind::Exited,
+                _ => EventKind::Failed,
+            };
+            return Some((kind, state.crash.clone()));
         }
         let phase = Phase::of(state)?;
         if phase == Phase::Failed && !problem.is_empty() {

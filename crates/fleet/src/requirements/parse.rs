@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use unitfile::{UnitFile, UnitName};
 
-use super::job_wait::is_job;
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, FENCE, GLOBAL,
     LEGACY_BOOT_ID, LEGACY_CONFLICTS, LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA,
     MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MOVE_DELAY,
-    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY,
+    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, WAIT_FOR_JOB,
 };
 use super::section::{Section, split_key_value};
 use super::{
@@ -21,6 +20,7 @@ use super::{
 };
 use crate::Resources;
 use crate::address::UnitAddress;
+use crate::kind::is_job;
 use crate::resources::{parse_cpu, parse_memory};
 use crate::time_span::parse_time_span;
 
@@ -68,12 +68,13 @@ impl Requirements {
             max_per_machine: max_per_machine(section),
             reservation: reservation(section),
             sticky: section.is_enabled(STICKY),
-            move_delay: move_delay(section),
+            move_delay: seconds(section, MOVE_DELAY).unwrap_or(0),
             fence: section.is_enabled(FENCE),
             addresses: addresses(section),
             ports: ports(section),
             reschedule_after: reschedule_after(section),
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
+            job_wait: seconds(section, WAIT_FOR_JOB),
             is_job: is_job(section.file),
             templates: templates(section),
         }
@@ -197,9 +198,8 @@ fn reschedule_after(section: &Section<'_>) -> Option<u32> {
     (failures > 0).then_some(failures)
 }
 
-fn move_delay(section: &Section<'_>) -> u64 {
-    let delay = section.last_value(MOVE_DELAY);
-    delay.and_then(|text| parse_time_span(&text)).unwrap_or(0)
+fn seconds(section: &Section<'_>, option: &str) -> Option<u64> {
+    parse_time_span(&section.last_value(option)?)
 }
 
 fn reservation(section: &Section<'_>) -> Resources {

@@ -55,7 +55,7 @@ pub(super) fn templates(unit: &UnitName, file: &UnitFile) -> Vec<TemplateReferen
 fn triggered_template(unit: &UnitName, file: &UnitFile) -> Option<TemplateReference> {
     let names_unit = |section, option| file.values(section, option).any(|value| !value.is_empty());
     let names_other = match unit.unit_type() {
-        UnitType::Socket if accepts_connections(file) => {
+        UnitType::Socket if file.is_enabled("Socket", "Accept") => {
             // systemd names the instances after the connections
             let template = UnitName::parse(&format!("{}@.service", unit.prefix())).ok()?;
             return Some(TemplateReference {
@@ -73,12 +73,6 @@ fn triggered_template(unit: &UnitName, file: &UnitFile) -> Option<TemplateRefere
     } else {
         reference(unit, &format!("{}.service", unit.stem()))
     }
-}
-
-fn accepts_connections(file: &UnitFile) -> bool {
-    let last = file.values("Socket", "Accept").last().unwrap_or_default();
-    let is_yes = |yes: &str| last.trim().eq_ignore_ascii_case(yes);
-    ["yes", "true", "on", "1", "y", "t"].into_iter().any(is_yes)
 }
 
 /// Reads a name in the file of `unit`. None if it names no template and no instance.

@@ -225,6 +225,9 @@ pub struct MachineUnitState {
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub restarts: u64,
+    /// Why the machine postpones the unit's next stop or update; empty if it does not.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub wait: String,
 }
 
 impl MachineUnitState {

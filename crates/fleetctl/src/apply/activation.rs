@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use fleet::requirements::{MACHINE_CHOICE, Peer};
-use fleet::run::activated_unit;
 use fleet::{DesiredState, Requirements, glob, requirements};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
 
@@ -20,7 +19,7 @@ pub(super) fn load_activated_units(
 ) -> Result<(), (UnitName, ParseError)> {
     let pairs: Vec<(UnitName, UnitName)> = units
         .values()
-        .filter_map(|unit| Some((unit.name.clone(), activated_unit(&unit.name, &unit.file)?)))
+        .filter_map(|unit| Some((unit.name.clone(), unit.kind().activated_unit()?.clone())))
         .filter(|(_, activated)| units.contains_key(activated))
         .collect();
     for (activating, activated) in pairs {
@@ -40,9 +39,7 @@ pub(super) fn load_activated_units(
 /// Loads the units that systemd starts only together with others, instead of starting them.
 pub(super) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
     for unit in units.values_mut().filter(|unit| !unit.name.is_template()) {
-        let refuses = unit.file.values("Unit", "RefuseManualStart").last();
-        let is_yes = |value: &str| matches!(value, "yes" | "true" | "on" | "1");
-        if refuses.is_some_and(|value| is_yes(&value.to_lowercase())) {
+        if unit.spec().refuses_manual_start {
             unit.state = DesiredState::Loaded;
         }
     }
@@ -85,7 +82,7 @@ pub(super) fn load_outcome_jobs(
 /// Whether the unit does something and ends. A service that keeps running is started as well: it may
 /// be the replacement of another one.
 fn is_job(unit: &DesiredUnit) -> bool {
-    !unit.name.is_template() && unit.file.values("Service", "Type").last() == Some("oneshot")
+    !unit.name.is_template() && unit.kind().is_job()
 }
 
 /// Whether only `MachineOf=` brings the two units to the same machine.

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fleet::run::activated_unit;
-use fleet::{DesiredState, Requirements, requirements};
+use fleet::{DesiredState, Kind, Requirements, UnitSpec, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
 use super::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
@@ -24,6 +23,14 @@ pub(crate) struct DesiredUnit {
 }
 
 impl DesiredUnit {
+    pub(super) fn kind(&self) -> Kind {
+        Kind::of(&self.name, &self.file)
+    }
+
+    pub(super) fn spec(&self) -> UnitSpec {
+        UnitSpec::new(&self.name, &self.file)
+    }
+
     pub(super) fn requirements(&self) -> Requirements {
         Requirements::from_unit_file(&self.name, &self.file)
     }
@@ -121,6 +128,6 @@ fn implied_units(unit: &DesiredUnit) -> Vec<UnitName> {
         0
     };
     let instances = (1..=count).filter_map(|number| instance(&unit.name, number));
-    let activated = activated_unit(&unit.name, &unit.file);
+    let activated = Kind::of(&unit.name, &unit.file).activated_unit().cloned();
     instances.chain(activated).collect()
 }

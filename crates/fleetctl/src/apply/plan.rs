@@ -228,9 +228,9 @@ impl Planner<'_> {
     /// Whether a running unit that another one starts may be restarted with its new file. A job must
     /// not run before its time, nor a service that has only now become one that another unit starts.
     fn may_restart_activated(&self, unit: &DesiredUnit) -> bool {
-        let is_job = unit.file.values("Service", "Type").last() == Some("oneshot");
         let mut activating = unit.started_by.iter();
-        !is_job && activating.any(|activating| self.existing.contains(activating.as_str()))
+        !unit.kind().is_job()
+            && activating.any(|activating| self.existing.contains(activating.as_str()))
     }
 
     /// The change of a unit that the directory does not describe by name.

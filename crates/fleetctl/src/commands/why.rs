@@ -61,6 +61,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
+    text += &postponed_steps(status, full);
     for address in &status.addresses {
         text += &describe_address(address, status, full);
     }
@@ -143,6 +144,16 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
     )
 }
 
+/// Why machines have not stopped or updated the unit yet, a line for each.
+fn postponed_steps(status: &UnitStatus, full: bool) -> String {
+    let waiting = status.states.iter().filter(|state| !state.wait.is_empty());
+    let line = |state: &MachineUnitState| {
+        let machine = format::machine_id(&state.machine_id, full);
+        format!("Machine {machine} is {}.\n", state.wait)
+    };
+    waiting.map(line).collect()
+}
+
 /// Which machine has an address of the unit, if any.
 pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full: bool) -> String {
     let UnitAddress {
@@ -174,6 +185,9 @@ fn describe_state(state: &MachineUnitState) -> String {
     let MachineUnitState { active, sub, .. } = state;
     let crash = state.crash.trim_end_matches('.');
     match state.reason().trim_end_matches('.') {
+        "" if state.activity() == Activity::Running && crash == fleet::activity::CLEAN_EXIT => {
+            format!("{active} ({sub}), restarted after it had exited without an error")
+        }
         "" if state.activity() == Activity::Running && !crash.is_empty() => {
             format!("{active} ({sub}), restarted after a failure ({crash})")
         }

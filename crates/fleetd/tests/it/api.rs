@@ -152,6 +152,7 @@ impl TestApi {
                     since: 0,
                     ending: None,
                     restarts: 0,
+                    wait: String::new(),
                 };
                 self.publish(unit, id, state).await;
             }

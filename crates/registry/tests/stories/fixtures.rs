@@ -65,6 +65,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         since: 0,
         ending: None,
         restarts: 0,
+        wait: String::new(),
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fleet::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId, TargetUpdate};
-use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, UnitState};
-use unitfile::Hash;
+use fleet::{Activity, Cluster, DesiredState, Ending, Kind, MachineId, UnitState};
+use unitfile::{Hash, UnitName};
 
 /// How long to wait for the agent's explanation of a failure, and for the next attempt of an
 /// operation that failed.
@@ -197,9 +197,11 @@ impl Condition {
             Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
                 Condition::InProgress
             }
-            Activity::Restarting => failing("the unit has crashed"),
+            Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
             // releases before Ending did not tell a job from a service that has exited
-            Activity::Finished if state.ending.is_none() && !may_end(cluster, version) => {
+            Activity::Finished
+                if state.ending.is_none() && !may_end(cluster, &id.unit, version) =>
+            {
                 failed(Ending::Exited.explanation())
             }
             Activity::Finished => Condition::Done,
@@ -277,11 +279,11 @@ pub(super) fn machine_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&
 }
 
 /// Whether a unit with this file may end by itself.
-fn may_end(cluster: &Cluster, version: Hash) -> bool {
-    cluster.files.get(&version).is_none_or(|record| {
-        let service_type = record.file.values("Service", "Type").last();
-        !record.file.has_section("Service") || service_type == Some("oneshot")
-    })
+fn may_end(cluster: &Cluster, unit: &UnitName, version: Hash) -> bool {
+    cluster
+        .files
+        .get(&version)
+        .is_none_or(|record| !matches!(Kind::of(unit, &record.file), Kind::Service { .. }))
 }
 
 /// Whether a unit that was skipped would have been started with its previous version, which has other

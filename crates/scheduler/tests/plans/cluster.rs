@@ -30,6 +30,7 @@ fn state(current: DesiredState) -> UnitState {
         since: 0,
         ending: None,
         restarts: 0,
+        wait: String::new(),
     }
 }
 

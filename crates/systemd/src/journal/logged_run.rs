@@ -1,6 +1,7 @@
 //! Finds out from the journal how a run of a service has ended.
 
 use std::ops::Range;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use fleet::run::{Run, RunResult};
 use unitfile::UnitName;
@@ -14,6 +15,26 @@ pub(crate) async fn logged_run(bus: Bus, name: &UnitName, period: Range<u64>) ->
     arguments.extend([SUCCEEDED, FAILED, PROCESS_EXITED].map(|id| format!("MESSAGE_ID={id}")));
     let entries = read_entries(bus, name, &arguments, JOURNALCTL_TIMEOUT).await?;
     find_run(&entries, period)
+}
+
+/// Implements [`Systemd::has_only_exited_cleanly`](crate::Systemd::has_only_exited_cleanly).
+pub(crate) async fn has_only_exited_cleanly(
+    bus: Bus,
+    name: &UnitName,
+    started_at: SystemTime,
+) -> bool {
+    let started = started_at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut arguments = vec![format!("--since=@{}", started.as_secs())];
+    arguments.extend([SUCCEEDED, FAILED].map(|id| format!("MESSAGE_ID={id}")));
+    let entries = read_entries(bus, name, &arguments, JOURNALCTL_TIMEOUT).await;
+    let mut ends = entries.unwrap_or_default();
+    ends.retain(|entry| {
+        entry
+            .sent_at
+            .parse()
+            .is_ok_and(|it: u128| it > started.as_micros())
+    });
+    !ends.is_empty() && ends.iter().all(|entry| entry.id == SUCCEEDED)
 }
 
 /// `entries` are sorted from new to old.

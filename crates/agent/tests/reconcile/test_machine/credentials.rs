@@ -7,6 +7,9 @@ use agent::{CredentialResult, CredentialSource};
 use fleet::credentials::UsedCredential;
 use futures_util::future::{BoxFuture, ready};
 
+/// The value of a credential whose reading panics.
+pub(crate) const PANICS: &str = "panics";
+
 /// Values by name and version.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TestCredentials(Arc<Mutex<BTreeMap<(String, String), String>>>);
@@ -30,6 +33,8 @@ impl TestCredentials {
 
 impl CredentialSource for TestCredentials {
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult> {
-        Box::pin(ready(Ok(self.get(credential))))
+        let value = self.get(credential);
+        assert_ne!(value.as_deref(), Some(PANICS.as_bytes()));
+        Box::pin(ready(Ok(value)))
     }
 }

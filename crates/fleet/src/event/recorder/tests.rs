@@ -23,6 +23,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         since: 0,
         ending: None,
         restarts: 0,
+        wait: String::new(),
     })
 }
 

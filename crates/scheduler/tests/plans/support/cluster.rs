@@ -369,6 +369,7 @@ impl TestCluster {
             since: 0,
             ending: None,
             restarts: 0,
+            wait: String::new(),
         }
     }
 

@@ -243,6 +243,7 @@ impl TestRollouts {
             since: 0,
             ending,
             restarts: 0,
+            wait: String::new(),
         }
     }
 

@@ -1,0 +1,205 @@
+//! Starts and stops units, and keeps their launch marks.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
+
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use machine::{Failure, Interruption, StartResult, UnitEvent, Version};
+use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
+use tokio::sync::mpsc::UnboundedSender;
+use unitfile::{UnitName, UnitType};
+
+use crate::counters::Counters;
+use crate::failure::{systemd_failure, with_causes};
+use crate::runs::RunObserver;
+use crate::task_result::TaskResult;
+use crate::unit_files::UnitFiles;
+
+/// A unit to stop.
+pub(crate) struct Stop {
+    pub(crate) version: Arc<Version>,
+    /// Whether it may be up again right after its stop.
+    pub(crate) may_return: bool,
+}
+
+/// A unit to start.
+pub(crate) struct Start {
+    pub(crate) version: Arc<Version>,
+    pub(crate) interruption: Option<Interruption>,
+}
+
+/// Asks systemd for starts and stops, and reports each result as soon as it is known.
+pub(crate) struct StartStop<'a, S> {
+    pub(crate) systemd: &'a S,
+    pub(crate) files: &'a UnitFiles,
+    pub(crate) runs: &'a RunObserver,
+    pub(crate) counters: &'a Counters,
+    pub(crate) results: &'a UnboundedSender<TaskResult>,
+}
+
+impl<S: Systemd> StartStop<'_, S> {
+    /// Stops units concurrently. Sockets, timers and paths are first, so that they do not start their
+    /// services again.
+    pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
+        let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
+        for unit in versions.iter().map(|version| &version.spec.names.record) {
+            // if this process ends first, the next agent must know that the unit was stopped
+            if let Err(error) = self.files.mark_stopping(unit) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
+            }
+        }
+        // a stop lets systemd forget a job that has just ended
+        self.runs.observe(self.systemd, &versions).await;
+        let is_trigger = |stop: &Stop| stop.version.spec.kind.activated_unit().is_some();
+        let (triggers, others): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_trigger);
+        let requested_at = SystemTime::now();
+        let queued = join_all(triggers.iter().map(|stop| self.queue_stop(stop))).await;
+        let triggers = triggers.into_iter().zip(queued.into_iter().map(Some));
+        let all = triggers.chain(others.into_iter().map(|stop| (stop, None)));
+        run_all(all.map(|(stop, queued)| self.stop_unit(stop, queued, requested_at))).await;
+    }
+
+    async fn queue_stop(&self, stop: &Stop) -> Result<Queued, SystemdError> {
+        let names = &stop.version.spec.names;
+        tracing::info!(unit = %names.record, "stopping unit");
+        self.counters.stops.fetch_add(1, Relaxed);
+        self.systemd.stop(&names.systemd).await
+    }
+
+    /// Stops a unit, unless its stop is queued already, and waits until it is down.
+    async fn stop_unit(
+        &self,
+        stop: Stop,
+        queued: Option<Result<Queued, SystemdError>>,
+        requested_at: SystemTime,
+    ) {
+        let names = &stop.version.spec.names;
+        let queued = match queued {
+            Some(queued) => queued,
+            None => self.queue_stop(&stop).await,
+        };
+        let mut stopped = self.wait_until_down(&stop, queued).await;
+        // such as "umount: /srv: target is busy."
+        if let Err(failure) = &mut stopped
+            && let Some(line) = self
+                .systemd
+                .explain_failure(&names.systemd, requested_at)
+                .await
+        {
+            failure.problem = format!("{}: {line}", failure.problem);
+        }
+        self.runs
+            .observe(self.systemd, std::slice::from_ref(&stop.version))
+            .await;
+        self.report(&names.record, UnitEvent::Stopped(stopped));
+    }
+
+    async fn wait_until_down(
+        &self,
+        stop: &Stop,
+        queued: Result<Queued, SystemdError>,
+    ) -> Result<Status, Failure> {
+        let names = &stop.version.spec.names;
+        let stop_failed = |error| systemd_failure("stop", &error);
+        let result = queued.map_err(stop_failed)?.result().await;
+        let status = self
+            .systemd
+            .status(std::slice::from_ref(&names.systemd))
+            .await;
+        match status.map_err(stop_failed)?.remove(&names.systemd) {
+            Some(status) if !status.is_up() || stop.may_return && result == JobResult::Done => {
+                self.files.remove_launch_mark(&names.record)?;
+                Ok(status)
+            }
+            _ => Err(Failure::transient(format!(
+                "the unit is still active after its stop job (result: {result})"
+            ))),
+        }
+    }
+
+    /// Starts units concurrently. Sockets are first: systemd refuses one whose service runs.
+    pub(crate) async fn start_units(&self, starts: Vec<Start>) {
+        let is_first = |start: &Start| {
+            start.version.spec.names.systemd.unit_type() == UnitType::Socket
+                && start.interruption.is_none()
+        };
+        let (sockets, others): (Vec<_>, Vec<_>) = starts.into_iter().partition(is_first);
+        let queued = join_all(sockets.iter().map(|start| self.queue_start(&start.version))).await;
+        let sockets = sockets.iter().zip(queued);
+        tokio::join!(
+            run_all(sockets.map(|(start, queued)| self.report_outcome(&start.version, queued))),
+            run_all(others.iter().map(|start| self.start_unit(start)))
+        );
+    }
+
+    async fn start_unit(
+        &self,
+        Start {
+            version,
+            interruption,
+        }: &Start,
+    ) {
+        if let Some(Interruption { service, .. }) = interruption {
+            let socket = &version.spec.names.record;
+            tracing::info!(unit = %service, %socket, "stopping service until its socket has started");
+            // otherwise the start of the socket fails, and tells why
+            if let Ok(queued) = self.systemd.stop(service).await {
+                queued.result().await;
+            }
+        }
+        let queued = self.queue_start(version).await;
+        self.report_outcome(version, queued).await;
+        if let Some(Interruption {
+            service,
+            resumes: true,
+        }) = interruption
+            && let Err(error) = self.systemd.start(service).await
+        {
+            let error = with_causes(&error);
+            tracing::warn!(unit = %service, error, "cannot start service again with its socket");
+        }
+    }
+
+    /// Asks systemd to start a unit, and reports whether it has accepted that.
+    async fn queue_start(&self, version: &Version) -> Option<Queued> {
+        let names = &version.spec.names;
+        tracing::info!(unit = %names.record, "starting unit");
+        self.counters.starts.fetch_add(1, Relaxed);
+        let (queued, result) = match self.systemd.start(&names.systemd).await {
+            Ok(queued) => {
+                let marked = self.files.mark_launched(&names.record);
+                (Some(queued), marked.map_err(Failure::from))
+            }
+            Err(error) => (None, Err(systemd_failure("start", &error))),
+        };
+        self.report(&names.record, UnitEvent::StartQueued(result));
+        queued
+    }
+
+    async fn report_outcome(&self, version: &Version, queued: Option<Queued>) {
+        let Some(queued) = queued else {
+            return;
+        };
+        let names = &version.spec.names;
+        let result = match self.systemd.start_outcome(&names.systemd, queued).await {
+            JobResult::Done => StartResult::Succeeded,
+            JobResult::Failed(reason) => StartResult::Failed(reason),
+            JobResult::Canceled | JobResult::Skipped | JobResult::Lost => StartResult::Inconclusive,
+        };
+        self.report(&names.record, UnitEvent::StartEnded(result));
+    }
+
+    fn report(&self, name: &UnitName, event: UnitEvent) {
+        // the driver may have ended
+        let _ = self
+            .results
+            .send(TaskResult::of_units([(name.clone(), event)]));
+    }
+}
+
+/// Runs futures concurrently. They are first polled in their order.
+async fn run_all(futures: impl Iterator<Item = impl Future<Output = ()>>) {
+    FuturesUnordered::from_iter(futures).collect::<()>().await;
+}

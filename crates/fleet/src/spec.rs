@@ -1,0 +1,139 @@
+//! What a unit file means for the cluster. Code that decides something reads this, and not the file.
+
+use std::time::Duration;
+
+use unitfile::{UnitFile, UnitName, expand_specifiers};
+
+use crate::credentials::{UsedCredential, used_credentials};
+use crate::requirements::stop_dependencies;
+use crate::{Kind, Requirements};
+
+/// The default of `WaitForJobSec=`.
+const DEFAULT_JOB_WAIT: Duration = Duration::from_secs(3600);
+
+/// The options of `[Unit]` that name units which systemd starts together with a unit.
+const STARTED_TOGETHER: [&str; 4] = ["Requires", "BindsTo", "Wants", "Upholds"];
+
+/// A parsed unit file, with specifiers expanded for its unit. Invalid values are ignored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnitSpec {
+    /// What the unit is called in the records, on a machine's disk and in systemd.
+    pub names: UnitNames,
+    /// Whether it is a service, a job or a trigger.
+    pub kind: Kind,
+    /// The units that systemd starts together with it. They need not exist.
+    pub starts: Vec<UnitName>,
+    /// The units whose stop stops it. They need not exist.
+    pub stops_with: Vec<UnitName>,
+    /// The options of `[X-Fleet]`.
+    pub requirements: Requirements,
+    /// The cluster's credentials that it reads.
+    pub credentials: Vec<UsedCredential>,
+    /// `RefuseManualStart=`: only other units start it.
+    pub refuses_manual_start: bool,
+    /// Whether it has an `[Install]` section, from which systemd creates links.
+    pub is_installable: bool,
+    /// `Persistent=` of a timer.
+    is_persistent: bool,
+}
+
+/// The names of a unit. They are the same for a unit file that systemd reads as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnitNames {
+    /// The name in the cluster's records and in commands.
+    pub record: UnitName,
+    /// The name of the file that a machine writes.
+    pub file: UnitName,
+    /// The name in systemd, by which other unit files refer to the unit.
+    pub systemd: UnitName,
+}
+
+impl UnitNames {
+    /// Returns the names of the unit with this record.
+    pub fn of(record: &UnitName) -> UnitNames {
+        UnitNames {
+            record: record.clone(),
+            file: record.clone(),
+            systemd: record.clone(),
+        }
+    }
+}
+
+impl UnitSpec {
+    /// Parses the file of a unit.
+    pub fn new(name: &UnitName, file: &UnitFile) -> UnitSpec {
+        let lines = STARTED_TOGETHER
+            .iter()
+            .flat_map(|option| file.values("Unit", option));
+        let started = lines.flat_map(str::split_whitespace);
+        UnitSpec {
+            names: UnitNames::of(name),
+            kind: Kind::of(name, file),
+            starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
+            stops_with: valid_names(stop_dependencies(name, file)),
+            requirements: Requirements::from_unit_file(name, file),
+            credentials: used_credentials(file),
+            refuses_manual_start: file.is_enabled("Unit", "RefuseManualStart"),
+            is_installable: !name.is_template() && file.has_section("Install"),
+            is_persistent: file.is_enabled("Timer", "Persistent"),
+        }
+    }
+
+    /// How long a running job may continue before it is replaced or moved (`WaitForJobSec=`).
+    pub fn job_wait(&self) -> Duration {
+        let seconds = self.requirements.job_wait;
+        seconds.map_or(DEFAULT_JOB_WAIT, Duration::from_secs)
+    }
+
+    /// Whether one successful run of the launched unit counts for the whole cluster.
+    ///
+    /// A job that stays active (`RemainAfterExit=`) or belongs to its machine prepares that machine. It
+    /// runs again after a move or a reboot.
+    pub fn runs_once(&self) -> bool {
+        let it = &self.requirements;
+        let belongs_to_machine = it.global || it.sticky || it.machine_id.is_some();
+        self.kind == Kind::Job { remains: false } && !belongs_to_machine
+    }
+
+    /// Whether a timer takes its stamp along to other machines. A global timer has one on each.
+    pub fn has_shared_stamp(&self) -> bool {
+        self.is_persistent && !self.requirements.global
+    }
+
+    /// Whether the unit can run on no other machine than its own, and needs no claim to start there.
+    pub fn runs_only_on_its_machine(&self) -> bool {
+        let it = &self.requirements;
+        (it.global || it.sticky) && !it.fence
+    }
+}
+
+fn valid_names(names: impl IntoIterator<Item = String>) -> Vec<UnitName> {
+    let names = names.into_iter();
+    names.flat_map(|name| UnitName::parse(&name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn spec(text: &str) -> UnitSpec {
+        let name = UnitName::parse("backup@1.service").unwrap();
+        UnitSpec::new(&name, &UnitFile::parse(text.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn dependencies_are_expanded_and_sorted_by_their_effect() {
+        let spec = spec("[Unit]\nRequires=db@%i.service\nWants=a.service bad\nPartOf=b.target\n");
+        let names = |names: &[UnitName]| Vec::from_iter(names.iter().map(UnitName::to_string));
+        assert_eq!(names(&spec.starts), ["db@1.service", "a.service"]);
+        assert_eq!(names(&spec.stops_with), ["db@1.service", "b.target"]);
+    }
+
+    #[test]
+    fn job_may_continue_for_an_hour_by_default() {
+        let job = "[Service]\nType=oneshot\n[X-Fleet]\n";
+        let wait = |option: &str| spec(&format!("{job}{option}")).job_wait().as_secs();
+        assert_eq!((wait(""), wait("WaitForJobSec=5min\n")), (3600, 300));
+    }
+}

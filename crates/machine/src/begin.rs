@@ -1,0 +1,68 @@
+//! Notes the actions of a plan as in progress, and its reasons to wait.
+
+use std::collections::BTreeSet;
+
+use unitfile::UnitName;
+
+use crate::phase::Transition;
+use crate::plan::{Action, Plan};
+use crate::state::State;
+use crate::time::Time;
+use crate::unit::Unit;
+use crate::unit::attempt::Operation;
+use crate::unit::launch::{Crash, Launch};
+
+/// `starts` are the units that the batch prepares for a start.
+pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>, now: Time) {
+    state.notes.clear();
+    for (name, unit) in &mut state.units {
+        let wait = plan.waits.get(name);
+        if unit.wait.as_ref() != wait {
+            unit.wait = wait.cloned();
+            state.changed.insert(name.clone());
+        }
+    }
+    for (name, action) in &plan.actions {
+        match (action, state.units.get_mut(name)) {
+            (Action::Ask(question), _) => state.inquiries.asked((name.clone(), *question)),
+            (Action::Release, _) => drop(state.claims.remove(name)),
+            (_, Some(unit)) => begin_action(unit, action, starts.contains(name), now),
+            (_, None) => {}
+        }
+    }
+}
+
+fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
+    let operation = match action {
+        Action::Prepare(hash) => Operation::Prepare(*hash),
+        Action::Stop { .. } => {
+            unit.advance(Transition::StopRequested);
+            Operation::Stop
+        }
+        Action::WriteFile(version) => Operation::Change {
+            write: Some(version.clone()),
+            then_start,
+        },
+        Action::RemoveFile { .. }
+        | Action::CheckFile
+        | Action::Claim(..)
+        | Action::Reload
+        | Action::Restart
+        | Action::Resume(..) => {
+            unit.origin.is_outdated = false;
+            let write = None;
+            let begun = unit.attempt.operation.take();
+            begun.unwrap_or(Operation::Change { write, then_start })
+        }
+        Action::Start(_) => {
+            unit.launch = Launch::at(now);
+            Operation::Start { is_revoked: false }
+        }
+        Action::ExplainCrash(_) => {
+            unit.launch.crash = Crash::Searching;
+            return;
+        }
+        Action::Ask(_) | Action::Release | Action::Note(_) => return,
+    };
+    unit.attempt.begin(operation, unit.order.intent);
+}

@@ -1,0 +1,67 @@
+//! A plan while it is being made.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use unitfile::UnitName;
+
+use crate::inquiry::{Answer, Question, Topic};
+use crate::plan::{Action, Plan};
+use crate::state::State;
+use crate::wait::Wait;
+
+/// A plan, and the questions on which it depends.
+pub(crate) struct Draft<'a> {
+    pub(super) state: &'a State,
+    pub(super) now: Duration,
+    pub(crate) plan: Plan,
+    pub(crate) topics: BTreeSet<Topic>,
+    /// The units that are prepared for a start.
+    pub(crate) starts: BTreeSet<UnitName>,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(state: &'a State, now: Duration) -> Self {
+        Draft {
+            state,
+            now,
+            plan: Plan::default(),
+            topics: BTreeSet::new(),
+            starts: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn act(&mut self, name: &UnitName, action: Action) {
+        self.plan.actions.push((name.clone(), action));
+    }
+
+    pub(super) fn wait(&mut self, name: &UnitName, wait: Wait) {
+        self.plan.waits.insert(name.clone(), wait);
+    }
+
+    /// Whether a time has come. If not, the next plan is made then.
+    pub(super) fn has_come(&mut self, time: Duration) -> bool {
+        if time > self.now {
+            self.plan.wake_at = Some(self.plan.wake_at.map_or(time, |known| known.min(time)));
+        }
+        time <= self.now
+    }
+
+    /// Returns the latest answer to a question, and since when it has been the same. Asks if that is
+    /// due.
+    pub(super) fn ask(
+        &mut self,
+        name: &UnitName,
+        question: Question,
+    ) -> Option<&'a (Answer, Duration)> {
+        let (topic, inquiries) = ((name.clone(), question), &self.state.inquiries);
+        if self.topics.insert(topic.clone())
+            && inquiries
+                .due_at(&topic)
+                .is_some_and(|time| self.has_come(time))
+        {
+            self.act(name, Action::Ask(question));
+        }
+        inquiries.answer(&topic)
+    }
+}

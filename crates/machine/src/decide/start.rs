@@ -1,0 +1,146 @@
+//! Why a unit must not start yet.
+//!
+//! The schedule says where units must run, not whether the machines have caught up. What holds for a
+//! unit must also hold for those that systemd starts together with it, and for the unit that a timer,
+//! socket or path unit starts.
+
+use std::collections::BTreeSet;
+
+use fleet::{ActiveState, Requirements, UnitSpec, glob};
+use unitfile::{UnitName, UnitType};
+
+use super::draft::Draft;
+use crate::inquiry::{Answer, Question};
+use crate::intent::{Basis, Intent};
+use crate::plan::Interruption;
+use crate::unit::attempt::Operation;
+use crate::unit::{Unit, Units};
+use crate::wait::Wait;
+
+/// Whether a unit may start.
+#[derive(Debug)]
+pub(super) enum Gate {
+    Open,
+    /// The records have not answered yet.
+    Undecided,
+    Closed(Wait),
+}
+
+/// The units that are up, although they must not be.
+#[derive(Debug, Default)]
+pub(super) struct Stopping<'a> {
+    /// They leave the machine.
+    pub(super) removed: Vec<(&'a UnitName, &'a UnitSpec)>,
+    /// They are being stopped, and stay on the machine.
+    pub(super) staying: BTreeSet<&'a UnitName>,
+}
+
+pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
+    let mut gate = own_gate(draft, stopping, name);
+    // all questions are asked at once
+    for other in started_together(&draft.state.units, name) {
+        gate = match (gate, own_gate(draft, stopping, other)) {
+            (Gate::Closed(wait), _) => Gate::Closed(wait),
+            (_, Gate::Closed(wait)) => Gate::Closed(Wait::Dependency(other.clone(), wait.into())),
+            (Gate::Open, Gate::Open) => Gate::Open,
+            _ => Gate::Undecided,
+        };
+    }
+    gate
+}
+
+fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
+    let spec = starting_spec(&draft.state.units, name);
+    if let Some(wait) = spec.and_then(|spec| local_wait(stopping, name, spec)) {
+        return Gate::Closed(wait);
+    }
+    if draft.state.basis == Basis::Alone || spec.is_some_and(may_overlap) {
+        return Gate::Open;
+    }
+    match draft.ask(name, Question::OtherCopy) {
+        Some((Answer::OtherCopy(None), _)) => Gate::Open,
+        Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
+        Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
+        Some((Answer::Handover(_) | Answer::Desired(_), _)) | None => Gate::Undecided,
+    }
+}
+
+fn local_wait(stopping: &Stopping<'_>, name: &UnitName, spec: &UnitSpec) -> Option<Wait> {
+    let conflict = stopping.removed.iter().find(|(other, other_spec)| {
+        conflicts_with(&spec.requirements, other) || conflicts_with(&other_spec.requirements, name)
+    });
+    if let Some((other, _)) = conflict {
+        return Some(Wait::Conflict((*other).clone()));
+    }
+    let dependency = spec
+        .starts
+        .iter()
+        .find(|it| stopping.staying.contains(it))?;
+    Some(Wait::DependencyStopping(dependency.clone()))
+}
+
+fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {
+    let mut patterns = requirements.conflicts.iter();
+    patterns.any(|pattern| glob::matches(pattern, unit.as_str()))
+}
+
+/// Whether a unit starts although another machine reports it as running. A fenced unit waits for its
+/// claim instead, but the claim of a job may be released before its run is recorded.
+fn may_overlap(spec: &UnitSpec) -> bool {
+    let it = &spec.requirements;
+    it.global || it.start_first || (it.fence && !spec.kind.is_job())
+}
+
+fn starting_spec<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitSpec> {
+    Some(&units.get(name)?.starting_version()?.spec)
+}
+
+/// Returns the units that are down and that systemd starts together with a unit.
+fn started_together<'a>(units: &'a Units, name: &UnitName) -> BTreeSet<&'a UnitName> {
+    let is_idle = |other: &&UnitName| {
+        let is_idle = |unit: &Unit| !unit.seen.is_up() && unit.order.intent != Intent::Remove;
+        *other != name && units.get(*other).is_some_and(is_idle)
+    };
+    let mut found = BTreeSet::new();
+    let mut open = Vec::from_iter(starting_spec(units, name));
+    // a timer must not start a job that is still finishing its run on another machine
+    let activated = open.first().and_then(|spec| spec.kind.activated_unit());
+    found.extend(activated.filter(is_idle));
+    open.extend(found.iter().filter_map(|name| starting_spec(units, name)));
+    while let Some(spec) = open.pop() {
+        for dependency in spec.starts.iter().filter(is_idle) {
+            if found.insert(dependency) {
+                open.extend(starting_spec(units, dependency));
+            }
+        }
+    }
+    found
+}
+
+/// What the service of a socket means for the start of the socket.
+pub(super) enum SocketService {
+    /// The unit is no socket, or its service is not in the way.
+    Clear,
+    /// The service was just started, and its status is about to arrive.
+    Unknown,
+    InTheWay(Interruption),
+}
+
+pub(super) fn socket_service(units: &Units, name: &UnitName, socket: &Unit) -> SocketService {
+    let service = socket.spec().and_then(|spec| spec.kind.activated_unit());
+    let service = service.filter(|_| name.unit_type() == UnitType::Socket && !socket.seen.is_up());
+    let Some((name, service)) = service.and_then(|name| units.get_key_value(name)) else {
+        return SocketService::Clear;
+    };
+    let resumes = match service.seen.state() {
+        _ if service.seen.is_outdated => return SocketService::Unknown,
+        _ if matches!(service.attempt.operation, Some(Operation::Start { .. })) => {
+            return SocketService::Unknown;
+        }
+        Some(ActiveState::Active | ActiveState::Activating) => !service.phase.is_stopping(),
+        Some(ActiveState::Deactivating) => false,
+        _ => return SocketService::Clear,
+    };
+    let service = name.clone();
+    SocketService::InTheWay(Interruption { service, resumes })
+}

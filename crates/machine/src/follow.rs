@@ -1,0 +1,201 @@
+//! Applies what follows from the intents and from the time, and needs no action.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fleet::ActiveState;
+use unitfile::UnitName;
+
+use crate::intent::{Basis, Intent, Intents, LeaveLimits};
+use crate::need::{Need, need, triggered_units};
+use crate::phase::Transition;
+use crate::plan::Note;
+use crate::running_jobs::running_jobs;
+use crate::state::{Departure, State};
+use crate::unit::attempt::Operation;
+use crate::unit::restart_backoff::RestartBackoff;
+use crate::unit::{Unit, Units};
+use crate::wait::Wait;
+
+pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
+    state.basis = intents.basis;
+    for (name, intent) in &intents.units {
+        if intent.hash().is_some() && !state.units.contains_key(name) {
+            state.units.insert(name.clone(), Unit::default());
+        }
+    }
+    let has_new_units = std::mem::take(&mut state.has_new_units);
+    state.units.retain(|name, unit| {
+        if has_new_units {
+            unit.attempt.retry_if_unit_was_missing();
+        }
+        let mut note = |note| state.notes.push((name.clone(), note));
+        let mut has_changed = follow_intent(unit, intents.of(name), intents.basis, now);
+        has_changed |= follow_start_request(unit, now, &mut note);
+        has_changed |= follow_stop(unit, intents.basis, &mut note);
+        if unit.restart_backoff.take_due(now) && unit.order.intent.is_run() {
+            unit.advance(Transition::RestartDue);
+            unit.order.due_since = now;
+        }
+        has_changed |= unit.notice_failure(now);
+        let is_needed = unit.file.version().is_some()
+            || unit.order.intent.hash().is_some()
+            || unit.attempt.operation.is_some();
+        if has_changed || !is_needed {
+            state.changed.insert(name.clone());
+        }
+        is_needed
+    });
+    start_dependents(state, now);
+    if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
+        state.departure = Some(departure(&state.units, limits, now));
+    }
+}
+
+/// Takes the present intent. Returns whether the unit's state has changed with it.
+fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -> bool {
+    let previous = std::mem::replace(&mut unit.order.intent, intent);
+    let mut has_changed = false;
+    if intent != previous {
+        let is_stop = |hash| previous.is_run() && previous.hash() == Some(hash);
+        unit.order.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
+        unit.order.due_since = now;
+        let is_start_over = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
+        // only uncertain files are reported differently with and without an assignment
+        has_changed =
+            unit.wait.take_if(is_start_over).is_some() || unit.file.present_hash().is_none();
+    }
+    unit.next_version
+        .take_if(|it| Some(it.hash) != intent.hash());
+    let attempt = &mut unit.attempt;
+    let is_obsolete = attempt.intent != intent;
+    if is_obsolete || basis == Basis::Outdated {
+        attempt
+            .operation
+            .take_if(|it| *it == Operation::ReadyToStart);
+    }
+    // another intent is another chance
+    has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
+}
+
+/// Makes another start due if the unit is down and a client has asked for it. Returns whether that
+/// is so.
+fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    let Intent::Run { start_request, .. } = unit.order.intent else {
+        return false;
+    };
+    let handled = unit.order.start_request;
+    if handled.is_some_and(|it| start_request <= it || unit.attempt.is_changing()) {
+        return false;
+    }
+    unit.order.start_request = Some(start_request);
+    let is_down = (!unit.may_be_up() || unit.is_restarting()) && unit.phase.is_launched();
+    // without a note, the request is older than what this agent knows
+    let starts_again = is_down && handled.is_some();
+    if starts_again {
+        unit.restart_backoff = RestartBackoff::default();
+        unit.start_again(now);
+        note(Note::NotLaunched);
+    }
+    if start_request > 0 {
+        note(Note::StartRequest(start_request));
+    }
+    starts_again
+}
+
+/// Ends a stop that has no operation: its result was lost, or an earlier agent has requested it.
+/// Returns whether there was one.
+fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bool {
+    if !unit.phase.is_stopping() || unit.attempt.is_changing() {
+        return false;
+    }
+    if !unit.may_be_up() {
+        unit.advance(Transition::Stopped);
+        unit.attempt.failure = None;
+        note(Note::NotLaunched);
+    } else if basis == Basis::Confirmed && unit.order.intent.is_run() && unit.has_intended_file() {
+        // otherwise the unit would be stopped if the records lost it
+        unit.advance(Transition::StopObsolete);
+        if !unit.phase.is_stopping() {
+            note(Note::Launched);
+        }
+    }
+    !unit.phase.is_stopping()
+}
+
+/// Makes a start due for units that were stopped together with another one that is back. systemd
+/// starts them only if it restarts the other unit itself.
+fn start_dependents(state: &mut State, now: Duration) {
+    let triggered = triggered_units(&state.units);
+    let mut awaited = BTreeSet::new();
+    let mut due = Vec::new();
+    for (name, unit) in &state.units {
+        if let Some(dependency) = unit.awaited_dependency() {
+            awaited.insert(dependency);
+            if unit.order.intent.is_run()
+                && unit.is_settled()
+                && is_back(state, &triggered, dependency, unit, now)
+            {
+                due.push(name.clone());
+            }
+        }
+    }
+    state.dependencies.retain(|name, _| awaited.contains(name));
+    for name in due {
+        if let Some(unit) = state.units.get_mut(&name) {
+            unit.start_again(now);
+            state.changed.insert(name);
+        }
+    }
+}
+
+/// Whether a dependency has been started again, or is about to be.
+fn is_back(
+    state: &State,
+    triggered: &BTreeSet<&UnitName>,
+    name: &UnitName,
+    dependent: &Unit,
+    now: Duration,
+) -> bool {
+    let unit = state.units.get(name);
+    let step = unit.and_then(|unit| Some((unit, need(unit, triggered.contains(name))?)));
+    if let Some((unit, step)) = &step {
+        let is_due = unit.attempt.operation.is_none()
+            && unit.attempt.next_at().is_some_and(|time| time <= now)
+            && state.basis == Basis::Confirmed;
+        match step {
+            // as in `systemctl restart`: in their order, and also if the dependency fails soon after
+            Need::Change(change) if change.start && is_due => return true,
+            // the stop, or its next attempt, would stop the dependent again
+            Need::Stop(_) | Need::Prepare(_) if unit.phase.is_stopping() || unit.wait.is_none() => {
+                return false;
+            }
+            _ => {}
+        }
+    }
+    let status = state.dependencies.get(name).filter(|it| !it.starting);
+    match status.map(fleet::Status::active_state) {
+        Some(ActiveState::Active) => {
+            unit.is_none_or(|unit| unit.attempt.operation != Some(Operation::Stop))
+        }
+        Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
+        // a unit that is only part of another one (`PartOf=`) does not need it
+        Some(ActiveState::Failed) => {
+            let needs_it = dependent.spec().is_some_and(|it| it.starts.contains(name));
+            unit.is_some_and(Unit::has_failed) && !needs_it
+        }
+        _ => false,
+    }
+}
+
+fn departure(units: &Units, limits: LeaveLimits, now: Duration) -> Departure {
+    let waits = running_jobs(units).into_values().map(|job| job.limit);
+    let longest_wait = waits.max().unwrap_or_default().min(limits.jobs);
+    let limit = limits
+        .stop
+        .max(longest_wait.saturating_add(limits.handover));
+    Departure {
+        handovers_until: now.saturating_add(limits.handover),
+        deadline: now.saturating_add(limit),
+    }
+}

@@ -1,0 +1,53 @@
+//! Plans one machine: what systemd must do next with each unit, and why a unit waits.
+//!
+//! A [`Machine`] takes [`Observation`]s and [`Intents`], and returns a [`Plan`]: actions, reasons to
+//! wait, and the time of the next plan. The crate `agent` observes and acts. This crate has no clock
+//! and no I/O.
+//!
+//! A unit reaches its intent through these actions; those that it does not need are left out:
+//!
+//! ```text
+//! Prepare ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//!            Stop ─▶ RemoveFile ─▶ Release
+//! ```
+//!
+//! | stage | question |
+//! |---|---|
+//! | `observe` | What does an observation say about a unit? |
+//! | `follow` | What follows from new intents and from the time, without an action? |
+//! | `need` | Which step brings a unit closer to its intent? |
+//! | `decide` | May that step be taken now? `stop` and `start` have the reasons to wait. |
+//! | `begin` | Notes the actions as in progress, so that the next plan does not repeat them. |
+//!
+//! A new rule is a [`Wait`] or an [`Action`], in the stage that it belongs to, with a scenario in
+//! `tests/scenarios`.
+
+mod begin;
+mod decide;
+mod failure;
+mod follow;
+mod inquiry;
+mod intent;
+mod machine;
+mod need;
+mod observation;
+mod observe;
+mod phase;
+mod plan;
+mod running_jobs;
+mod state;
+mod time;
+mod unit;
+mod version;
+mod wait;
+
+pub use failure::{Failure, FailureKind};
+pub use inquiry::{Answer, Question};
+pub use intent::{Basis, Intent, Intents, LeaveLimits};
+pub use machine::{AddressUser, Machine};
+pub use observation::{FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent};
+pub use phase::Phase;
+pub use plan::{Action, Interruption, Note, Plan};
+pub use time::Time;
+pub use version::{FileState, Version};
+pub use wait::Wait;

@@ -1,0 +1,244 @@
+//! Takes an observation into the state.
+
+use std::time::Duration;
+
+use fleet::{ActiveState, Ending};
+use unitfile::UnitName;
+
+use crate::failure::Failure;
+use crate::observation::{
+    FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent,
+};
+use crate::phase::Transition;
+use crate::plan::Note;
+use crate::state::State;
+use crate::time::Time;
+use crate::unit::attempt::Operation;
+use crate::unit::launch::{Crash, Launch};
+use crate::unit::restart_backoff::RestartBackoff;
+use crate::unit::{Origin, Unit};
+use crate::version::{FileState, Version};
+
+pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
+    match observation {
+        Observation::Found(name, found) => drop(state.units.insert(name, adopt(found, now))),
+        Observation::Unit(name, event) => observe_unit(state, &name, event, now),
+        Observation::Answered(name, question, answer) => {
+            let topic = (name, question);
+            state.inquiries.answered(&topic, answer, now.monotonic);
+        }
+        Observation::Dependency(name, status) => drop(state.dependencies.insert(name, status)),
+        Observation::Reloaded => state.has_new_units = true,
+        Observation::LeaseExpired => lease_expired(state),
+        Observation::Claims(claims) => state.claims = claims,
+    }
+}
+
+fn adopt(found: Found, now: Time) -> Unit {
+    let mut unit = Unit {
+        file: found.file,
+        phase: found.phase,
+        // the journal knows when the unit was started
+        launch: Launch::at(Time {
+            unix: Duration::ZERO,
+            ..now
+        }),
+        ..Unit::default()
+    };
+    unit.launch.ending = found.ending;
+    unit.origin.is_outdated = found.is_outdated;
+    unit.order.start_request = found.start_request;
+    unit
+}
+
+fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time) {
+    update_other_units(state, name, &event);
+    let Some(unit) = state.units.get_mut(name) else {
+        return;
+    };
+    let is_reading = matches!(event, UnitEvent::Read(_));
+    let mut result = Ok(());
+    match event {
+        UnitEvent::Read(reading) => read(unit, reading, now),
+        UnitEvent::Restarts(count) => unit.launch.restarts = count,
+        UnitEvent::Prepared(file) => {
+            result = file.map(|file| {
+                if let Some(Operation::Prepare(hash)) = unit.attempt.operation {
+                    unit.next_version = Some(Version::new(name, hash, file));
+                }
+                unit.attempt.succeed();
+            });
+        }
+        UnitEvent::Stopped(status) => result = status.map(|it| stopped(unit, it.into(), now)),
+        UnitEvent::Changed(change, outcome) => result = changed(unit, change, outcome),
+        UnitEvent::StartQueued(queued) => {
+            let is_revoked = unit.attempt.operation == Some(Operation::Start { is_revoked: true });
+            result = queued.map(|()| start_queued(unit));
+            if is_revoked {
+                stopped_with_lease(unit);
+                state.notes.push((name.clone(), Note::NotLaunched));
+            }
+        }
+        UnitEvent::StartEnded(result) => start_ended(unit, result),
+        UnitEvent::CrashExplained(reason) => {
+            // otherwise the unit was started again meanwhile
+            if unit.launch.crash == Crash::Searching {
+                unit.launch.crash = Crash::Explained(reason);
+            }
+        }
+        UnitEvent::ClaimLost => {
+            unit.origin.has_lost_claim = true;
+            unit.attempt.failure = None;
+        }
+    }
+    if let Err(failure) = result {
+        unit.wait = None;
+        unit.attempt.fail(failure, now.monotonic);
+    }
+    unit.notice_failure(now.monotonic);
+    // in the middle of an operation, this status would look like the outcome of the latest start
+    if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
+        state.changed.insert(name.clone());
+    }
+}
+
+/// Applies what an event of one unit means for others.
+fn update_other_units(state: &mut State, name: &UnitName, event: &UnitEvent) {
+    match event {
+        UnitEvent::Read(Reading { status, .. }) | UnitEvent::Stopped(Ok(status)) => {
+            if let Some(known) = state.dependencies.get_mut(name) {
+                known.clone_from(status);
+            }
+        }
+        UnitEvent::Changed(FileChange::Written { .. }, _) => state.has_new_units = true,
+        UnitEvent::Changed(FileChange::Removed, _) => {
+            let job = state.units.get(name).and_then(Unit::timer_job).cloned();
+            if let Some(job) = job.and_then(|job| state.units.get_mut(&job)) {
+                job.origin.had_timer = job.seen.is_up();
+            }
+        }
+        _ => {}
+    }
+    // only a status that was read after the ending tells whether the dependency is back
+    if let UnitEvent::Read(reading) = event
+        && let Some(Ending::DependencyStopped(dependency)) = &reading.ending
+    {
+        state.dependencies.remove(dependency);
+    }
+}
+
+fn read(unit: &mut Unit, reading: Reading, now: Time) {
+    let Reading {
+        status,
+        since,
+        ending,
+    } = reading;
+    if status.is_up() {
+        unit.launch.ending = None;
+    } else {
+        unit.launch.ending = ending.or(unit.launch.ending.take());
+        (unit.origin.had_timer, unit.origin.has_lost_claim) = (false, false);
+    }
+    let active = status.active_state() == ActiveState::Active;
+    if active {
+        // it has recovered, for example because of `Restart=`
+        unit.launch.problem = None;
+        unit.restart_backoff.recovered(now.monotonic);
+    }
+    unit.advance(Transition::Observed { active });
+    unit.seen.update(status, since, now.unix);
+}
+
+fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
+    unit.advance(Transition::Stopped);
+    unit.restart_backoff = RestartBackoff::default();
+    unit.origin = Origin::default();
+    read(unit, reading, now);
+    unit.launch.problem = None;
+    unit.order.due_since = now.monotonic;
+    unit.attempt.succeed();
+}
+
+fn changed(unit: &mut Unit, change: FileChange, outcome: Outcome) -> Result<(), Failure> {
+    let Some(Operation::Change { write, then_start }) = unit.attempt.operation.clone() else {
+        return Ok(());
+    };
+    match (change, write) {
+        (FileChange::Removed, _) => {
+            *unit = Unit {
+                order: std::mem::take(&mut unit.order),
+                ..Unit::default()
+            };
+        }
+        (FileChange::Written { install_problem }, Some(version)) => {
+            unit.file = FileState::Present(version);
+            (unit.next_version, unit.install_problem) = (None, install_problem);
+            unit.advance(Transition::FileWritten);
+            unit.restart_backoff = RestartBackoff::default();
+            unit.launch.forget_crash();
+        }
+        (FileChange::Uncertain, write) => {
+            let version = unit.file.version().cloned().or(write);
+            unit.file = version.map_or(FileState::Absent, FileState::Uncertain);
+        }
+        (FileChange::Unchanged | FileChange::Written { .. }, _) => {}
+    }
+    match outcome {
+        Outcome::Failed(failure) => return Err(failure),
+        Outcome::FinishedEarlier => {
+            unit.advance(Transition::StartQueued);
+            unit.advance(Transition::StartEnded);
+            (unit.launch.ending, unit.wait) = (Some(Ending::Finished), None);
+            unit.attempt.succeed();
+        }
+        Outcome::Done if then_start && unit.file.present_hash().is_some() => {
+            unit.attempt.operation = Some(Operation::ReadyToStart);
+            unit.origin.has_lost_claim = false;
+        }
+        Outcome::Done => unit.attempt.succeed(),
+    }
+    unit.launch.problem = None;
+    Ok(())
+}
+
+fn start_queued(unit: &mut Unit) {
+    unit.advance(Transition::StartQueued);
+    unit.seen.is_outdated = true;
+    unit.restart_backoff.started();
+    unit.wait = None;
+    unit.attempt.succeed();
+}
+
+fn start_ended(unit: &mut Unit, result: StartResult) {
+    match result {
+        // the unit was stopped or got another file since: the result is about its end
+        StartResult::Failed(_) if !unit.phase.is_launched() => {}
+        StartResult::Failed(reason) => {
+            let problem = format!("start failed: {reason}");
+            unit.launch.crash = Crash::StartFailed(problem.clone());
+            unit.launch.problem = Some(problem);
+        }
+        StartResult::Succeeded => unit.launch.problem = None,
+        StartResult::Inconclusive => {}
+    }
+    unit.advance(Transition::StartEnded);
+}
+
+/// Makes the fenced units count as not started, so that they start again if they still belong to this
+/// machine.
+fn lease_expired(state: &mut State) {
+    for (name, unit) in state.units.iter_mut().filter(|(_, unit)| unit.is_fenced()) {
+        if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
+            *is_revoked = true;
+        } else if unit.phase.is_launched() {
+            stopped_with_lease(unit);
+            state.notes.push((name.clone(), Note::NotLaunched));
+            state.changed.insert(name.clone());
+        }
+    }
+}
+
+fn stopped_with_lease(unit: &mut Unit) {
+    unit.advance(Transition::LeaseExpired);
+    unit.seen.is_outdated = false;
+}

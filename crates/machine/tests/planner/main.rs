@@ -1,0 +1,6 @@
+//! The plans of a machine: scenarios, and what holds for random histories.
+#![allow(clippy::unwrap_used)]
+
+mod histories;
+mod scenarios;
+mod world;

@@ -38,6 +38,7 @@ pub(crate) fn log_change(change: &Change) {
         Change::RecordReschedule { unit, reschedule } => {
             tracing::info!(%unit, machine = %reschedule.machine, "machine did not run the unit");
         }
+        Change::RecordRanOn { unit, .. } => tracing::debug!(%unit, "recorded where unit has run"),
         Change::ClearReschedule { unit } => tracing::debug!(%unit, "deleted failure record"),
         Change::MarkLost { machine, record } => {
             let (announced, mass_failure) = (record.announced, record.mass_failure);

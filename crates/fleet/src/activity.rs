@@ -195,6 +195,17 @@ impl UnitState {
         is_launched && self.activity().is_down_unexpectedly()
     }
 
+    /// Whether the state proves that the unit has met its conditions on the machine.
+    pub fn has_run(&self) -> bool {
+        match self.active_state() {
+            ActiveState::Active | ActiveState::Restarting | ActiveState::Failed => true,
+            // `ExecCondition=` runs in this sub state, and `ExecStopPost=` follows it in any case
+            ActiveState::Activating => self.sub != "condition",
+            ActiveState::Deactivating => false,
+            ActiveState::Inactive => matches!(self.ending, Some(Ending::Finished | Ending::Exited)),
+        }
+    }
+
     /// Returns the condition or assertion of the unit that its machine does not meet.
     pub fn unmet_condition(&self) -> Option<&str> {
         match &self.ending {

@@ -5,7 +5,7 @@ use std::fmt;
 use unitfile::{Hash, UnitName};
 
 use crate::refusal::Refusal;
-use crate::{Assignment, LostMachine, MachineId, RecordChange, Reschedule, ScheduleHeader};
+use crate::{Assignment, LostMachine, MachineId, RanOn, RecordChange, Reschedule, ScheduleHeader};
 
 /// One step of a plan. The records that it changes are written in one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,6 +92,13 @@ pub enum Change {
         /// The unit.
         unit: UnitName,
     },
+    /// Records the machines on which a unit with conditions has run.
+    RecordRanOn {
+        /// The unit.
+        unit: UnitName,
+        /// The machines; none if the unit does not exist any more.
+        record: Option<RanOn>,
+    },
     /// Records that a machine is lost or leaving, or updates that record.
     MarkLost {
         /// The machine.
@@ -163,6 +170,7 @@ impl Change {
             | Change::DeleteAssignment { unit, .. }
             | Change::FinishMoveRequest { unit }
             | Change::RecordReschedule { unit, .. }
+            | Change::RecordRanOn { unit, .. }
             | Change::ClearReschedule { unit } => Some(unit),
             Change::DeleteSchedule { .. }
             | Change::MarkLost { .. }
@@ -241,6 +249,9 @@ impl Change {
                     unit.clone(),
                     Some(reschedule.clone()),
                 )]
+            }
+            Change::RecordRanOn { unit, record } => {
+                vec![RecordChange::RanOn(unit.clone(), record.clone())]
             }
             Change::ClearReschedule { unit } => vec![RecordChange::Reschedule(unit.clone(), None)],
             Change::MarkLost { machine, record } => {

@@ -9,7 +9,7 @@ use unitfile::{Hash, UnitName};
 use crate::fence::Claim;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, LostMachine, Machine,
-    MachineId, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord, UnitState,
+    MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord, UnitState,
 };
 
 /// All records of the cluster at one revision.
@@ -55,6 +55,8 @@ pub struct Cluster {
     pub targets: BTreeMap<UnitName, MachineId>,
     /// Units that were moved because they failed repeatedly.
     pub reschedules: BTreeMap<UnitName, Reschedule>,
+    /// The machines on which units with conditions have run.
+    pub ran_on: BTreeMap<UnitName, RanOn>,
     /// The latest rollout of each service: a template, or a unit that is no instance.
     pub rollouts: BTreeMap<UnitName, Rollout>,
     /// The claims of units with `Fence=yes`.
@@ -79,6 +81,12 @@ impl Cluster {
     /// keeps its addresses and fenced units for as long as it believes in the lease.
     pub fn may_expire_early(&self, machine: &MachineId) -> bool {
         !self.has_claims(machine) && self.machines.get(machine).is_some_and(|it| it.early_expiry)
+    }
+
+    /// Whether a unit with conditions has run on a machine; see [`RanOn`].
+    pub fn has_run_on(&self, unit: &UnitName, machine: &MachineId) -> bool {
+        let record = self.ran_on.get(unit);
+        record.is_some_and(|record| record.machines.contains(machine))
     }
 
     /// Applies a record change to the snapshot.
@@ -130,6 +138,7 @@ impl Cluster {
                 self.update_missing_record(&unit);
             }
             RecordChange::Reschedule(unit, record) => set(&mut self.reschedules, unit, record),
+            RecordChange::RanOn(unit, record) => set(&mut self.ran_on, unit, record),
             RecordChange::Rollout(service, rollout) => {
                 self.apply_rollout(&service, rollout, changes);
             }

@@ -75,6 +75,8 @@ pub use resources::Resources;
 pub use rollout::Rollout;
 pub use spec::UnitSpec;
 pub use time_span::{format_time_span, parse_time_span};
-pub use unit::{Assignment, DesiredState, FailedAttempt, Reschedule, Unit, UnitRecord, UnitState};
+pub use unit::{
+    Assignment, DesiredState, FailedAttempt, RanOn, Reschedule, Unit, UnitRecord, UnitState,
+};
 pub use unknown_fields::UnknownFields;
 pub use versions::{MAX_EARLIER_VERSIONS, Version, Versions};

@@ -9,7 +9,8 @@ use crate::change_set::ChangedItem;
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::{
-    Assignment, Cordon, LostMachine, Machine, MachineId, Reschedule, Rollout, UnitRecord, UnitState,
+    Assignment, Cordon, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout, UnitRecord,
+    UnitState,
 };
 
 /// A record that was written or deleted. `None` stands for a deleted record.
@@ -45,6 +46,8 @@ pub enum RecordChange {
     UnitState(UnitName, MachineId, Option<UnitState>),
     /// `reschedule/<unit>`
     Reschedule(UnitName, Option<Reschedule>),
+    /// `ran/<unit>`
+    RanOn(UnitName, Option<RanOn>),
     /// `rollout/<service>`
     Rollout(UnitName, Option<Rollout>),
     /// `claim/<unit>`
@@ -87,6 +90,7 @@ impl RecordChange {
             | RecordChange::Target(unit, _)
             | RecordChange::MoveRequest(unit, _)
             | RecordChange::Destroyed(unit, _)
+            | RecordChange::RanOn(unit, _)
             | RecordChange::Reschedule(unit, _) => ChangedItem::Unit(unit.clone()),
             RecordChange::Machine(machine, _)
             | RecordChange::Metadata(machine, ..)

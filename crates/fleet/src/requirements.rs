@@ -24,7 +24,9 @@ use crate::address::UnitAddress;
 
 pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
-pub use option_names::{ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE};
+pub use option_names::{
+    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE, has_placement,
+};
 pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
@@ -86,6 +88,8 @@ pub struct Requirements {
     pub job_wait: Option<u64>,
     /// Whether the unit is a [job](crate::Kind::Job).
     pub is_job: bool,
+    /// Whether systemd may skip the unit: it has `Condition...=`, `Assert...=` or `ExecCondition=`.
+    pub has_conditions: bool,
     /// The templates that systemd instantiates for the unit. The machine must have their files.
     pub templates: Vec<TemplateReference>,
 }

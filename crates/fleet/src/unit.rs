@@ -1,6 +1,6 @@
 //! Units: their records, assignments and states.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -232,6 +232,16 @@ impl UnitState {
     pub fn is_waiting_to_start(&self) -> bool {
         self.starting && self.current_state != DesiredState::Launched
     }
+}
+
+/// The record `ran/<unit>`: the machines on which a unit with conditions has run, in any version.
+///
+/// The unit stays on such a machine when systemd skips it there. Its own run may be the reason, as
+/// with `ConditionPathExists=!/var/lib/db/initialized`, and another machine would repeat that run.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RanOn {
+    /// The machines.
+    pub machines: BTreeSet<MachineId>,
 }
 
 /// The record `reschedule/<unit>`: machines that did not run the unit. It counts for one version of

@@ -240,6 +240,7 @@ impl Leadership {
             }
             RecordChange::Lost(machine, lost) => self.write_record(&machine, lost),
             RecordChange::Reschedule(unit, reschedule) => self.write_record(&unit, reschedule),
+            RecordChange::RanOn(unit, ran_on) => self.write_record(&unit, ran_on),
             RecordChange::Destroyed(unit, None) => {
                 self.write_record::<records::Destroyed>(&unit, None)
             }

@@ -257,9 +257,6 @@ impl Cache {
 
     fn update_reports(&mut self, cluster: &Cluster, unit: UnitKey) {
         let change = self.snapshot.update_reports(cluster, unit);
-        let skipped = &self.snapshot.units[unit].skipped;
-        let skipped = skipped.as_ref().map(|&(machine, _)| machine);
-        self.work.machines.extend(skipped);
         if change.unassigned_copies {
             self.work.units.insert(unit);
         }

@@ -1,5 +1,6 @@
 //! The stage `diff`: what must be written so that the records say what the pass decided.
 
+mod attempts;
 mod files;
 mod machines;
 mod templates;
@@ -13,7 +14,9 @@ impl Pass<'_> {
     /// The changes to the schedule, in the order in which to write them.
     pub(crate) fn diff(&mut self, cluster: &Cluster) -> Vec<Change> {
         let templates = self.template_changes(cluster);
-        let mut changes = templates.assignments;
+        // first: the next assignment may end the state that proves the run
+        let mut changes = self.ran_on_changes(cluster);
+        changes.extend(templates.assignments);
         changes.extend(self.unit_changes());
         changes.extend(templates.removals);
         changes.extend(finished_requests(cluster));

@@ -1,17 +1,19 @@
 //! The stage `disrupt`: moves running units that could stay where they are.
 //!
-//! There is one mechanism and four causes, in this order:
+//! There is one mechanism and five causes, in this order:
 //!
 //! 1. an operator requests it (`fleetctl move`, `fleetctl rebalance --apply`);
 //! 2. the machine cannot write the unit's file;
 //! 3. the unit keeps failing on the machine (`RescheduleAfter=`);
-//! 4. the machine is being drained.
+//! 4. the machine does not meet a condition of the unit, and has never run it;
+//! 5. the machine is being drained.
 //!
 //! Units tied by `MachineOf=` move together, to a machine that is feasible for all of them. A move
 //! never evicts other units: without such a machine the units stay.
 
 mod group;
 mod rebalance;
+mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,11 +38,12 @@ enum Destination {
 }
 
 impl Pass<'_> {
-    /// Moves units for each of the four causes.
+    /// Moves units for each of the five causes.
     pub(crate) fn disrupt(&mut self) {
         self.apply_move_requests();
         self.move_unwritable_units();
         self.move_failing_units();
+        self.move_skipped_units();
         self.drain_machines();
         self.place_displaced_units();
     }

@@ -30,7 +30,6 @@ impl EquivalenceClass {
             || !spec.peers.is_empty()
             || !spec.replaces.is_empty()
             || !entry.failed_attempts.is_empty()
-            || entry.skipped.is_some()
             || matched_by.any(|&pattern| !snapshot.patterns[pattern].replacers.is_empty());
         if is_unique {
             return None;

@@ -72,6 +72,12 @@ impl Explainer {
         view.refused_elsewhere(&group, machine)
     }
 
+    /// Whether the leader is going to try another machine for a unit that its machine has skipped.
+    pub fn tries_another_machine(&self, unit: &UnitName) -> bool {
+        let view = self.view();
+        find_unit(view.snapshot, unit).is_some_and(|unit| view.next_attempt(unit).is_some())
+    }
+
     fn view(&self) -> View<'_> {
         View {
             snapshot: &self.cache.snapshot,
@@ -126,6 +132,7 @@ impl View<'_> {
             .chain(missing_peer)
             .chain(self.check_conflicts(unit, machine).err())
             .chain(self.check_capacity(unit, machine).err())
+            .chain(self.check_conditions(unit, machine).err())
             .collect()
     }
 }

@@ -8,15 +8,14 @@
 //!    and whether the machine has a unit of its own with this name
 //!    ([`check_name`](View::check_name))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
-//!    network for the addresses of this one, and has not skipped or failed it lately
+//!    network for the addresses of this one, and the unit has not failed there lately
 //! 3. [`check_peers`](View::check_peers): `MachineOf=`
 //! 4. [`check_conflicts`](View::check_conflicts): `Conflicts=` and `Replaces=`
 //! 5. [`check_capacity`](View::check_capacity): `MaxPerMachine=` and reservations
+//! 6. [`check_conditions`](View::check_conditions): whether systemd has skipped the unit there lately
 //!
-//! Placed units must keep fulfilling rules 1, 3 and 4, and must not be skipped. The others apply to
-//! new placements only.
-
-use std::time::Duration;
+//! Placed units must keep fulfilling rules 1, 3 and 4. The others apply to new placements only. Rule 6
+//! does not keep a unit from having a machine: it yields if no machine fulfils it.
 
 use fleet::requirements::{ADDRESS, Peer};
 use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources};
@@ -35,7 +34,8 @@ impl<'a> View<'a> {
     /// Whether `machine` may run `unit`.
     pub(crate) fn check(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         self.check_machine(unit, machine)?;
-        self.check_placement(unit, machine)
+        self.check_placement(unit, machine)?;
+        self.check_conditions(unit, machine)
     }
 
     /// Rule 1.
@@ -109,7 +109,6 @@ impl<'a> View<'a> {
         unit: UnitKey,
         machine: MachineKey,
     ) -> Result<(), Refusal> {
-        let conditions = self.check_conditions(unit, machine);
         let unit = &self.snapshot.units[unit];
         let machine = &self.snapshot.machines[machine];
         let Some(requirements) = unit.requirements() else {
@@ -141,40 +140,33 @@ impl<'a> View<'a> {
         if let Some(cordon) = machine.cordon() {
             return Err(Refusal::Cordoned(cordon.reason.clone()));
         }
-        conditions?;
-        self.check_attempts(unit, &machine.id)
-    }
-
-    /// A machine that did not run the unit lately is not tried again yet, unless a client has asked for
-    /// another start since.
-    fn check_attempts(self, unit: &Unit, machine: &MachineId) -> Result<(), Refusal> {
-        let now = self.snapshot.departures.now;
-        let attempt = unit.failed_attempts.get(machine);
-        let start_request = unit.record.as_ref().map(|record| record.start_request);
-        let requested_at = Duration::from_millis(start_request.unwrap_or_default());
-        let is_pausing =
-            |attempt: &&FailedAttempt| now < attempt.retry_at() && requested_at <= attempt.at;
-        let Some(attempt) = attempt.filter(is_pausing) else {
-            return Ok(());
-        };
-        if !attempt.condition.is_empty() {
-            return Err(Refusal::ConditionUnmet(attempt.condition.clone()));
+        match self.recent_attempt(unit, &machine.id) {
+            Some(attempt) if attempt.condition.is_empty() => {
+                let limit = requirements.reschedule_after;
+                Err(Refusal::FailedRepeatedly(limit.unwrap_or(attempt.count)))
+            }
+            _ => Ok(()),
         }
-        let requirements = unit.requirements();
-        let limit = requirements.and_then(|requirements| requirements.reschedule_after);
-        Err(Refusal::FailedRepeatedly(limit.unwrap_or(attempt.count)))
     }
 
-    /// Whether systemd has not skipped the unit on the machine because of a condition.
+    /// Whether systemd has not skipped the unit on the machine lately.
     pub(crate) fn check_conditions(
         self,
         unit: UnitKey,
         machine: MachineKey,
     ) -> Result<(), Refusal> {
-        let condition = self.snapshot.units[unit].unmet_condition(machine);
-        condition.map_or(Ok(()), |condition| {
-            Err(Refusal::ConditionUnmet(condition.clone()))
-        })
+        let unit = &self.snapshot.units[unit];
+        let attempt = self.recent_attempt(unit, &self.snapshot.machines[machine].id);
+        match attempt.filter(|attempt| !attempt.condition.is_empty()) {
+            Some(attempt) => Err(Refusal::ConditionUnmet(attempt.condition.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// The attempt because of which a machine is not tried again yet.
+    fn recent_attempt(self, unit: &'a Unit, machine: &MachineId) -> Option<&'a FailedAttempt> {
+        let attempt = unit.attempt_since_start(machine)?;
+        (self.snapshot.departures.now < attempt.retry_at()).then_some(attempt)
     }
 
     /// `MachineOf=`: its units run on the machine, or come with `companions`.

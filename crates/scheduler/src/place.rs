@@ -114,11 +114,18 @@ impl Pass<'_> {
 }
 
 impl View<'_> {
-    /// The feasible machine with the lowest score.
+    /// The feasible machine with the lowest score. One that has skipped the unit is the last resort.
     fn best_machine(self, unit: UnitKey) -> Option<MachineKey> {
-        self.best_machine_where(unit, |machine| {
+        let fits = |machine| {
             !self.has_conflict(unit, machine) && self.check_placement(unit, machine).is_ok()
-        })
+        };
+        let best = self.best_machine_where(unit, |machine| {
+            fits(machine) && self.check_conditions(unit, machine).is_ok()
+        });
+        if best.is_some() || self.snapshot.units[unit].failed_attempts.is_empty() {
+            return best;
+        }
+        self.best_machine_where(unit, fits)
     }
 
     /// The machine with the lowest score among those that meet the unit's selector and that

@@ -148,7 +148,6 @@ impl View<'_> {
         }
         self.check_machine(unit, machine)?;
         self.check_name(unit, machine)?;
-        self.check_conditions(unit, machine)?;
         self.check_conflicts(unit, machine)?;
         self.check_leaving(unit, machine)
     }
@@ -191,7 +190,9 @@ pub(crate) fn next_deadline(snapshot: &Snapshot, placements: &Placements) -> Opt
         })
     });
     let is_down = |unit: &&UnitKey| {
-        placements.pending().contains(unit) || snapshot.failing_units.contains(unit)
+        placements.pending().contains(unit)
+            || snapshot.failing_units.contains(unit)
+            || snapshot.skipped_units.contains(unit)
     };
     let down = snapshot.units_with_failed_attempts.iter().filter(is_down);
     let retries = down

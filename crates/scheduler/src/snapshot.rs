@@ -50,6 +50,10 @@ pub(crate) struct Snapshot {
     pub(crate) global_units: BTreeSet<UnitKey>,
     /// Units that failed on their target as often as `RescheduleAfter=` allows.
     pub(crate) failing_units: BTreeSet<UnitKey>,
+    /// Units that their target has skipped, and that may try another machine.
+    pub(crate) skipped_units: BTreeSet<UnitKey>,
+    /// Units with conditions that have run on their target, which `ran/<unit>` does not say yet.
+    pub(crate) first_runs: BTreeSet<UnitKey>,
     /// Units that have left machines which did not run them.
     pub(crate) units_with_failed_attempts: BTreeSet<UnitKey>,
     /// Units that machines have although no record assigns them there or orders their removal.

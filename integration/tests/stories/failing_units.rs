@@ -68,10 +68,11 @@ stories! {
     fn story(cluster: &mut Cluster) -> Result<()> {
         let unit = format!("[Unit]\nConditionPathExists=/run/data\n{SLEEP}");
         cluster.write_unit("web.service", &unit)?;
-        cluster.try_fleetctl("start --no-block web.service")?;
-        wait_for_output(cluster, "why web.service", "2 machines do not meet ConditionPathExists=/run/data")?;
+        cluster.fleetctl("start --no-block web.service")?;
+        wait_for_output(cluster, "why --output json web.service", "\"skipped\": true")?;
+        ensure!(cluster.try_fleetctl("status web.service")?.status.code() == Some(3), "the unit keeps a machine");
         cluster.machine("m2")?.read(["touch", "/run/data"])?;
-        cluster.fleetctl("start web.service")?;
+        cluster.fleetctl("start --no-block web.service")?;
         ensure!(cluster.wait_active("web.service")? == "m2", "another start is another attempt");
         cluster.fleetctl("destroy web.service")?;
         wait_until_destroyed(cluster, "web.service")?;
@@ -84,6 +85,13 @@ stories! {
             wait_until_destroyed(cluster, "web.service")?;
             cluster.machine(name)?.read(["rm", "/run/data"])?;
         }
+
+        let job = "[Unit]\nConditionPathExists=!/run/done\n[Service]\nType=oneshot\nExecStart=/bin/touch /run/done\n";
+        cluster.start("once.service", job)?;
+        cluster.fleetctl("restart once.service")?;
+        wait_for_output(cluster, "why --output json once.service", "\"skipped\": true")?;
+        let runs = cluster.lab.machines().iter().filter(|it| it.read(["test", "-e", "/run/done"]).is_ok());
+        ensure!(runs.count() == 1, "a job that guards itself stays where it has run");
         Ok(())
     }
 

@@ -33,6 +33,10 @@ fn a_service_follows_the_requirements_and_conditions_of_its_timer() -> Result<()
         ensure_failed_with(&cluster.try_fleetctl("apply app")?, "missing.service")?;
         ensure!(!cluster.fleetctl("cat backup")?.contains("MachineOf"));
         cluster.wait_active("backup.timer")?;
+        write_timer(cluster, &condition("/missing"))?;
+        ensure_failed_with(&cluster.try_fleetctl("apply app")?, "/missing is not met")?;
+        ensure!(!cluster.fleetctl("cat backup.timer")?.contains("/missing"));
+        cluster.wait_active("backup.timer")?;
 
         cluster.fleetctl("destroy backup.timer backup.service")?;
         write_timer(cluster, &condition("/missing"))?;

@@ -51,14 +51,30 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         addresses: unit_addresses(cluster, unit),
         ..UnitStatus::default()
     };
+    let is_skipped = machine.is_some_and(|machine| is_skipped_by(cluster, unit, machine));
     let lost_machine = machine.filter(|id| !cluster.machines.contains_key(*id));
     if let Some(machine) = lost_machine.cloned() {
         status.pending_reason = retention_reason(snapshot, name, &machine);
     }
     if needs_machine {
         add_feasibility(snapshot, name, &mut status);
+    } else if is_skipped {
+        status.skipped = !snapshot.explain().1.tries_another_machine(name);
     }
     Some(status)
+}
+
+/// Whether the machine of a launched unit does not meet a condition of its present version.
+fn is_skipped_by(cluster: &Cluster, unit: &Unit, machine: &MachineId) -> bool {
+    let states = cluster.unit_states.get(&unit.name);
+    let state = states.and_then(|states| states.get(machine));
+    unit.desired == DesiredState::Launched
+        && state.is_some_and(|state| {
+            state.hash == unit.hash
+                && state.current_state == DesiredState::Launched
+                && !state.occupies_machine()
+                && state.unmet_condition().is_some()
+        })
 }
 
 /// The addresses of a unit, with the machines that have claimed them.

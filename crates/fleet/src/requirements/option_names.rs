@@ -93,5 +93,20 @@ pub const MACHINE_CHOICE: [&str; 6] = [
     STICKY,
 ];
 
+/// The options that say nothing about where a unit runs, or how many copies of it.
+const WITHOUT_PLACEMENT: [&str; 5] = [
+    PORT,
+    UPDATE_PARALLELISM,
+    UPDATE_SETTLE,
+    WAIT_FOR_JOB,
+    CREDENTIAL_VERSION,
+];
+
+/// Whether a unit file says where the unit runs, or how many copies of it.
+pub fn has_placement(file: &UnitFile) -> bool {
+    let mut options = file.section(SECTION);
+    options.any(|option| !WITHOUT_PLACEMENT.contains(&option.name.as_str()))
+}
+
 /// The options whose values are expressions over the metadata of a machine.
 pub(super) const EXPRESSIONS: [&str; 3] = [CONSTRAINT, PREFER, AVOID];

@@ -76,9 +76,16 @@ impl Requirements {
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
             job_wait: seconds(section, WAIT_FOR_JOB),
             is_job: is_job(section.file),
+            has_conditions: has_conditions(section.file),
             templates: templates(section),
         }
     }
+}
+
+fn has_conditions(file: &UnitFile) -> bool {
+    let mut names = file.section("Unit").map(|option| &option.name);
+    names.any(|name| name.starts_with("Condition") || name.starts_with("Assert"))
+        || file.values("Service", "ExecCondition").next().is_some()
 }
 
 fn templates(section: &Section<'_>) -> Vec<TemplateReference> {

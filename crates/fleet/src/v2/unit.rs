@@ -141,8 +141,8 @@ pub struct UnitStatus {
     /// Why the unit is pending, in one line; empty if it is not.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pending_reason: String,
-    /// Whether the unit is pending because systemd has skipped it on all machines that may run it:
-    /// they do not meet a condition of its unit file.
+    /// Whether the unit stays down because its machine does not meet a condition or an assertion,
+    /// and the leader has no other machine to try. A leader with 1.1.0 leaves such a unit pending.
     #[serde(skip_serializing_if = "Not::not")]
     pub skipped: bool,
     /// The addresses that follow the unit (`Address=`).

@@ -150,7 +150,9 @@ fn start_phase(status: &UnitStatus) -> Phase {
         Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
         Activity::Skipped => Phase::Skipped(state.ending.clone()),
         Activity::DependencyStopped => Phase::Interrupted(describe(status)),
-        Activity::Failed if !state.ending.is_empty() => Phase::Interrupted(describe(status)),
+        Activity::Failed if !state.ending.is_empty() && !status.skipped => {
+            Phase::Interrupted(describe(status))
+        }
         activity if activity.is_transitional() => Phase::InProgress(describe(status)),
         _ => Phase::Failed(describe(status)),
     }

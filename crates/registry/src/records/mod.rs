@@ -24,6 +24,7 @@
 //! | `schedule/<machine>/<unit>` | assignment, or order to remove the unit | leader |
 //! | `target/<unit>` | machine of a unit that is not global | leader |
 //! | `reschedule/<unit>` | machines that skipped the unit or on which it kept failing | leader |
+//! | `ran/<unit>` | machines on which a unit with conditions has run | leader |
 //! | `claim/<unit>` | machine that may be running the unit (`Fence=yes`) | that machine |
 //! | `state/<unit>/<machine>` | state of the unit on the machine | that machine |
 //! | `run/<unit>/<machine>` | last runs of a job; stamp of a timer | that machine |
@@ -51,6 +52,7 @@ mod lost;
 mod machine;
 mod metadata;
 mod move_request;
+mod ran_on;
 mod reschedule;
 mod rollout;
 mod run_log;
@@ -107,6 +109,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Machine>(),
     Kind::of::<Metadata>(),
     Kind::of::<MoveRequest>(),
+    Kind::of::<fleet::RanOn>(),
     Kind::of::<Reschedule>(),
     Kind::of::<Rollout>(),
     Kind::of::<fleet::run::RunLog>(),

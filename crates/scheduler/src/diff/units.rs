@@ -1,13 +1,7 @@
 //! Assignments and targets.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use fleet::protocol::START_AGAIN;
-use fleet::{
-    Assignment, Change, Cluster, DesiredState, EvictionReason, FailedAttempt, MachineId, Refusal,
-    Reschedule, UnitRecord,
-};
-use unitfile::UnitName;
+use fleet::{Assignment, Change, EvictionReason, MachineId, UnitRecord};
 
 use crate::pass::Pass;
 use crate::snapshot::{MachineKey, Unit, UnitKey};
@@ -27,7 +21,7 @@ impl Pass<'_> {
     }
 
     /// What a machine should do for a unit that is placed there.
-    pub(super) fn assignment(&self, key: UnitKey, machine: MachineKey) -> Option<Assignment> {
+    pub(crate) fn assignment(&self, key: UnitKey, machine: MachineKey) -> Option<Assignment> {
         let unit = &self.snapshot.units[key];
         let record = unit.record.as_ref()?;
         let has_file = unit.spec.as_ref()?.requirements.is_some();
@@ -61,74 +55,6 @@ impl Pass<'_> {
                 current.map_or(0, |current| current.start_request)
             }
         }
-    }
-
-    /// Records the machines that did not run a unit, and deletes such records of units that have
-    /// another file or should not run.
-    pub(super) fn reschedule_changes(&self, cluster: &Cluster) -> Vec<Change> {
-        let mut changes = Vec::new();
-        let mut moved_units = BTreeSet::new();
-        let skipped = self
-            .evictions
-            .iter()
-            .filter_map(|(&moved, refusal)| match refusal {
-                Refusal::ConditionUnmet(condition) => Some((moved, condition.as_str())),
-                _ => None,
-            });
-        let failed = self.rescheduled.iter().map(|&moved| (moved, ""));
-        let mut attempts = Vec::from_iter(skipped.chain(failed));
-        // the order of keys depends on earlier plans
-        let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
-        attempts.sort_by_key(|&((unit, machine), _)| (&units[unit].name, &machines[machine].id));
-        for ((unit, machine), condition) in attempts {
-            let unit = &self.snapshot.units[unit];
-            if let Some(record) = &unit.record {
-                moved_units.insert(&unit.name);
-                let machine = &self.snapshot.machines[machine].id;
-                changes.push(Change::RecordReschedule {
-                    unit: unit.name.clone(),
-                    reschedule: Reschedule {
-                        machine: machine.clone(),
-                        hash: record.hash,
-                        attempts: self.with_attempt(unit, machine, condition),
-                    },
-                });
-            }
-        }
-        let is_current = |unit: &UnitName, rescheduled: &Reschedule| {
-            cluster.units.get(unit).is_some_and(|unit| {
-                unit.hash == rescheduled.hash && unit.desired != DesiredState::Inactive
-            })
-        };
-        let outdated = cluster
-            .reschedules
-            .iter()
-            .filter(|(unit, rescheduled)| {
-                !moved_units.contains(unit) && !is_current(unit, rescheduled)
-            })
-            .map(|(unit, _)| Change::ClearReschedule { unit: unit.clone() });
-        changes.extend(outdated);
-        changes
-    }
-}
-
-impl Pass<'_> {
-    /// The failed attempts of a unit with the latest one, on `machine`.
-    fn with_attempt(
-        &self,
-        unit: &Unit,
-        machine: &MachineId,
-        condition: &str,
-    ) -> BTreeMap<MachineId, FailedAttempt> {
-        let mut attempts = unit.failed_attempts.clone();
-        let previous = attempts.get(machine).map_or(0, |attempt| attempt.count);
-        let attempt = FailedAttempt {
-            at: self.snapshot.departures.now,
-            count: previous.saturating_add(1),
-            condition: condition.to_owned(),
-        };
-        attempts.insert(machine.clone(), attempt);
-        attempts
     }
 }
 

@@ -99,6 +99,10 @@ impl View<'_> {
         self.check_conflicts(unit, machine)?;
         self.check_max_per_machine(unit, machine, self.count_siblings(unit, group))?;
         let units = &self.snapshot.units;
+        // a unit that its own machine skips loses nothing on another such machine
+        if units[unit].skipped.is_none() {
+            self.check_conditions(unit, machine)?;
+        }
         let replaced = self
             .placements
             .units_on(machine)

@@ -139,6 +139,7 @@ fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
         | Change::FinishDestroy { .. }
         | Change::DeleteAssignment { .. }
         | Change::RecordReschedule { .. }
+        | Change::RecordRanOn { .. }
         | Change::ClearReschedule { .. }
         | Change::DeleteFile { .. } => None,
     }

@@ -205,8 +205,11 @@ impl Condition {
                 failed(Ending::Exited.explanation())
             }
             Activity::Finished => Condition::Done,
+            // a unit that has never run on the machine loses nothing, and may try another one
             Activity::Skipped
-                if id.machine.is_some() || !is_new_condition(cluster, state, target) =>
+                if id.machine.is_some()
+                    || !cluster.has_run_on(&id.unit, machine)
+                    || !is_new_condition(cluster, state, target) =>
             {
                 Condition::Done
             }

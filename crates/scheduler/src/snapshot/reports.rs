@@ -45,12 +45,13 @@ impl Snapshot {
             .flatten()
             .map(|(id, state)| (self.machines.find_or_add(id), id, state));
         let states = States(by_machine.collect());
-        if self.is_failing(unit, &states) {
-            self.failing_units.insert(unit)
-        } else {
-            self.failing_units.remove(&unit)
-        };
-        self.units.get_mut(unit).skipped = self.skipped_by(unit, &states);
+        let is_failing = self.is_failing(unit, &states);
+        set_membership(&mut self.failing_units, unit, is_failing);
+        let is_first_run = self.is_first_run(cluster, unit, &states);
+        set_membership(&mut self.first_runs, unit, is_first_run);
+        let skipped = self.skipped_by(cluster, unit, &states);
+        set_membership(&mut self.skipped_units, unit, skipped.is_some());
+        self.units.get_mut(unit).skipped = skipped;
         let requirements = self.units[unit].requirements();
         let is_job = requirements.is_some_and(|requirements| requirements.is_job);
         let is_running =
@@ -102,9 +103,26 @@ impl Snapshot {
         reports.collect()
     }
 
-    /// The target of a unit that should run, if it has skipped the unit. Sticky units stay, because
-    /// the machine has their data, and so do those that belong beside another unit (`MachineOf=`).
-    fn skipped_by(&self, unit: UnitKey, states: &States<'_>) -> Option<(MachineKey, String)> {
+    /// Whether a unit with conditions has run on its target, and no record says so. The run of an
+    /// earlier version counts: the conditions may have come with the present one.
+    fn is_first_run(&self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) -> bool {
+        let Some((target, _)) = self.placement_of(unit) else {
+            return false;
+        };
+        let unit = &self.units[unit];
+        unit.requirements().is_some_and(|it| it.has_conditions)
+            && states.on(target).is_some_and(UnitState::has_run)
+            && !cluster.has_run_on(&unit.name, &self.machines[target].id)
+    }
+
+    /// The target of a unit that should run, if it has skipped the unit and the unit may leave it. A
+    /// unit stays where it has run, where it has its data (`Sticky=`), and beside its peers.
+    fn skipped_by(
+        &self,
+        cluster: &Cluster,
+        unit: UnitKey,
+        states: &States<'_>,
+    ) -> Option<(MachineKey, String)> {
         let (target, desired) = self.placement_of(unit)?;
         let unit = &self.units[unit];
         let state = states.on(target)?;
@@ -113,7 +131,9 @@ impl Snapshot {
             && unit.record.as_ref()?.hash == state.hash
             && !state.occupies_machine();
         let condition = state.unmet_condition()?;
-        let is_bound = unit.is_sticky() || unit.has_peers();
+        let is_bound = unit.is_sticky()
+            || unit.has_peers()
+            || cluster.has_run_on(&unit.name, &self.machines[target].id);
         (is_current && !is_bound).then(|| (target, condition.to_owned()))
     }
 
@@ -151,11 +171,7 @@ impl Snapshot {
         for &machine in copies_before.iter().chain(&copies) {
             self.update_recorded_units(unit, machine);
         }
-        if copies.is_empty() {
-            self.unassigned_units.remove(&unit)
-        } else {
-            self.unassigned_units.insert(unit)
-        };
+        set_membership(&mut self.unassigned_units, unit, !copies.is_empty());
         let silent_machines = previous
             .iter()
             .map(|report| report.machine)
@@ -200,6 +216,14 @@ impl Snapshot {
         }
         writable_machines
     }
+}
+
+fn set_membership(units: &mut BTreeSet<UnitKey>, unit: UnitKey, is_member: bool) {
+    if is_member {
+        units.insert(unit)
+    } else {
+        units.remove(&unit)
+    };
 }
 
 /// Whether there is nothing to wait for: the unit has reached its desired state, or cannot.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fleet::glob::Pattern;
 use fleet::requirements::Peer;
@@ -41,7 +42,7 @@ pub(crate) struct Unit {
     pub(crate) failed_attempts: BTreeMap<MachineId, FailedAttempt>,
     /// Whether a machine reports the unit as a running job (`Type=oneshot`), which may take hours.
     pub(crate) runs_job: bool,
-    /// The machine that has skipped the unit, with the condition that it does not meet.
+    /// The target with the condition that it does not meet, if the unit may try another machine.
     pub(crate) skipped: Option<(MachineKey, String)>,
 }
 
@@ -159,6 +160,14 @@ impl Unit {
     pub(crate) fn unassigned_copies(&self) -> impl Iterator<Item = MachineKey> + '_ {
         let copies = self.reports.iter().filter(|report| report.unassigned_copy);
         copies.map(|report| report.machine)
+    }
+
+    /// The failed attempt on a machine, unless a client has asked for another start since. Global units
+    /// are tried everywhere.
+    pub(crate) fn attempt_since_start(&self, machine: &MachineId) -> Option<&FailedAttempt> {
+        let attempt = self.failed_attempts.get(machine)?;
+        let requested_at = Duration::from_millis(self.record.as_ref()?.start_request);
+        (requested_at <= attempt.at && !self.is_global()).then_some(attempt)
     }
 
     /// The condition because of which a machine has just skipped the unit.

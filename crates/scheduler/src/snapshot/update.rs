@@ -180,6 +180,8 @@ impl Snapshot {
     pub(crate) fn remove_unit(&mut self, unit: UnitKey) {
         self.replace_reports(unit, SmallVec::new());
         self.failing_units.remove(&unit);
+        self.skipped_units.remove(&unit);
+        self.first_runs.remove(&unit);
         self.units_with_failed_attempts.remove(&unit);
         self.move_requests.remove(&unit);
         self.rollout_versions.remove(&unit);

@@ -115,6 +115,11 @@ impl TestCluster {
                 self.skips(machine, name, "ConditionPathExists=/data");
             }
             ["skips-if-exists", ..] => {}
+            ["start-again", name] => {
+                let mut record = UnitRecord::from(&self.cluster.units[*name]);
+                record.start_request = self.context.now.as_millis().try_into().unwrap();
+                self.apply(RecordChange::Unit(unit(name), Some(record)));
+            }
             ["waits-to-start", machine, name] => self.waits_to_start(machine, name),
             ["unwritable", machine, name] => self.unwritable(machine, name),
             ["unwritable-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
@@ -591,6 +596,14 @@ fn print_change(change: &Change) -> String {
             "record-reschedule",
             format!("{unit:<16} from {}", reschedule.machine),
         ),
+        Change::RecordRanOn { unit, record } => {
+            let machines = record.iter().flat_map(|record| &record.machines);
+            let machines: Vec<&str> = machines.map(MachineId::as_str).collect();
+            line(
+                "record-ran-on",
+                format!("{unit:<16} [{}]", machines.join(" ")),
+            )
+        }
         Change::ClearReschedule { unit } => line("clear-reschedule", unit.to_string()),
         Change::FinishDestroy { unit } => line("finish-destroy", unit.to_string()),
         Change::FinishMoveRequest { unit } => line("finish-move", unit.to_string()),

@@ -46,6 +46,7 @@ pub(crate) fn option(replaces: bool) -> impl Strategy<Value = String> {
         1 => text("MemoryReservation=[123]G"),
         1 => text("MoveDelaySec=[1-9]0"),
         1 => text("RescheduleAfter=[1-3]"),
+        2 => Just("ConditionPathExists=/data".to_owned()),
         1 => Just("Sticky=yes".to_owned()),
         1 => Just("MoveOrder=start-first".to_owned()),
         1 => text("OnFailure=(t@%n|w@[1-4])\\.service"),

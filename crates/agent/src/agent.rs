@@ -76,7 +76,9 @@ impl<S: Systemd> Agent<S> {
         let in_unit_path = !own_directory.is_empty();
         let systemd = Arc::new(systemd);
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
-        files.write_drop_ins()?;
+        if files.write_drop_ins()? {
+            systemd.reload().await?;
+        }
         revision_file.load(&registry);
         let fence = Arc::new(Fence::new(registry.clone(), systemd.clone(), files.clone()));
         let run_writer = Arc::new(RunWriter::new(registry.clone()));

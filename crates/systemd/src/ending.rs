@@ -89,7 +89,11 @@ struct ServiceProperties {
     result: String,
     remain_after_exit: bool,
     exec_main_exit_timestamp_monotonic: u64,
+    exec_condition: Vec<ExecCommand>,
 }
+
+/// A command of a service: the program, its arguments, and how its latest run went.
+type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
 impl DbusSystemd {
     /// Keeps a unit in memory until its ending is read, or it is stopped. A failure only means that
@@ -125,7 +129,7 @@ impl DbusSystemd {
     }
 
     /// Returns how the latest run of a unit ended; none if the unit is up, has failed, or is about to
-    /// start.
+    /// start, and if systemd has forgotten whether it has skipped the unit.
     pub(crate) async fn ending(&self, name: &UnitName) -> Result<Option<Ending>, SystemdError> {
         let path = object_path::path_of_unit(name.as_str());
         let unit: UnitProperties = match self.call(&path, PROPERTIES, "GetAll", &UNIT).await {
@@ -143,12 +147,17 @@ impl DbusSystemd {
         // a failed dependency has cancelled the start; without a reference, systemd may only have
         // forgotten the run
         let never_started = unit.condition_timestamp_monotonic == 0 && self.has_reference(name);
+        let has_conditions =
+            !unit.conditions.is_empty() || service.iter().any(|it| !it.exec_condition.is_empty());
+        let may_be_skipped =
+            has_conditions && unit.condition_timestamp_monotonic == 0 && !never_started;
         let service = service.filter(|_| !never_started);
         let by_itself = unit
             .unmet_condition()
             .or_else(|| service.and_then(|service| service.ending(&unit)));
         let ending = match by_itself {
             Some(ending) => ending,
+            None if may_be_skipped => return Ok(None),
             None => match self.stopped_dependency(&unit).await? {
                 Some(dependency) => Ending::DependencyStopped(dependency),
                 // systemd stops it as soon as no other unit needs it

@@ -42,18 +42,40 @@ impl UnitFiles {
         write_if_changed(&directory.join(DROP_IN), &self.drop_in(name, file))
     }
 
-    /// Writes the drop-ins of the units that are there. Earlier versions of fleetd fenced units at their
-    /// first start, and the files about addresses are gone after a reboot.
-    pub(crate) fn write_drop_ins(&self) -> Result<(), FileError> {
+    /// Brings the drop-ins in line with the units that are there. Returns whether systemd must reload
+    /// its files.
+    ///
+    /// 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases.
+    /// The files about addresses are gone after a reboot.
+    pub(crate) fn write_drop_ins(&self) -> Result<bool, FileError> {
+        let mut must_reload = false;
+        let mut fenced = Vec::new();
         for (name, found) in self.scan()? {
             if let Some(version) = found.file.version() {
-                if version.spec.requirements.fence {
-                    self.write_fence(&name, &version.file)?;
-                }
-                self.write_addresses(&name, &version.spec.requirements)?;
+                let requirements = &version.spec.requirements;
+                must_reload |= requirements.fence && self.write_fence(&name, &version.file)?;
+                self.write_addresses(&name, requirements)?;
+                fenced.extend(requirements.fence.then_some(name));
             }
         }
-        Ok(())
+        for name in self.units_with_fence_drop_in()? {
+            // a claimed unit stays fenced, whatever has become of its file
+            if !fenced.contains(&name) && !self.has_token(&name) {
+                self.remove_fence(&name)?;
+                must_reload = true;
+            }
+        }
+        Ok(must_reload)
+    }
+
+    fn units_with_fence_drop_in(&self) -> Result<Vec<UnitName>, FileError> {
+        let directory = &self.fence_drop_ins;
+        let entries = fs::read_dir(directory).or_file_error("read directory", directory)?;
+        let units = entries.flatten().filter_map(|entry| {
+            let name = UnitName::parse(entry.file_name().to_str()?.strip_suffix(".d")?).ok()?;
+            entry.path().join(DROP_IN).exists().then_some(name)
+        });
+        Ok(units.collect())
     }
 
     /// Gives a unit that this machine has claimed its fencing token. Returns whether systemd must

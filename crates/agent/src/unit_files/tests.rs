@@ -160,9 +160,15 @@ fn fenced_unit_is_never_without_its_drop_in() {
     // an earlier version of fleetd wrote it at the first start
     files.write(&version(&db, &fenced)).unwrap();
     fs::remove_file(&drop_in).unwrap();
-    files.write_drop_ins().unwrap();
-    assert!(drop_in.exists());
+    assert!(files.write_drop_ins().unwrap() && drop_in.exists());
+    assert!(!files.write_drop_ins().unwrap() && drop_in.exists());
     files.remove(&db).unwrap();
+    assert!(!drop_in.parent().unwrap().exists());
+
+    // 1.0.0 leaves it behind when it removes the unit
+    fs::create_dir(drop_in.parent().unwrap()).unwrap();
+    fs::write(&drop_in, "").unwrap();
+    assert!(files.write_drop_ins().unwrap());
     assert!(!drop_in.parent().unwrap().exists());
 }
 

@@ -3,11 +3,13 @@
 //! | file | content |
 //! |---|---|
 //! | `requirements` | what the cluster would refuse |
+//! | `instances` | the instances as which systemd checks templates |
 //! | `names` | misspelt sections, and options in the wrong section |
 //!
 //! A member of the cluster adds what its systemd says. All problems have the same form:
 //! `shop/web.service:12: warning: Unknown key 'Exec' in section [Service], ignoring.`
 
+mod instances;
 mod names;
 mod requirements;
 
@@ -53,7 +55,8 @@ impl Check {
 pub(crate) async fn check(client: &Client, directory: &Path, files: &[SourceFile]) -> Check {
     let mut problems = requirements::problems(files);
     problems.extend(files.iter().flat_map(names::problems));
-    let (paths, request) = request(files);
+    let (paths, mut request) = request(files);
+    request.instances = instances::to_check(client, files).await;
     let mut unchecked = None;
     if !request.files.is_empty() {
         match client.check(&request).await {

@@ -23,26 +23,24 @@ static CHECKS: Semaphore = Semaphore::const_new(2);
 /// The maximum number of problems in a response.
 const MAX_PROBLEMS: usize = 1_000;
 
-/// systemd's priorities of messages (`sd-daemon.h`).
-const ERROR: u8 = 3;
+/// systemd's priority of warnings (`sd-daemon.h`).
 const WARNING: u8 = 4;
 
-/// The end of systemd's last message about a unit that it refuses to start.
-const REFUSED: &str = " has a bad unit file setting.";
+/// The end of systemd's message about a unit whose file it has stopped reading.
+const FATAL: &str = ": Unit configuration has fatal error, unit will not be started.";
 
 /// The parts of messages that say nothing about the file: the program or the dependency may exist on
-/// other machines only, and the last one repeats what other messages say.
-const IGNORED: [&str; 4] = [
+/// other machines only.
+const IGNORED: [&str; 3] = [
     " is not executable: ",
     "Failed to create ",
-    "Unit configuration has fatal error",
     "Cannot add dependency job",
 ];
 
 pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
     let request: CheckRequest = read_json(body).await?;
-    let units = check_paths(&request.files).map_err(ApiError::bad_request)?;
-    if units.is_empty() {
+    let units = Units::new(&request).map_err(ApiError::bad_request)?;
+    if units.files.is_empty() {
         return Ok(json::response(&CheckResult::default()));
     }
     let (_, tools) = api.this_machine()?;
@@ -53,12 +51,55 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         .into_iter()
         .map(|file| (file.path, file.text))
         .collect();
-    let output = tools.verify(&units, &files).await.map_err(|error| {
+    let checked = units.to_check();
+    let output = tools.verify(&checked, &files).await.map_err(|error| {
         let message = format!("this machine cannot run systemd-analyze: {error}");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, message)
     })?;
     let problems = parse(&output, &units);
     Ok(json::response(&CheckResult { problems }))
+}
+
+/// The units of a request.
+struct Units {
+    /// Those that have a file, including templates.
+    files: BTreeSet<UnitName>,
+    /// Those that exist or are going to: no templates, but their instances.
+    real: BTreeSet<UnitName>,
+}
+
+impl Units {
+    fn new(request: &CheckRequest) -> Result<Self, String> {
+        let files = BTreeSet::from_iter(check_paths(&request.files)?);
+        CHECKED_FILES
+            .check(request.instances.len())
+            .map_err(|exceeded| exceeded.to_string())?;
+        let mut real = files.clone();
+        real.retain(|unit| !unit.is_template());
+        for name in &request.instances {
+            let unit = UnitName::parse(name).map_err(|error| format!("{name}: {error}"))?;
+            if !unit.template().is_some_and(|it| files.contains(&it)) {
+                return Err(format!("{name}: not an instance of one of the files"));
+            }
+            real.insert(unit);
+        }
+        Ok(Units { files, real })
+    }
+
+    /// The real units, and the templates without instances, for which systemd invents one.
+    fn to_check(&self) -> Vec<UnitName> {
+        let instantiated: BTreeSet<UnitName> =
+            self.real.iter().filter_map(UnitName::template).collect();
+        let unused = self.files.difference(&instantiated);
+        let templates = unused.filter(|unit| unit.is_template());
+        self.real.iter().chain(templates).cloned().collect()
+    }
+
+    /// The file of the request that systemd reads for a unit.
+    fn file_of(&self, unit: &UnitName) -> Option<UnitName> {
+        let mut names = [Some(unit.clone()), unit.template()].into_iter().flatten();
+        names.find(|name| self.files.contains(name))
+    }
 }
 
 /// Checks that each path is that of a unit file or a drop-in. Returns the units.
@@ -89,66 +130,52 @@ fn has_unit_type(name: &str) -> bool {
 }
 
 /// Reads the messages about the files, and leaves out those about other units of the machine.
-fn parse(output: &str, units: &[UnitName]) -> Vec<FileProblem> {
+///
+/// The only certain error is a line at which systemd stops reading the file of a real unit. Whatever
+/// else makes it refuse a unit, such as a missing `ExecStart=`, may be put right by the name of an
+/// instance or by a drop-in on the unit's machine.
+fn parse(output: &str, units: &Units) -> Vec<FileProblem> {
     let mut problems: BTreeSet<FileProblem> = BTreeSet::new();
-    let mut severe: Vec<FileProblem> = Vec::new();
-    let mut refused: BTreeSet<UnitName> = BTreeSet::new();
-    for line in output.lines() {
-        let (priority, message) = split_priority(line);
-        let bad_unit = message.strip_prefix("Unit ");
-        if let Some(name) = bad_unit.and_then(|rest| rest.strip_suffix(REFUSED)) {
-            refused.extend(find_unit(name, units));
+    let mut lines = output.lines().map(split_priority).peekable();
+    while let Some((priority, message)) = lines.next() {
+        let is_ignored = IGNORED.iter().any(|ignored| message.contains(ignored));
+        if priority > WARNING || is_ignored || message.ends_with(FATAL) {
             continue;
         }
-        if priority > WARNING || IGNORED.iter().any(|ignored| message.contains(ignored)) {
-            continue;
-        }
-        let Some(problem) = parse_problem(message, units) else {
-            continue;
-        };
-        if priority <= ERROR {
-            severe.push(problem);
-        } else {
-            problems.insert(problem);
-        }
-    }
-    for mut problem in severe {
-        let unit = problem.path.split(".d/").next();
-        problem.error = refused.iter().any(|refused| Some(refused.as_str()) == unit);
-        problems.insert(problem);
+        let fatal_for = lines.peek().and_then(|(_, next)| next.strip_suffix(FATAL));
+        let is_fatal = fatal_for.is_some_and(|unit| units.real.contains(unit));
+        problems.extend(parse_problem(message, units).map(|problem| FileProblem {
+            error: is_fatal && problem.line > 0,
+            ..problem
+        }));
     }
     problems.into_iter().take(MAX_PROBLEMS).collect()
 }
 
 /// Parses `web.service:5: Unknown key` or `web.service: Service has no ExecStart=`. `None` if the
 /// message is about a file of the machine.
-fn parse_problem(message: &str, units: &[UnitName]) -> Option<FileProblem> {
+fn parse_problem(message: &str, units: &Units) -> Option<FileProblem> {
     let (place, text) = message.split_once(": ")?;
     let (path, line) = match place.rsplit_once(':') {
         Some((path, line)) => (path, line.parse().ok()?),
         None => (place, 0),
     };
     let is_drop_in = !path.starts_with('/') && path.contains(".d/");
-    let path = if is_drop_in {
+    let file = if is_drop_in {
         path.to_owned()
     } else {
-        find_unit(path, units)?.to_string()
+        units.file_of(&UnitName::parse(path).ok()?)?.to_string()
     };
     Some(FileProblem {
-        path,
+        message: if file == path {
+            text.to_owned()
+        } else {
+            format!("as {path}: {text}")
+        },
+        path: file,
         line,
         error: false,
-        message: text.to_owned(),
     })
-}
-
-/// The unit of the request with this name. Of a template, systemd checks an instance.
-fn find_unit(name: &str, units: &[UnitName]) -> Option<UnitName> {
-    let name = UnitName::parse(name).ok()?;
-    if units.contains(&name) {
-        return Some(name);
-    }
-    name.template().filter(|template| units.contains(template))
 }
 
 /// Splits a message such as `<28>web.service:5: Unknown key` into its priority and the text.
@@ -166,11 +193,22 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    fn units(instances: &[&str]) -> Result<Units, String> {
+        let file = |path: &str| CheckedFile {
+            path: path.to_owned(),
+            text: String::new(),
+        };
+        Units::new(&CheckRequest {
+            files: ["web.service", "tpl@.service", "new@.service"]
+                .map(file)
+                .into(),
+            instances: instances.iter().map(ToString::to_string).collect(),
+        })
+    }
+
     /// The problems in systemd's output, one per line.
     fn problems(output: &str) -> Vec<String> {
-        let units = ["web.service", "tpl@.service", "b.mount"];
-        let units = units.map(|name| UnitName::parse(name).unwrap());
-        let problems = parse(output, &units).into_iter();
+        let problems = parse(output, &units(&["tpl@1.service"]).unwrap()).into_iter();
         let format = |problem: FileProblem| {
             let kind = if problem.error { "error" } else { "warning" };
             format!(
@@ -202,20 +240,35 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_a_unit_from_starting_is_an_error() {
+    fn a_template_is_checked_as_its_instances() {
+        let checked = units(&["tpl@1.service"]).unwrap().to_check();
+        let names: Vec<&str> = checked.iter().map(UnitName::as_str).collect();
+        assert_eq!(names, ["tpl@1.service", "web.service", "new@.service"]);
+        for name in ["other@1.service", "web.service", "../tpl@1.service"] {
+            assert!(units(&[name]).is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_fatal_line_of_a_real_unit_is_an_error() {
         let output = "\
-<27>tpl@.service:2: Unbalanced quoting, ignoring: \"x \"\"
-<29>tpl@i.service: Unit configuration has fatal error, unit will not be started.
-<27>Unit tpl@i.service has a bad unit file setting.
-<27>b.mount: Where= setting doesn't match unit name. Refusing.
-<27>Unit b.mount has a bad unit file setting.
+<27>tpl@.service:2: Unbalanced quoting
+<29>tpl@1.service: Unit configuration has fatal error, unit will not be started.
+<27>Unit tpl@1.service has a bad unit file setting.
+<27>new@.service:3: Invalid user name: i
+<29>new@i.service: Unit configuration has fatal error, unit will not be started.
+<27>new@i.service: Service has no ExecStart=. Refusing.
 <27>web.service:4: Invalid URL, ignoring: x
+<27>web.service: Service has no ExecStart=. Refusing.
+<27>Unit web.service has a bad unit file setting.
 ";
         assert_eq!(
             problems(output),
             [
-                "b.mount:0: error: Where= setting doesn't match unit name. Refusing.",
-                "tpl@.service:2: error: Unbalanced quoting, ignoring: \"x \"\"",
+                "new@.service:0: warning: as new@i.service: Service has no ExecStart=. Refusing.",
+                "new@.service:3: warning: Invalid user name: i",
+                "tpl@.service:2: error: Unbalanced quoting",
+                "web.service:0: warning: Service has no ExecStart=. Refusing.",
                 "web.service:4: warning: Invalid URL, ignoring: x",
             ]
         );

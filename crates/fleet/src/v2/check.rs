@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 pub struct CheckRequest {
     /// Unit files and drop-ins.
     pub files: Vec<CheckedFile>,
+    /// Instances of the templates among the files, such as `web@1.service`. A template is checked as
+    /// its instances; without any, as one with an invented name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<String>,
 }
 
 /// A unit file or drop-in.
@@ -38,7 +42,7 @@ pub struct FileProblem {
     pub path: String,
     /// The line number from 1; 0 if the problem concerns the whole unit.
     pub line: usize,
-    /// Whether systemd refuses to start the unit.
+    /// Whether the unit cannot start on any machine.
     #[serde(skip_serializing_if = "Not::not")]
     pub error: bool,
     /// What is wrong.

@@ -27,7 +27,9 @@ Prints a line for each problem, with the file and the line: options and sections
 values that systemd does not understand, and what the cluster would refuse. A member of the cluster
 asks its systemd (systemd-analyze verify). Nothing is stored or started.
 
-Programs and units that a file names may be missing: they may exist on other machines.
+Programs and units that a file names may be missing: they may exist on other machines. A template is
+checked as its instances. What a drop-in on a machine or the name of an instance can put right is a
+warning.
 
 The exit code is 0 if there is no problem, and otherwise 1.
 

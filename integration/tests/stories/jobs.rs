@@ -35,7 +35,7 @@ fn wait_for_runs(cluster: &Cluster, unit: &str, expected: &[&str]) -> Result<()>
 }
 
 fn wait_for_activity(cluster: &Cluster, unit: &str, activity: &str, machine: &str) -> Result<()> {
-    let list = format!("list-units --no-legend --state {activity} --machine {machine} {unit}");
+    let list = format!("list-units --no-legend --activity {activity} --machine {machine} {unit}");
     wait_for_output(cluster, &list, unit)
 }
 

@@ -114,7 +114,7 @@ stories! {
             anyhow::Ok(log.lines().filter(|line| line.contains(message) && line.contains(unit)).count())
         };
         let wait_for_web = |activity: &str| {
-            wait_for_output(cluster, &format!("list-units --no-legend --state {activity}"), "web.service")
+            wait_for_output(cluster, &format!("list-units --no-legend --activity {activity}"), "web.service")
         };
         ensure_failed_with(&cluster.try_fleetctl("stop srv-data.mount")?, "target is busy")?;
         wait_for("three attempts to stop the mount", TIMEOUT, || match count_in_log("stopping unit", "srv-data.mount") {

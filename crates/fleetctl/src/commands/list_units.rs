@@ -14,6 +14,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::{Client, unit_file};
 use fleet::v2::{UnitStatus, UnitSummary};
 use fleet::{Activity, Requirements};
@@ -35,6 +36,9 @@ pub(crate) struct Options {
     /// Show only units in one of these states, such as failed, pending or running
     #[arg(long, value_name = "STATE", value_delimiter = ',')]
     state: Vec<String>,
+    /// Show only units with one of these activities, such as running or finished
+    #[arg(long, value_name = "ACTIVITY", value_delimiter = ',', value_parser = activity_parser())]
+    activity: Vec<Activity>,
     /// Show only the units of this machine (name or ID prefix)
     #[arg(short = 'm', long, value_name = "MACHINE")]
     machine: Option<String>,
@@ -51,6 +55,10 @@ pub(crate) struct Options {
 
 const HELP: &str =
     "Fields: unit, machine, active, sub, load, hash, address, memory, cpu, activity, restarts";
+
+fn activity_parser() -> impl TypedValueParser<Value = Activity> {
+    PossibleValuesParser::new(Activity::ALL.map(Activity::as_str)).try_map(|name| name.parse())
+}
 
 const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";

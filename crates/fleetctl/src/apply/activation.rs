@@ -45,7 +45,8 @@ pub(super) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
     }
 }
 
-/// Loads the jobs that `OnFailure=` and `OnSuccess=` name on every machine, instead of starting them.
+/// Loads the jobs that `OnFailure=` and `OnSuccess=` name, instead of starting them: on every
+/// machine, unless a job says itself where it runs.
 ///
 /// # Errors
 /// If the file of a job cannot take another option.
@@ -69,9 +70,7 @@ pub(super) fn load_outcome_jobs(
         };
         job.state = DesiredState::Loaded;
         job.started_by = Some(unit);
-        let requirements = job.requirements();
-        let is_placed = requirements.machine_id.is_some() || !requirements.peers.is_empty();
-        if !is_placed && !requirements.global {
+        if !requirements::has_placement(&job.file) {
             let global = with_options(&job.file, vec![fleet_option("Global", "yes")]);
             job.file = global.map_err(|error| (job.name.clone(), error))?;
         }
@@ -129,16 +128,12 @@ fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
     if is_placed(&follower) || is_placed(&leader) || follower.machine_id.is_some() {
         return false;
     }
-    let has_condition = activating
-        .file
-        .section("Unit")
-        .any(|option| option.name.starts_with("Condition") || option.name.starts_with("Assert"));
     // a follower loses its machine whenever the other unit is unloaded
     let must_lead = follower.sticky
         || follower.fence
         || !follower.addresses.is_empty()
         || !follower.conflicts.is_empty();
-    leader.machine_id.is_some() || (has_condition && !must_lead)
+    leader.machine_id.is_some() || (leader.has_conditions && !must_lead)
 }
 
 fn fleet_option(name: &str, value: &str) -> UnitOption {

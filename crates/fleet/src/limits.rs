@@ -54,7 +54,7 @@ limits! {
     /// The units of a rollout, and the machines of its global units.
     ROLLOUT: "a rollout", 2_000, "units and machines", "";
     /// A credential.
-    CREDENTIAL: "a credential", 1 << 20, "bytes with its name", "";
+    CREDENTIAL: "a credential", 1 << 20, "bytes", "a unit can use it only if its name fits in, too";
     /// What systemd passes to one unit.
     CREDENTIALS: "a unit", 1 << 20, "bytes of credentials",
         "names and values together, as systemd counts them; from systemd 254 and Linux 6.3 on, each value \
@@ -64,9 +64,9 @@ limits! {
     /// The name of a set of units.
     SET_NAME: "the name of a set", 255, "bytes", "";
     /// The reason of a cordon or a drain.
-    CORDON_REASON: "the reason of a cordon", 4096, "bytes", "";
+    CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.
-    METADATA_KEY: "the key of metadata", 255, "bytes", "";
+    METADATA_KEY: "the key of metadata", 64 << 10, "bytes", "a longer one can be removed";
     /// A value of a machine's metadata that the API sets.
     METADATA_VALUE: "the value of metadata", 64 << 10, "bytes", "";
     /// The body of a request.
@@ -175,12 +175,12 @@ pub fn batches<T>(
     batches
 }
 
-/// Checks that systemd can pass a credential to a unit.
+/// Checks that the cluster can store a credential.
 ///
 /// # Errors
 /// It exceeds the limit.
 pub fn check_credential(name: &str, size: usize) -> Result<(), LimitExceeded> {
-    CREDENTIAL.check_of(&format!("credential {name}"), name.len() + size)
+    CREDENTIAL.check_of(&format!("credential {name}"), size)
 }
 
 /// Checks that systemd can pass credentials to one unit, given by name and size. systemd counts their

@@ -1,5 +1,4 @@
-//! Reads local files that go to the cluster. A device or a named pipe, or a file that is far too large,
-//! must neither block the command nor fill the memory.
+//! Reads local files that go to the cluster. A file that is far too large must not fill the memory.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -9,17 +8,23 @@ use std::path::Path;
 /// Maximum size of a unit file with its comments, which the cluster does not store.
 pub(crate) const MAX_SOURCE_BYTES: usize = 16 << 20;
 
-/// Reads a file of up to `max_bytes`. `/dev/null` is an empty one.
+/// Reads up to `max_bytes` from a path that the operator has named. It may be a pipe.
 ///
 /// # Errors
-/// It cannot be read, is larger, or is something else than a file.
+/// It cannot be read, or is larger.
 pub(crate) fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    read_up_to(max_bytes, File::open(path)?)
+}
+
+/// Reads a file that was found in a directory, where a pipe or a device would block the command.
+/// `/dev/null` is an empty file.
+///
+/// # Errors
+/// It cannot be read, is larger than `max_bytes`, or is something else than a file.
+pub(crate) fn read_found(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     let kind = fs::metadata(path)?.file_type();
-    let real_path = fs::canonicalize(path);
-    let is_null = matches!(&real_path, Ok(path) if path == Path::new("/dev/null"));
-    // the pipe of the shell's <(command) has no path
-    let is_pipe = kind.is_fifo() && real_path.is_err();
-    if !(kind.is_file() || kind.is_dir() || is_null || is_pipe) {
+    let is_null = fs::canonicalize(path).is_ok_and(|path| path == Path::new("/dev/null"));
+    if !(kind.is_file() || kind.is_dir() || is_null) {
         let kind = if kind.is_fifo() {
             "a named pipe"
         } else {
@@ -27,7 +32,7 @@ pub(crate) fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         };
         return Err(io::Error::other(format!("it is {kind}, not a file")));
     }
-    read_up_to(max_bytes, File::open(path)?)
+    read(path, max_bytes)
 }
 
 /// Reads standard input of up to `max_bytes`.
@@ -67,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_of_limited_size_are_read() {
+    fn size_is_limited_and_pipes_are_read_only_on_request() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("web.service");
         fs::write(&path, "12345").unwrap();
@@ -76,13 +81,22 @@ mod tests {
             read(&path, 4).unwrap_err().to_string(),
             "it has more than 4 bytes"
         );
-        assert_eq!(read(Path::new("/dev/null"), 4).unwrap(), b"");
+        assert_eq!(read_found(Path::new("/dev/null"), 4).unwrap(), b"");
         let pipe = dir.path().join("pipe.service");
         nix::unistd::mkfifo(&pipe, Mode::S_IRWXU).unwrap();
-        let refused = read(&pipe, 4).unwrap_err().to_string();
+        let refused = read_found(&pipe, 4).unwrap_err().to_string();
         assert_eq!(refused, "it is a named pipe, not a file");
+        std::thread::scope(|scope| {
+            scope.spawn(|| fs::write(&pipe, "1234").unwrap());
+            assert_eq!(read(&pipe, 4).unwrap(), b"1234");
+        });
         let device = dir.path().join("device.service");
         std::os::unix::fs::symlink("/dev/zero", &device).unwrap();
-        assert!(read(&device, 4).unwrap_err().to_string().contains("device"));
+        assert!(
+            read_found(&device, 4)
+                .unwrap_err()
+                .to_string()
+                .contains("device")
+        );
     }
 }

@@ -48,7 +48,7 @@ pub enum ParseErrorKind {
          the white space"
     )]
     SpaceAfterBackslash,
-    /// A name next to a character that looks like white space.
+    /// A name next to an invisible character.
     #[error(
         "{} next to a name: systemd takes it for a part of the name; remove it",
         quoted_char(*_0)
@@ -97,7 +97,7 @@ pub fn parse_source(bytes: &[u8]) -> Result<Vec<SourceOption>, ParseError> {
     let mut section: Option<String> = None;
     let mut options = Vec::new();
     for line in lines(&decode(bytes)?) {
-        match (line.item(), &section) {
+        match (line.intended_item(), &section) {
             (Ok(Item::Section(name)), _) => section = Some(name.to_owned()),
             (Ok(Item::Assignment { name, value }), Some(section)) => {
                 options.push(SourceOption {

@@ -107,19 +107,29 @@ fn physical_lines(text: &str) -> impl Iterator<Item = &str> {
 
 impl Line {
     /// What the line means to systemd.
-    pub(crate) fn item(&self) -> Result<Item<'_>, ParseErrorKind> {
+    fn item(&self) -> Result<Item<'_>, ParseErrorKind> {
+        self.item_with(trim)
+    }
+
+    /// What the line means to its author. As in fleet 1.0, all white space around a name is left out,
+    /// such as the no-break spaces of text that was copied from a web page.
+    pub(crate) fn intended_item(&self) -> Result<Item<'_>, ParseErrorKind> {
+        self.item_with(str::trim)
+    }
+
+    fn item_with(&self, trim_name: fn(&str) -> &str) -> Result<Item<'_>, ParseErrorKind> {
         if self.text.len() > MAX_LINE_LENGTH {
             return Err(ParseErrorKind::LineTooLong);
         }
-        let text = trim(&self.text);
+        let text = trim_name(&self.text);
         if let Some(header) = text.strip_prefix('[') {
             return section(header).map(Item::Section);
         }
-        if text.trim().is_empty() {
+        if text.trim().is_empty() || is_comment(text) {
             return Ok(Item::Nothing);
         }
-        let assignment = text.split_once('=');
-        let name = trim(assignment.map_or(text, |(name, _)| name));
+        let assignment = self.text.split_once('=');
+        let name = trim_name(assignment.map_or(text, |(name, _)| name));
         let is_section = name.trim_matches(is_invisible).starts_with('[');
         let ends = [name.chars().next(), name.chars().next_back()];
         let mut invisible = ends.into_iter().flatten().filter(|&c| is_invisible(c));

@@ -109,7 +109,6 @@ impl UnitRequest {
 
     fn put_file(&self) -> Result<UnitChange, RequestError> {
         let file = UnitFile::from_options(self.options.clone()).map_err(RequestError::invalid)?;
-        file.check_read_options().map_err(RequestError::invalid)?;
         requirements::validate(&self.name, &file).map_err(|error| match error {
             RequirementsError::TooLarge(exceeded) => RequestError::too_large(exceeded),
             error => RequestError::invalid(error),

@@ -107,10 +107,12 @@ impl MetadataOperation {
             .ok_or_else(|| ApiError::bad_request("machine metadata path invalid"))?;
         let (MetadataValue::Text(value) | MetadataValue::Wrapped(Object(WrappedValue(value)))) =
             self.value;
-        METADATA_KEY.check(key.len()).map_err(ApiError::too_large)?;
-        METADATA_VALUE
-            .check(value.len())
-            .map_err(ApiError::too_large)?;
+        if !removes {
+            METADATA_KEY
+                .check(key.len())
+                .and(METADATA_VALUE.check(value.len()))
+                .map_err(ApiError::too_large)?;
+        }
         if !removes && value.is_empty() {
             let message = "invalid value: add and replace require a value";
             return Err(ApiError::bad_request(message));

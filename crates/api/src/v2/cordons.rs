@@ -56,16 +56,18 @@ fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
     if cordon.drain == Some(0) {
         return Err(ApiError::bad_request("drain: must be 1 or more"));
     }
-    CORDON_REASON
-        .check(cordon.reason.len())
-        .map_err(ApiError::too_large)?;
     let max_grace = Cordon::MAX_GRACE.as_secs();
     if cordon.grace > max_grace {
         let message = format!("grace: must be {max_grace} s or less");
         return Err(ApiError::bad_request(message));
     }
+    // the events of all units that leave the machine repeat the reason
+    let mut reason = cordon.reason;
+    while reason.len() > CORDON_REASON.max {
+        reason.pop();
+    }
     Ok(Cordon {
-        reason: cordon.reason,
+        reason,
         drain: cordon.drain,
         drain_sticky: cordon.sticky,
         grace: Duration::from_secs(cordon.grace),

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use client::{Client, unit_file};
 use fleet::credentials::{used_credentials, with_credential_versions};
-use fleet::limits::{CREDENTIAL, check_credential};
+use fleet::limits::CREDENTIAL;
 use fleet::v2;
 use unitfile::UnitFile;
 
@@ -55,7 +55,7 @@ pub(crate) struct CredentialSet {
     name: String,
     /// File with the value [default: standard input]
     file: Option<PathBuf>,
-    /// Accept an empty value
+    /// Accept an empty value in place of an existing one
     #[arg(long)]
     allow_empty: bool,
     /// How long to wait.
@@ -94,14 +94,13 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
     let value = read_value(options)?;
     // `cat missing | fleetctl credential set` must not replace a secret
     ensure!(
-        options.allow_empty || !value.trim_ascii().is_empty(),
+        options.allow_empty || !erases_value(client, name, &value).await?,
         "Unable to set {name}: {} is empty; add --allow-empty if the credential is to have no value",
         match &options.file {
             Some(path) => path.display().to_string(),
             None => local_file::stdin_name(),
         }
     );
-    check_credential(name, value.len()).with_context(|| format!("Unable to set {name}"))?;
     let change = client
         .set_credential(name, value, "", false)
         .await
@@ -115,6 +114,20 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
     let files = outdated_files(client, name, &change.version).await?;
     let is_complete = replace_files(client, files, &options.blocking).await?;
     Ok(exit_code(is_complete))
+}
+
+/// Whether a value is empty, apart from white space, and the credential has another one.
+async fn erases_value(client: &Client, name: &str, value: &[u8]) -> anyhow::Result<bool> {
+    if !value.trim_ascii().is_empty() {
+        return Ok(false);
+    }
+    let failed = || format!("Unable to set {name}");
+    let existing = client.credentials().await.with_context(failed)?;
+    if !existing.iter().any(|it| it.name == name && it.size > 0) {
+        return Ok(false);
+    }
+    let compared = client.set_credential(name, value.to_vec(), "", true).await;
+    Ok(compared.with_context(failed)?.changed)
 }
 
 fn read_value(options: &CredentialSet) -> anyhow::Result<Vec<u8>> {

@@ -82,6 +82,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     };
     let planned = plan(&candidates, &existing, options.replace, new_state);
     output::print(&format_plan(&planned));
+    warn_of_misread_options(&candidates);
     let any_skipped = planned.iter().any(|unit| unit.action.is_skipped());
     if options.dry_run {
         output::eprint(&summary(&planned, "would be imported"));
@@ -149,6 +150,16 @@ async fn units_of_other_cluster(
         .iter()
         .map(ImportCandidate::from_other_cluster)
         .collect())
+}
+
+/// Names the units whose files systemd reads in another way than the lists of their options suggest.
+/// They are imported as they are, and mean what they have meant at the source.
+fn warn_of_misread_options(candidates: &[ImportCandidate]) {
+    for unit in candidates.iter().filter_map(|it| it.unit.as_ref().ok()) {
+        if let Err(error) = unit.file.check_read_options() {
+            output::eprint(&format!("WARNING: {}: {error}", unit.name));
+        }
+    }
 }
 
 fn format_plan(planned: &[PlannedImport]) -> String {

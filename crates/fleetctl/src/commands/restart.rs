@@ -60,9 +60,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             return Ok(ExitCode::FAILURE);
         }
     }
-    // only its instances run, and none of them was restarted
-    let any_template = existing.iter().any(|unit| unit.name.is_template());
-    Ok(exit_code(sent.refused.is_empty() && !any_template))
+    Ok(exit_code(sent.refused.is_empty()))
 }
 
 /// Restarts a unit. Returns `false` if that failed; the failure has been reported.

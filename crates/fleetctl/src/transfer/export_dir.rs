@@ -93,12 +93,12 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
 fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit, String> {
     let name = UnitName::parse(&entry.name).map_err(|error| error.to_string())?;
     let path = directory.join(name.as_str());
-    let bytes = local_file::read(&path, MAX_SOURCE_BYTES)
+    let bytes = local_file::read_found(&path, MAX_SOURCE_BYTES)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let unedited = std::str::from_utf8(&bytes)
         .ok()
         .and_then(|text| UnitFile::from_canonical(text).ok())
-        .filter(|file| file.hash().to_string() == entry.hash && file.check_read_options().is_ok());
+        .filter(|file| file.hash().to_string() == entry.hash);
     let file = match unedited {
         Some(file) => file,
         None => UnitFile::parse(&bytes).map_err(|error| format!("{}: {error}", path.display()))?,

@@ -102,7 +102,7 @@ pub(crate) fn read_source_files(root: &Path) -> Result<Vec<SourceFile>, Director
         }
         let mut file = SourceFile::new(path)?;
         if let Some(max_bytes) = max_bytes(&file.kind) {
-            let content = local_file::read(&full_path, max_bytes);
+            let content = local_file::read_found(&full_path, max_bytes);
             file.content = content.map_err(read_error(&full_path))?;
             file.link_target = link_target(&full_path, &canonical_root);
         }

@@ -8,6 +8,35 @@ use anyhow::{Context, Result, ensure};
 
 use crate::shell;
 
+/// A released version of Flotilla.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Version {
+    /// Such as `1.0.0`.
+    pub number: &'static str,
+    /// The commit that it was built from.
+    pub commit: &'static str,
+}
+
+impl Version {
+    /// The first release.
+    pub const V1_0: Version = Version {
+        number: "1.0.0",
+        commit: "9b70276",
+    };
+    /// The second release.
+    pub const V1_1: Version = Version {
+        number: "1.1.0",
+        commit: "3d13ab0",
+    };
+    /// All releases, oldest first.
+    pub const RELEASED: [Version; 2] = [Version::V1_0, Version::V1_1];
+
+    /// Where `cargo xtask previous-release` puts its `source` and its `programs`.
+    pub fn folder(self) -> PathBuf {
+        target().join("releases").join(self.number)
+    }
+}
+
 /// The programs and the configuration to install.
 #[derive(Debug, Clone)]
 pub struct Fleet {
@@ -55,19 +84,18 @@ impl Fleet {
         })
     }
 
-    /// The programs of the release before this one, with their own unit files. `cargo xtask test --all`
-    /// builds them.
+    /// The programs of a released version, with their own unit files. `cargo xtask test --all` builds
+    /// them.
     ///
     /// # Errors
     /// The programs have not been built.
-    pub fn previous_release() -> Result<Fleet> {
-        let release = target().join("previous-release");
-        let fleet = Self::from_folder(release.join("programs"));
+    pub fn released(version: Version) -> Result<Fleet> {
+        let fleet = Self::from_folder(version.folder().join("programs"));
         Ok(Fleet {
-            source: release.join("source"),
+            source: version.folder().join("source"),
             // its script has no `--no-docs`
-            docs: true,
-            ..fleet.context("the previous release; build it with: cargo xtask previous-release")?
+            docs: version == Version::V1_0,
+            ..fleet.context("an earlier release; build it with: cargo xtask previous-release")?
         })
     }
 

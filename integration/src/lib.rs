@@ -50,7 +50,7 @@ mod web_page;
 pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use etcd::Etcd;
-pub use fleet::Fleet;
+pub use fleet::{Fleet, Version};
 pub use lab::Lab;
 pub use machine::Machine;
 pub use process::Process;

@@ -45,7 +45,7 @@ enum Command {
     Lab(lab::Options),
     /// Build packages for the usual distributions, into target/package
     Package(package::Options),
-    /// Build the release before this one, for the tests of upgrades
+    /// Build the earlier releases, for the tests of upgrades and of compatibility
     PreviousRelease,
     /// Install the Debian packages that the other commands need
     Deps,

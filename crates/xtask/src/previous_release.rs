@@ -1,27 +1,30 @@
-//! The programs of the release before this one, for the stories in `integration/tests/stories/upgrades.rs`.
+//! The programs of earlier releases, for the stories of upgrades and of compatibility.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use integration::Version;
 
-use crate::build::{run_in_workspace, target_dir};
+use crate::build::run_in_workspace;
 
-/// The commit of the previous release, 1.0.0.
-const COMMIT: &str = "9b70276";
-
-/// Builds fleetd and fleetctl of the previous release, unless they exist already.
+/// Builds fleetd and fleetctl of each earlier release, unless they exist already.
 ///
 /// # Errors
-/// The repository does not have the commit, or the build fails.
+/// The repository does not have a commit, or a build fails.
 pub(crate) fn build() -> Result<()> {
-    let folder = target_dir().join("previous-release");
+    Version::RELEASED.into_iter().try_for_each(build_release)
+}
+
+fn build_release(version: Version) -> Result<()> {
+    let Version { number, commit } = version;
+    let folder = version.folder();
     let (source, programs) = (folder.join("source"), folder.join("programs"));
     let built_from = folder.join("commit");
-    if fs::read_to_string(&built_from).is_ok_and(|commit| commit == COMMIT) {
+    if fs::read_to_string(&built_from).is_ok_and(|built| built == commit) {
         return Ok(());
     }
-    println!("Building the previous release ({COMMIT}), about 10 minutes");
+    println!("Building release {number} ({commit}), about 10 minutes");
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }
@@ -30,7 +33,7 @@ pub(crate) fn build() -> Result<()> {
     }
     let mut archive = Command::new("git");
     let workspace = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-    archive.args(["-C", workspace, "archive", COMMIT]);
+    archive.args(["-C", workspace, "archive", commit]);
     archive.stdout(Stdio::piped());
     let mut archive = archive.spawn().context("running git")?;
     let mut unpack = Command::new("tar");
@@ -39,7 +42,7 @@ pub(crate) fn build() -> Result<()> {
     run_in_workspace(&mut unpack)?;
     ensure!(
         archive.wait()?.success(),
-        "the repository does not have the commit {COMMIT}: run \"git fetch --unshallow\""
+        "the repository does not have the commit {commit}: run \"git fetch --unshallow\""
     );
     let target = folder.join("target");
     let mut build = integration::cargo_command(&[]);
@@ -48,10 +51,10 @@ pub(crate) fn build() -> Result<()> {
         .current_dir(&source)
         .env("CARGO_TARGET_DIR", &target);
     let status = build.status().context("running cargo")?;
-    ensure!(status.success(), "the previous release cannot be built");
+    ensure!(status.success(), "release {number} cannot be built");
     for program in ["fleetd", "fleetctl"] {
         fs::copy(target.join("debug").join(program), programs.join(program))?;
     }
     fs::remove_dir_all(&target)?;
-    fs::write(&built_from, COMMIT).context("noting the commit")
+    fs::write(&built_from, commit).context("noting the commit")
 }

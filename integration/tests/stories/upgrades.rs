@@ -1,10 +1,12 @@
-//! Clusters in which the previous release and this one run side by side, as during an upgrade of one
+//! Clusters in which earlier releases and this one run side by side, as during an upgrade of one
 //! machine after the other, and back.
+
+mod scripts;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
+use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
 
 use crate::support::{
     KEY_PREFIX, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl, read_uptime_copy,
@@ -16,27 +18,125 @@ const FENCED: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bi
                       TimeoutStopSec=1\n[X-Fleet]\nFence=yes\n";
 
 #[test]
-fn machines_are_upgraded_one_after_the_other_on_the_embedded_store() -> Result<()> {
-    run("upgrade-s", Backing::EmbeddedStore)
+fn machines_are_upgraded_from_1_0_on_the_embedded_store() -> Result<()> {
+    run(
+        "upgrade-0s",
+        Version::V1_0,
+        Backing::EmbeddedStore,
+        upgrade_and_return,
+    )
 }
 
 #[test]
-fn machines_are_upgraded_one_after_the_other_on_etcd() -> Result<()> {
-    run("upgrade-e", Backing::Etcd)
+fn machines_are_upgraded_from_1_1_on_the_embedded_store() -> Result<()> {
+    run(
+        "upgrade-1s",
+        Version::V1_1,
+        Backing::EmbeddedStore,
+        upgrade_and_return,
+    )
 }
 
-fn run(name: &str, backing: Backing) -> Result<()> {
-    // the releases have different defaults for `agent_ttl`
-    let conf = |fleet: Fleet| fleet.conf("verbosity=1");
-    let previous = conf(Fleet::previous_release()?);
-    let present = conf(Fleet::built()?);
-    let cluster = Cluster::boot(Lab::unique(name)?, 3, backing, &previous)?;
-    upgrade_and_return(&cluster, &previous, &present)
+#[test]
+fn machines_are_upgraded_from_1_0_on_etcd() -> Result<()> {
+    run(
+        "upgrade-0e",
+        Version::V1_0,
+        Backing::Etcd,
+        upgrade_and_return,
+    )
+}
+
+#[test]
+fn machines_are_upgraded_from_1_1_on_etcd() -> Result<()> {
+    run(
+        "upgrade-1e",
+        Version::V1_1,
+        Backing::Etcd,
+        upgrade_and_return,
+    )
+}
+
+#[test]
+fn three_releases_work_in_one_cluster() -> Result<()> {
+    run(
+        "three",
+        Version::V1_0,
+        Backing::EmbeddedStore,
+        |cluster, _| {
+            install(cluster, cluster.machine("m1")?, &present()?)?;
+            install(cluster, cluster.machine("m2")?, &released(Version::V1_1)?)?;
+            ["m1", "m2", "m3"]
+                .into_iter()
+                .try_for_each(|leader| exercise(cluster, leader))
+        },
+    )
+}
+
+#[test]
+fn what_1_0_has_left_on_a_machine_does_no_harm() -> Result<()> {
+    run(
+        "leftovers",
+        Version::V1_0,
+        Backing::EmbeddedStore,
+        |cluster, first| {
+            let m1 = cluster.machine("m1")?;
+            let on_m1 = format!("{SLEEP}[X-Fleet]\nMachineMetadata=name=m1\n");
+            cluster.start("db.service", &format!("{on_m1}Fence=yes\n"))?;
+            cluster.write_unit(
+                "app/gpu.service",
+                &format!("{on_m1}[Unit]\nConditionPathExists=/missing\n"),
+            )?;
+            cluster.fleetctl("start app/gpu.service")?;
+
+            install(cluster, m1, &present()?)?;
+            cluster.start("first.service", &on_m1)?;
+            ensure!(m1.property("db.service", "NeedDaemonReload")? == "no");
+            let activity = cluster.fleetctl("list-units --no-legend --fields=activity gpu")?;
+            ensure!(
+                ["finished", "skipped"].contains(&activity.trim()),
+                "{activity}"
+            );
+
+            // 1.0.0 does not know the drop-in that keeps a fenced unit from starting without a claim
+            install(cluster, m1, &released(first)?)?;
+            cluster.write_unit("db.service", &on_m1)?;
+            cluster.fleetctl("unload db")?;
+            cluster.fleetctl("destroy db")?;
+            let drop_in = "/etc/systemd/system/db.service.d/zz-fleet-fence.conf";
+            m1.read_file(drop_in)?;
+            install(cluster, m1, &present()?)?;
+            cluster.start("second.service", &on_m1)?;
+            ensure!(m1.read_file(drop_in).is_err(), "{drop_in} is still there");
+            cluster.fleetctl("start db").map(drop)
+        },
+    )
+}
+
+/// Boots three machines with a released version.
+fn run(
+    name: &str,
+    version: Version,
+    backing: Backing,
+    story: fn(&Cluster, Version) -> Result<()>,
+) -> Result<()> {
+    let cluster = Cluster::boot(Lab::unique(name)?, 3, backing, &released(version)?)?;
+    story(&cluster, version)
         // the cause comes first: CI shows the beginning of a long error
         .map_err(|error| anyhow!("on {backing}: {error:#}\n{}", cluster.logs()))
 }
 
-fn upgrade_and_return(cluster: &Cluster, previous: &Fleet, present: &Fleet) -> Result<()> {
+/// A released version with its own default for `agent_ttl`, as [`present`] has.
+fn released(version: Version) -> Result<Fleet> {
+    Ok(Fleet::released(version)?.conf("verbosity=1"))
+}
+
+fn present() -> Result<Fleet> {
+    Ok(Fleet::built()?.conf("verbosity=1"))
+}
+
+fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
+    let (previous, present) = (&released(version)?, &present()?);
     for machine in cluster.lab.machines() {
         let name = machine.name();
         let pinned = format!("{SLEEP}[X-Fleet]\nMachineMetadata=name={name}\n");
@@ -58,7 +158,7 @@ fn upgrade_and_return(cluster: &Cluster, previous: &Fleet, present: &Fleet) -> R
                 exercise(cluster, leader)
                     .with_context(|| format!("{} upgraded, {leader} leads", machine.name()))?;
             }
-            ensure_start_is_refused(cluster)?;
+            start_in_mixed_cluster(cluster, version)?;
         }
     }
     ensure_undisturbed(cluster, &before)?;
@@ -72,7 +172,7 @@ fn upgrade_and_return(cluster: &Cluster, previous: &Fleet, present: &Fleet) -> R
                 .with_context(|| format!("{} downgraded, {leader} leads", machine.name()))?;
         }
     }
-    // the previous release does not know that the unit was started again
+    // 1.0.0 does not know that the unit was started again
     cluster.fleetctl("restart fails.service")?;
     ensure_undisturbed(cluster, &before)
 }
@@ -201,12 +301,16 @@ fn fail(cluster: &Cluster) -> Result<()> {
     crate::support::wait_for_state(cluster, "fails.service", "failed")
 }
 
-/// What only this release knows waits for the last upgrade, and says so.
-fn ensure_start_is_refused(cluster: &Cluster) -> Result<()> {
+/// What 1.0.0 does not know waits for the last upgrade, and says so.
+fn start_in_mixed_cluster(cluster: &Cluster, previous: Version) -> Result<()> {
     fail(cluster)?;
-    let outcome = cluster.try_fleetctl("start fails.service")?;
-    ensure_failed_with(&outcome, "before all machines are upgraded")?;
-    cluster.fleetctl("restart fails.service")?;
+    if previous == Version::V1_0 {
+        let outcome = cluster.try_fleetctl("start fails.service")?;
+        ensure_failed_with(&outcome, "before all machines are upgraded")?;
+        cluster.fleetctl("restart fails.service")?;
+    } else {
+        cluster.fleetctl("start fails.service")?;
+    }
     cluster.fleetctl("destroy fails.service").map(drop)
 }
 

@@ -87,7 +87,7 @@ fn continuation_lines_and_empty_options_are_accepted() {
 }
 
 #[test]
-fn options_that_systemd_would_not_find_are_not_accepted_from_clients() {
+fn options_that_systemd_would_not_find_are_noticed() {
     let user = option_of("S", "User", "nobody");
     for value in ["one \\\n# comment", "cut\roff"] {
         let options = vec![option_of("S", "A", value), user.clone()];

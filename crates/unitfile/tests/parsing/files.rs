@@ -30,7 +30,10 @@ fn stored_files_keep_their_text_and_hash() {
         assert_eq!(received, parsed);
         // the same file, submitted again
         if let Ok(submitted) = UnitFile::parse(text.as_bytes()) {
-            assert!(submitted.means_the_same(&parsed), "{text}");
+            // systemd has ignored an option behind a no-break space, which is removed now
+            let gains_option = text.contains("\n\u{a0}")
+                && submitted.read_options().len() > parsed.read_options().len();
+            assert!(submitted.means_the_same(&parsed) || gains_option, "{text}");
         }
         count += 1;
     }

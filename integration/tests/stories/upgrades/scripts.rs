@@ -26,6 +26,9 @@ fn results_are_those_of_each_released_version() -> Result<()> {
     let scripts = Script::read_all()?;
     let steps = || scripts.iter().flat_map(Script::compared_steps);
     let present = play_all("scripts", &present()?, &scripts)?;
+    for (step, outcome) in steps().zip(&present) {
+        println!("{}: {}\n{outcome}", step.place, step.text);
+    }
     let mut problems = Vec::new();
     for version in Version::RELEASED {
         let number = version.number;

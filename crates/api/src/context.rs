@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
 use super::error::ApiError;
-use super::mirror::{MirrorClosed, SharedMirror};
+use super::mirror::{MirrorClosed, MirrorHandle, SharedMirror};
 use super::page_cache::PageCache;
 use super::snapshot::Snapshot;
 use super::v1::RestartCompat;
@@ -231,16 +231,22 @@ impl Api {
         Ok(build(&self.read_records(kinds).await?))
     }
 
-    /// Evaluates `query` on the shared mirror, when it has the changes from before the request.
-    pub(super) async fn query<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&mut Snapshot) -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
+    /// Returns the shared mirror, when it has the changes from before the request.
+    pub(super) async fn current_mirror(&self) -> Result<MirrorHandle, ApiError> {
         let revision = self.check_registry().await?;
         let mut mirror = self.mirror.get();
         // in an external etcd, the revision also counts changes to other keys
         let _ = timeout(MAX_LAG, mirror.wait_for_revision(revision)).await;
-        mirror
+        Ok(mirror)
+    }
+
+    /// Evaluates `query` on the [current mirror](Self::current_mirror).
+    pub(super) async fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&mut Snapshot) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        self.current_mirror()
+            .await?
             .query(query)
             .await
             .map_err(|MirrorClosed| ApiError::not_connected())

@@ -91,6 +91,7 @@ impl Lists {
             pending_reason: self.pending_reason(unit),
             skipped: false,
             addresses: Vec::new(),
+            ..UnitStatus::default()
         }
     }
 

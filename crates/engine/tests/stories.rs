@@ -497,6 +497,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        start_request: 0,
         since: 0,
         ending: None,
         restarts: 0,

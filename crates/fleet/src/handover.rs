@@ -81,6 +81,7 @@ mod tests {
             rejected_hash: None,
             crash: String::new(),
             start_failed: false,
+            start_request: 0,
             since: 0,
             ending: None,
             restarts: 0,

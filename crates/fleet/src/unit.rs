@@ -224,6 +224,10 @@ pub struct UnitState {
     /// postponed start is in `problem`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wait: String,
+    /// The latest [`Assignment::start_request`] that the machine has handled; 0 if there is none. It
+    /// tells a new attempt from an earlier one that ended in the same way.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_request: u64,
 }
 
 impl UnitState {

@@ -34,8 +34,8 @@ pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use unit::{
-    MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits, UnitAddress,
-    UnitStatus, UnitSummary, WatchUnits,
+    FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
+    UnitAddress, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
 

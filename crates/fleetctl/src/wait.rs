@@ -5,14 +5,19 @@
 //! | `goal` | what a command wants a unit to become |
 //! | `phase` | how far a unit is, judged from one status |
 //! | `tracked_unit` | one unit from the request to the outcome |
+//! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `progress`, `failure` | messages during and after the wait |
+//!
+//! A watch delivers the latest status, and leaves out those that did not last. An outcome therefore
+//! follows from the status before the request and the latest one.
 //!
 //! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
 //! a time limit. Its desired state remains, so it starts as soon as a machine becomes eligible.
 
 mod failure;
 mod goal;
+mod moves;
 mod phase;
 mod progress;
 mod rollout;
@@ -31,9 +36,8 @@ use crate::output;
 use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use goal::Goal;
-pub(crate) use phase::{
-    Phase, describe, goal_after_move, on_previous_machine, phase_after_move, success_message,
-};
+pub(crate) use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
+pub(crate) use phase::{describe, on_previous_machine, success_message};
 pub(crate) use progress::Progress;
 use progress::StatusLine;
 use rollout::FollowedRollouts;

@@ -78,8 +78,8 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
     has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
 }
 
-/// Makes another start due if the unit is down and a client has asked for it. Returns whether that
-/// is so.
+/// Makes another start due if the unit is down and a client has asked for it. Returns whether there
+/// was a new request.
 fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
     let Intent::Run { start_request, .. } = unit.order.intent else {
         return false;
@@ -91,8 +91,7 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     unit.order.start_request = Some(start_request);
     let is_down = (!unit.may_be_up() || unit.is_restarting()) && unit.phase.is_launched();
     // without a note, the request is older than what this agent knows
-    let starts_again = is_down && handled.is_some();
-    if starts_again {
+    if is_down && handled.is_some() {
         unit.restart_backoff = RestartBackoff::default();
         unit.start_again(now);
         note(Note::NotLaunched);
@@ -100,7 +99,7 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     if start_request > 0 {
         note(Note::StartRequest(start_request));
     }
-    starts_again
+    true
 }
 
 /// Ends a stop that has no operation: its result was lost, or an earlier agent has requested it.

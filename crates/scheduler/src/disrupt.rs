@@ -228,6 +228,24 @@ impl Snapshot {
 }
 
 impl View<'_> {
+    /// See [`Explainer::is_rescheduling`](crate::Explainer::is_rescheduling).
+    pub(crate) fn is_rescheduling(self, unit: UnitKey, machine: MachineKey) -> bool {
+        let snapshot = self.snapshot;
+        if !self.placements.is_on(unit, machine) {
+            let mut others = snapshot.machines.members().filter(|&it| it != machine);
+            return others.any(|other| self.check(unit, other).is_ok());
+        }
+        if self.next_attempt(unit).is_some() {
+            return true;
+        }
+        let is_unwritable = snapshot.machines[machine].unwritable_units.contains(&unit)
+            && !snapshot.units[unit].is_sticky();
+        (is_unwritable || snapshot.failing_units.contains(&unit)) && {
+            let group = self.affinity_group_of(unit, machine);
+            self.best_machine_for_group(&group, Some(machine)).is_some()
+        }
+    }
+
     /// The units that a drain cannot take off a machine, each with the reason.
     pub(crate) fn drain_blocked(self, machine: MachineKey) -> BTreeMap<UnitName, String> {
         let units = &self.snapshot.units;

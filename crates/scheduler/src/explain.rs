@@ -72,10 +72,13 @@ impl Explainer {
         view.refused_elsewhere(&group, machine)
     }
 
-    /// Whether the leader is going to try another machine for a unit that its machine has skipped.
-    pub fn tries_another_machine(&self, unit: &UnitName) -> bool {
+    /// Whether the next plan gives a unit to another machine because this one does not run it: the
+    /// machine has skipped it or cannot write its file, or the unit has failed too often.
+    pub fn is_rescheduling(&self, unit: &UnitName, machine: &MachineId) -> bool {
         let view = self.view();
-        find_unit(view.snapshot, unit).is_some_and(|unit| view.next_attempt(unit).is_some())
+        let unit = find_unit(view.snapshot, unit);
+        let found = unit.zip(view.snapshot.machines.find(machine));
+        found.is_some_and(|(unit, machine)| view.is_rescheduling(unit, machine))
     }
 
     fn view(&self) -> View<'_> {

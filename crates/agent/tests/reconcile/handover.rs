@@ -122,6 +122,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        start_request: 0,
         since: 0,
         ending: None,
         restarts: 0,

@@ -2,8 +2,8 @@
 
 use fleet::address::address_service;
 use fleet::format_time_span;
-use fleet::v2::{MachineUnitState, UnitAddress, UnitStatus};
-use fleet::{Cluster, DesiredState, Ending, MachineId, Rollout, Unit, UnitState};
+use fleet::v2::{FailedAttempt, MachineUnitState, UnitAddress, UnitStatus};
+use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
 
@@ -37,6 +37,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
     let machine = cluster.targets.get(name);
     let needs_machine =
         machine.is_none() && unit.desired != DesiredState::Inactive && !name.is_template();
+    let requested_machine = cluster.move_requests.get(name);
     let mut status = UnitStatus {
         exists: true,
         hash: unit.hash.to_string(),
@@ -49,18 +50,23 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         primary_ip: machine.map_or_else(String::new, |id| address(cluster, id)),
         scheduled_machines: usize::from(machine.is_some()),
         addresses: unit_addresses(cluster, unit),
+        requested_machine_id: requested_machine.map_or_else(String::new, ToString::to_string),
+        failed_attempts: failed_attempts(cluster, unit),
         ..UnitStatus::default()
     };
-    let is_skipped = machine.is_some_and(|machine| is_skipped_by(cluster, unit, machine));
+    let skipping_machine = machine
+        .filter(|it| is_skipped_by(cluster, unit, it))
+        .cloned();
     let lost_machine = machine.filter(|id| !cluster.machines.contains_key(*id));
     if let Some(machine) = lost_machine.cloned() {
         status.pending_reason = retention_reason(snapshot, name, &machine);
     }
     if needs_machine {
         add_feasibility(snapshot, name, &mut status);
-    } else if is_skipped {
-        status.skipped = !snapshot.explain().1.tries_another_machine(name);
+    } else if let Some(machine) = skipping_machine {
+        status.skipped = !snapshot.explain().1.is_rescheduling(name, &machine);
     }
+    status.rescheduling = is_rescheduling(snapshot, name);
     Some(status)
 }
 
@@ -75,6 +81,35 @@ fn is_skipped_by(cluster: &Cluster, unit: &Unit, machine: &MachineId) -> bool {
                 && !state.occupies_machine()
                 && state.unmet_condition().is_some()
         })
+}
+
+fn failed_attempts(cluster: &Cluster, unit: &Unit) -> Vec<FailedAttempt> {
+    let reschedule = cluster.reschedules.get(&unit.name);
+    let current = reschedule.filter(|reschedule| reschedule.hash == unit.hash);
+    let attempts = current.into_iter().flat_map(|it| &it.attempts);
+    attempts
+        .map(|(machine, attempt)| FailedAttempt {
+            machine_id: machine.to_string(),
+            primary_ip: address(cluster, machine),
+            count: attempt.count,
+            condition: attempt.condition.clone(),
+        })
+        .collect()
+}
+
+/// Whether the leader is about to try another machine for a unit that is down on its own.
+fn is_rescheduling(snapshot: &mut Snapshot, name: &UnitName) -> bool {
+    let cluster = snapshot.cluster();
+    let is_down = |machine: &&MachineId| {
+        let state = cluster
+            .unit_states
+            .get(name)
+            .and_then(|it| it.get(*machine));
+        state.is_some_and(|it| matches!(it.activity(), Activity::Skipped | Activity::Failed))
+    };
+    let machine = cluster.targets.get(name).filter(is_down).cloned();
+    cluster.leader.is_some()
+        && machine.is_some_and(|machine| snapshot.explain().1.is_rescheduling(name, &machine))
 }
 
 /// The addresses of a unit, with the machines that have claimed them.
@@ -197,6 +232,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
             .map_or_else(String::new, Ending::explanation),
         restarts: state.restarts.into(),
         wait: state.wait.clone(),
+        start_request: state.start_request,
     }
 }
 

@@ -44,9 +44,9 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
     WATCHED_UNITS
         .check(units.len())
         .map_err(ApiError::bad_request)?;
-    api.check_registry().await?;
     let watch = UnitWatch {
-        mirror: api.mirror.get(),
+        // a command decides from the first status whether it has anything to request
+        mirror: api.current_mirror().await?,
         units: units.into(),
         sent: BTreeMap::new(),
     };

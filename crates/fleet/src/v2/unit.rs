@@ -148,6 +148,36 @@ pub struct UnitStatus {
     /// The addresses that follow the unit (`Address=`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<UnitAddress>,
+    /// The machine to which an operator has asked to move the unit, until the leader has dealt with
+    /// the request.
+    #[serde(
+        rename = "requestedMachineID",
+        skip_serializing_if = "String::is_empty"
+    )]
+    pub requested_machine_id: String,
+    /// Whether the leader is about to try another machine, because this one does not run the unit.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub rescheduling: bool,
+    /// The machines that this version of the unit has left because they did not run it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_attempts: Vec<FailedAttempt>,
+}
+
+/// The latest attempt to run a unit on a machine that the unit has left again.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailedAttempt {
+    /// The ID of the machine.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// The address of the machine.
+    #[serde(rename = "primaryIP", skip_serializing_if = "String::is_empty")]
+    pub primary_ip: String,
+    /// How often the machine has been tried.
+    pub count: u32,
+    /// The condition or assertion that the machine did not meet; empty if the unit failed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub condition: String,
 }
 
 impl UnitStatus {
@@ -228,6 +258,10 @@ pub struct MachineUnitState {
     /// Why the machine postpones the unit's next stop or update; empty if it does not.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub wait: String,
+    /// The time of the latest request to start the launched unit again that the machine has handled, in
+    /// milliseconds since the Unix epoch; 0 if there is none.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub start_request: u64,
 }
 
 impl MachineUnitState {
@@ -248,6 +282,12 @@ impl MachineUnitState {
             };
             observation.activity()
         })
+    }
+
+    /// Whether the machine has yet to carry out a stop. Once it has, the unit may be up again at any
+    /// time, because a socket, timer or path unit starts it.
+    pub fn awaits_stop(&self) -> bool {
+        self.current_state == DesiredState::Launched.as_str()
     }
 
     /// Why the unit does not run: the problem of the agent, the crash of a unit that systemd has not

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use client::{Client, UnitWatch};
-use fleet::v2::{Cordon, UnitStatus};
+use fleet::v2::Cordon;
 use tokio::time::{Instant, interval};
 
 use super::cordon::Reason;
@@ -17,7 +17,7 @@ use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
 use crate::machines::{self, MachineRef};
 use crate::output;
-use crate::wait::{Phase, phase_after_move, success_message};
+use crate::wait::{MoveOutcome, drain_outcome};
 
 /// Cordon machines and move their units to other machines
 #[derive(Debug, Args)]
@@ -173,9 +173,17 @@ async fn blocked_units(
     client: &Client,
     drains: &[Drain],
 ) -> anyhow::Result<BTreeMap<String, BlockedUnit>> {
+    let is_drain = |cordon: Option<&Cordon>| cordon.is_some_and(|it| it.drain.is_some());
     let mut blocked = BTreeMap::new();
     for Drain { machine, .. } in drains {
-        for (unit, reason) in client.machine(&machine.id).await?.drain_blocked {
+        let mut status = client.machine(&machine.id).await?;
+        // the status may be older than the drain; the list of cordons is not
+        if !is_drain(status.cordon.as_ref()) && !is_drain(client.cordons().await?.get(&machine.id))
+        {
+            let ended = |unit| (unit, "another client has ended the drain".to_owned());
+            status.drain_blocked = status.units.into_iter().map(ended).collect();
+        }
+        for (unit, reason) in status.drain_blocked {
             let machine_id = machine.id.clone();
             blocked.insert(unit, BlockedUnit { machine_id, reason });
         }
@@ -208,15 +216,15 @@ async fn wait(
         tokio::select! {
             received = watch.next() => {
                 let status = received?;
-                match phase_after_drain(&status, &drained) {
-                    Some(Phase::Failed(problem)) if waiting.remove(&status.name) => {
+                match drain_outcome(&status, &drained).filter(|_| waiting.remove(&status.name)) {
+                    Some(MoveOutcome::Failed(problem)) => {
                         let error = problem + &still_running_note(&status);
                         failed.insert(status.name, error);
                     }
-                    Some(_) if waiting.remove(&status.name) => {
-                        output::print(&success_message(&status));
+                    Some(MoveOutcome::Arrived(message) | MoveOutcome::Skipped(message)) => {
+                        output::print(&message);
                     }
-                    _ => {}
+                    None => {}
                 }
             }
             _ = ticks.tick() => {
@@ -240,20 +248,4 @@ async fn wait(
             total - waiting.len()
         ));
     }
-}
-
-/// The final phase of a unit that leaves a drained machine. `None` while it is in progress, or
-/// while the unit still runs on a drained machine.
-fn phase_after_drain(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<Phase> {
-    if !["launched", "loaded"].contains(&status.desired_state.as_str()) {
-        // someone has unloaded the unit
-        return Some(Phase::Reached);
-    }
-    if status.machine_id.is_empty() || drained.contains(status.machine_id.as_str()) {
-        return None;
-    }
-    let phase = phase_after_move(status)?;
-    let mut states = status.states.iter();
-    let has_left = states.all(|state| !drained.contains(state.machine_id.as_str()));
-    (has_left || matches!(phase, Phase::Failed(_))).then_some(phase)
 }

@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, UnitWatch};
 use fleet::v2::UnitStatus;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handover::still_running_note;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::wait::{
-    Phase, Progress, TrackedUnit, goal_after_move, phase_after_move, success_message,
-};
+use crate::wait::{MoveOutcome, Progress, TrackedUnit, goal_after_move, move_outcome};
 use crate::{machines, output};
 
 /// Move a unit to another machine, together with the units tied to it
@@ -52,17 +50,24 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&format!("Triggered unit {unit} move"));
     } else {
         let moved = move_and_wait(client, &unit, &machine.id).await?;
-        let message = success_message(&moved);
-        if matches!(phase_after_move(&moved), Some(Phase::Skipped(_))) {
-            bail!("{message}; see \"fleetctl why {unit}\"");
+        if moved.is_skipped {
+            bail!("{}; see \"fleetctl why {unit}\"", moved.message);
         }
-        output::print(&message);
+        output::print(&moved.message);
     }
     Ok(ExitCode::SUCCESS)
 }
 
+/// A move that has not failed.
+pub(super) struct Moved {
+    /// What has become of the unit.
+    pub(super) message: String,
+    /// Whether the new machine does not meet a condition of the unit.
+    is_skipped: bool,
+}
+
 /// Moves a unit, and waits until it has reached its desired state on the new machine. Only waits if
-/// the unit is there already: it may have followed another unit. Returns its final status.
+/// the unit is there already: it may have followed another unit.
 ///
 /// # Errors
 /// If the unit fails or does not get to the machine, or a request fails.
@@ -70,39 +75,53 @@ pub(super) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,
-) -> anyhow::Result<UnitStatus> {
+) -> anyhow::Result<Moved> {
     let mut moving = MovingUnit::watch(client, unit).await?;
-    let previous_machine = moving.status.machine_id.clone();
-    let mut is_reassigned = previous_machine == machine_id;
-    let is_done = is_reassigned && phase_after_move(&moving.status).is_some();
-    if moving.status.exists && !is_done {
+    let before = moving.status.clone();
+    if before.exists && move_outcome(&before, &before, machine_id).is_none() {
         request_move(client, unit, machine_id).await?;
     }
+    let mut deadline = Instant::now() + REASSIGNMENT_LIMIT;
     loop {
         let status = &moving.status;
         if !status.exists {
             return Err(unit_not_found(client, unit).await);
         }
-        if status.machine_id == machine_id {
-            is_reassigned = true;
-            match phase_after_move(status) {
-                Some(Phase::Failed(problem)) => bail!(
+        if let Some(outcome) = move_outcome(&before, status, machine_id) {
+            let is_skipped = matches!(outcome, MoveOutcome::Skipped(_));
+            return match outcome {
+                MoveOutcome::Arrived(message) | MoveOutcome::Skipped(message) => Ok(Moved {
+                    message,
+                    is_skipped,
+                }),
+                MoveOutcome::Failed(problem) => bail!(
                     "Unit {unit} failed after the move: {problem}{}",
                     still_running_note(status)
                 ),
-                Some(_) => return Ok(moving.status),
-                None => {}
-            }
-        } else if is_reassigned || status.machine_id != previous_machine {
-            bail!("Unit {unit} was assigned to another machine; see \"fleetctl why {unit}\"");
+            };
         }
-        if is_reassigned {
+        if status.machine_id == machine_id {
             moving.next_status().await?;
+            deadline = Instant::now() + REASSIGNMENT_LIMIT;
+        } else if let Ok(received) = timeout_at(deadline, moving.next_status()).await {
+            received?;
         } else {
-            timeout(REASSIGNMENT_LIMIT, moving.next_status()).await.map_err(|_| {
-                anyhow!("Unit {unit} was not moved: the leader did not reassign it within {}s; see \"fleetctl why {unit}\"", REASSIGNMENT_LIMIT.as_secs())
-            })??;
+            let reason = why_not_moved(&before, &moving.status, machine_id);
+            bail!("Unit {unit} {reason}; see \"fleetctl why {unit}\"");
         }
+    }
+}
+
+/// Explains why a unit is not on the requested machine.
+fn why_not_moved(before: &UnitStatus, status: &UnitStatus, machine_id: &str) -> &'static str {
+    if status.requested_machine_id == machine_id {
+        "has not moved yet: the request is recorded, and waits for a leader"
+    } else if status.machine_id == before.machine_id {
+        "was not moved: it is assigned to its previous machine"
+    } else if status.machine_id.is_empty() {
+        "was not moved: it is no longer assigned to a machine"
+    } else {
+        "was assigned to another machine"
     }
 }
 

@@ -10,7 +10,6 @@ use fleet::v2::Rebalance;
 use super::move_unit::move_and_wait;
 use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
-use crate::wait::success_message;
 use crate::{output, table};
 
 /// Plan moves that balance the load of the machines, and make them with --apply
@@ -50,8 +49,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     if options.apply {
         for planned in &plan.moves {
-            let message =
-                success_message(&move_and_wait(client, &planned.unit, &planned.to).await?);
+            let message = move_and_wait(client, &planned.unit, &planned.to)
+                .await?
+                .message;
             match options.output {
                 OutputFormat::Json => output::eprint(&message),
                 OutputFormat::Text => output::print(&message),

@@ -142,7 +142,7 @@ async fn watch(client: &Client, unit: &ResolvedUnit) -> anyhow::Result<(UnitStat
     }
 }
 
-/// Waits until no machine reports that a global unit is running.
+/// Waits until all machines have stopped a global unit.
 async fn wait_for_global_stop(client: &Client, unit: &ResolvedUnit) -> anyhow::Result<()> {
     let (status, mut watch) = watch(client, unit).await?;
     match timeout(GLOBAL_STOP_LIMIT, wait_until_down(status, &mut watch)).await {
@@ -157,10 +157,10 @@ async fn wait_for_global_stop(client: &Client, unit: &ResolvedUnit) -> anyhow::R
 
 async fn wait_until_down(first: UnitStatus, watch: &mut UnitWatch) -> Result<(), ClientError> {
     let mut status = first;
-    // the machine of a failed unit must notice the stop, too, or it would not start the unit again
-    let is_stopping = |state: &MachineUnitState| {
-        state.active_state().is_up() || state.current_state == "launched"
-    };
+    // API v1 has only the states of systemd for a global unit
+    let is_polled = watch.is_polled();
+    let is_stopping =
+        |state: &MachineUnitState| state.awaits_stop() || is_polled && state.active_state().is_up();
     while status.states.iter().any(is_stopping) {
         status = watch.next().await?;
     }

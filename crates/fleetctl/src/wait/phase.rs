@@ -66,29 +66,6 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
     }
 }
 
-/// The goal of a unit that is moved to another machine.
-pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
-    match status.desired_state.as_str() {
-        "launched" => Goal::Started,
-        _ => Goal::Loaded,
-    }
-}
-
-/// The final phase of a moved unit on its new machine. `None` while it is in progress.
-pub(crate) fn phase_after_move(status: &UnitStatus) -> Option<Phase> {
-    let has_failed = current_state(status).is_some_and(|it| it.activity() == Activity::Failed);
-    let phase = match phase(goal_after_move(status), None, status) {
-        // this machine was asked for, and does not meet an assertion
-        Phase::Interrupted(problem) if has_failed => Phase::Failed(problem),
-        phase => phase,
-    };
-    let is_final = matches!(
-        phase,
-        Phase::Reached | Phase::ProbablyReached | Phase::Skipped(_) | Phase::Failed(_)
-    );
-    is_final.then_some(phase)
-}
-
 /// How the cluster's records differ from the request.
 fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<String> {
     if !status.exists {

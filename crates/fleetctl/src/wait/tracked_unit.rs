@@ -29,6 +29,8 @@ pub(crate) struct TrackedUnit {
     pub(crate) settle_time: Duration,
     /// Whether the request changes the unit file or the desired state, or starts the unit again.
     is_change: bool,
+    /// Whether it starts the unit again. The new attempt may end as the previous one did.
+    starts_again: bool,
     /// What machines reported before the request; for a global unit, as long as they report it.
     states_before: Vec<MachineUnitState>,
     /// Whether the cluster's records have shown the request.
@@ -60,6 +62,7 @@ impl TrackedUnit {
     #[must_use]
     pub(crate) fn starting_again(mut self) -> Self {
         self.is_change = true;
+        self.starts_again = true;
         self
     }
 
@@ -71,6 +74,7 @@ impl TrackedUnit {
             goal,
             settle_time: Duration::ZERO,
             is_change: hash.is_some() || before.desired_state != goal.desired_state().as_str(),
+            starts_again: false,
             hash,
             states_before: before.states.clone(),
             confirmed: !matches!(phase, Phase::Superseded(_)),
@@ -131,6 +135,10 @@ impl TrackedUnit {
     /// The outcome, or `None` while the unit is on its way. `is_polled`: the status comes from API
     /// v1, which does not report start jobs.
     pub(crate) fn outcome(&self, is_polled: bool) -> Option<Result<(), FailureCause>> {
+        if self.status.rescheduling && self.confirmed && !self.goal.is_shutdown() {
+            // the outcome is that on the next machine
+            return None;
+        }
         let settle_time = if is_polled {
             POLLED_SETTLE_TIME
         } else {
@@ -148,8 +156,9 @@ impl TrackedUnit {
         }
         match &self.phase {
             Phase::Reached => (self.phase_since.elapsed() >= self.settle_time).then_some(Ok(())),
+            Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
             Phase::ProbablyReached if is_certain => Some(self.check_exit()),
-            // the leader may be about to try another machine
+            // a server of an earlier release does not say whether the leader tries another machine
             Phase::Skipped(_) if self.phase_since.elapsed() >= settle_time => Some(Ok(())),
             Phase::Interrupted(problem) if self.phase_since.elapsed() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))
@@ -191,6 +200,11 @@ impl TrackedUnit {
         };
         let is_start = self.is_change && self.goal == Goal::Started;
         is_start && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
+    }
+
+    /// Whether the machine still reports how the unit had ended before it was asked to start again.
+    fn is_previous_attempt(&self) -> bool {
+        self.starts_again && !self.status.states.is_empty() && self.is_outdated()
     }
 
     /// A service that must settle must not exit, unless it is a job.
@@ -369,6 +383,38 @@ mod tests {
         assert_eq!(outcome_of(&mut unit, explained), None);
         let running = state("launched", "active", false);
         assert_eq!(outcome_of(&mut unit, running), Some(true));
+    }
+
+    fn skipped(start_request: u64) -> UnitStatus {
+        let skipped = state("launched", "inactive", false).map(|state| MachineUnitState {
+            activity: Activity::Skipped.to_string(),
+            start_request,
+            ..state
+        });
+        status("launched", skipped)
+    }
+
+    #[test]
+    fn a_new_attempt_counts_when_the_machine_has_recorded_it() {
+        let mut unit = start(&skipped(0)).starting_again();
+        unit.phase_since -= 2 * SETTLE_TIME;
+        assert_eq!(unit.outcome(false), None);
+        unit.update(skipped(1_795_824_004_000));
+        assert_eq!(unit.outcome(false), Some(Ok(())));
+    }
+
+    #[test]
+    fn a_unit_has_no_outcome_while_the_leader_has_another_machine_to_try() {
+        let failed = status("launched", state("launched", "failed", false));
+        for mut down in [skipped(0), failed] {
+            let mut unit = start(&status("inactive", None));
+            down.rescheduling = true;
+            unit.update(down);
+            unit.phase_since -= 2 * CONFIRMATION_LIMIT;
+            assert_eq!(unit.outcome(false), None);
+            let running = state("launched", "active", false);
+            assert_eq!(outcome_of(&mut unit, running), Some(true));
+        }
     }
 
     #[test]

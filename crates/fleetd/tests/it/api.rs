@@ -149,6 +149,7 @@ impl TestApi {
                     rejected_hash: None,
                     crash: String::new(),
                     start_failed: false,
+                    start_request: 0,
                     since: 0,
                     ending: None,
                     restarts: 0,

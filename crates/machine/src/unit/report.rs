@@ -55,6 +55,7 @@ impl Unit {
             since: self.seen.since.map_or(0, |time| time.as_secs()),
             ending: self.launch.ending.clone(),
             restarts: self.launch.restarts,
+            start_request: self.order.start_request.unwrap_or_default(),
             wait: other_wait.map(Wait::to_string).unwrap_or_default(),
         })
     }

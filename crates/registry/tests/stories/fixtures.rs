@@ -62,6 +62,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        start_request: 0,
         since: 0,
         ending: None,
         restarts: 0,

@@ -27,6 +27,7 @@ fn state(current: DesiredState) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        start_request: 0,
         since: 0,
         ending: None,
         restarts: 0,

@@ -13,7 +13,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(120);
 const ATTEMPTS: usize = 30;
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// Launches a unit as soon as it is down on all its machines.
+/// Launches a unit as soon as all its machines have stopped it.
 pub(super) async fn start_when_stopped(client: Client, name: String) {
     // whatever the outcome, the unit must not stay down
     let _ = timeout(STOP_LIMIT, stopped(&client, &name)).await;
@@ -36,10 +36,13 @@ pub(super) async fn start_when_stopped(client: Client, name: String) {
 }
 
 async fn stopped(client: &Client, name: &str) -> Result<(), ClientError> {
-    let is_up = |state: &MachineUnitState| {
-        state.current_state == DesiredState::Launched.as_str() || state.active_state().is_up()
-    };
     let mut watch = UnitWatch::open(client.clone(), vec![name.to_owned()]).await?;
-    while watch.next().await?.states.iter().any(is_up) {}
+    while watch
+        .next()
+        .await?
+        .states
+        .iter()
+        .any(MachineUnitState::awaits_stop)
+    {}
     Ok(())
 }

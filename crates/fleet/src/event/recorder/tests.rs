@@ -20,6 +20,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        start_request: 0,
         since: 0,
         ending: None,
         restarts: 0,

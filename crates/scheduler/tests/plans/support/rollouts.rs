@@ -240,6 +240,7 @@ impl TestRollouts {
             rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
             start_failed: false,
+            start_request: 0,
             since: 0,
             ending,
             restarts: 0,

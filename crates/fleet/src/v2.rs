@@ -14,6 +14,7 @@ mod machine;
 mod rollout;
 mod run;
 mod simulation;
+mod sticky;
 mod unit;
 mod usage;
 
@@ -33,6 +34,7 @@ pub use machine::{
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
+pub use sticky::StickyUnit;
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
     UnitAddress, UnitStatus, UnitSummary, WatchUnits,

@@ -104,15 +104,23 @@ pub(crate) async fn find_live(client: &Client, text: &str) -> anyhow::Result<Mac
     }
 }
 
+/// The end of the advice to forget a machine: the data that stays there. Empty if none does.
+pub(crate) fn left_behind(machine: &LostMachine) -> String {
+    let data = fleet::v2::StickyUnit::describe_data(&machine.sticky_units);
+    data.map_or_else(String::new, |data| format!(", and leaves {data} behind"))
+}
+
 async fn explain_not_found(client: &Client, text: &str) -> anyhow::Error {
     // a server without API v2 does not list lost machines
     let lost = client.lost_machines().await.unwrap_or_default();
-    let lost = describe_lost(client, &lost).await.unwrap_or_default();
-    match select(&lost, text) {
+    let described = describe_lost(client, &lost).await.unwrap_or_default();
+    let loss = |id: &str| lost.iter().find(|it| it.machine_id == id).map(left_behind);
+    match select(&described, text) {
         Ok(MachineSummary { machine_id, .. }) => anyhow!(
-            "machine {} is lost; \"fleetctl forget {}\" reschedules its units",
+            "machine {} is lost; \"fleetctl forget {}\" reschedules its units{}",
             format::machine_id(machine_id, false),
-            format::short_id(machine_id)
+            format::short_id(machine_id),
+            loss(machine_id).unwrap_or_default()
         ),
         Err(_) => anyhow!("no live machine matches {text:?}; see \"fleetctl list-machines\""),
     }

@@ -72,6 +72,15 @@ impl Explainer {
         view.refused_elsewhere(&group, machine)
     }
 
+    /// The units of a machine that move when this one does, including itself.
+    pub fn affinity_group(&self, unit: &UnitName, machine: &MachineId) -> Vec<&UnitName> {
+        let view = self.view();
+        let found = find_unit(view.snapshot, unit).zip(view.snapshot.machines.find(machine));
+        let group = found.map(|(unit, machine)| view.affinity_group_of(unit, machine));
+        let members = group.into_iter().flatten();
+        members.map(|unit| &view.snapshot.units[unit].name).collect()
+    }
+
     /// Whether the next plan gives a unit to another machine because this one does not run it: the
     /// machine has skipped it or cannot write its file, or the unit has failed too often.
     pub fn is_rescheduling(&self, unit: &UnitName, machine: &MachineId) -> bool {

@@ -54,6 +54,8 @@ pub(crate) struct Fields {
     to: String,
     /// The reason of a cordon.
     reason: String,
+    /// Whether the operator has confirmed that a move leaves data behind.
+    sticky: bool,
 }
 
 impl Fields {

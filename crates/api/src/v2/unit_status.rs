@@ -2,7 +2,7 @@
 
 use fleet::address::address_service;
 use fleet::format_time_span;
-use fleet::v2::{FailedAttempt, MachineUnitState, UnitAddress, UnitStatus};
+use fleet::v2::{FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus};
 use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
@@ -198,7 +198,11 @@ fn retention_reason(snapshot: &mut Snapshot, unit: &UnitName, machine: &MachineI
     };
     let refusals = explainer.refused_elsewhere(unit, machine);
     let machine = machine.short();
-    let remedy = refusals.unwrap_or_else(|| format!("\"fleetctl forget {machine}\" moves it now"));
+    let remedy = refusals.unwrap_or_else(|| {
+        let data = StickyUnit::describe_data(StickyUnit::find(cluster, unit).as_slice());
+        let loss = data.map_or_else(String::new, |data| format!(", and leaves {data} behind"));
+        format!("\"fleetctl forget {machine}\" moves it now{loss}")
+    });
     format!("machine {machine} is lost: {reason}; {remedy}")
 }
 

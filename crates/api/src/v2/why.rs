@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use fleet::event::EventKind;
 use fleet::rollout::{RolloutPhase, TargetState, TargetUpdate};
-use fleet::v2::{self, Explanation, FenceClaim, MachineFit};
+use fleet::v2::{self, Explanation, FenceClaim, MachineFit, StickyUnit};
 use fleet::{Cluster, MachineId, Refusal, Rollout, requirements};
 use registry::Registry;
 use unitfile::UnitName;
@@ -53,6 +53,8 @@ fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
         cordon.is_some_and(|cordon| cordon.drain.is_some())
     });
     let drain_blocked = drained_machine.and_then(|id| explainer.drain_blocked(id).remove(name));
+    let machine = cluster.targets.get(name).into_iter();
+    let group = machine.flat_map(|id| explainer.affinity_group(name, id));
     Some(Explanation {
         status,
         requirements: requirement_lines(cluster, unit),
@@ -65,6 +67,7 @@ fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
         rollout: describe_rollout(cluster, name).unwrap_or_default(),
         drain_blocked: drain_blocked.unwrap_or_default(),
         fence_problem: String::new(),
+        sticky_units: group.filter_map(|it| StickyUnit::find(cluster, it)).collect(),
     })
 }
 

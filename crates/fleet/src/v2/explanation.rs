@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::UnitStatus;
+use super::{StickyUnit, UnitStatus};
 
 /// Why a unit is on its machine, or on none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub struct Explanation {
     /// unit has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fence_problem: String,
+    /// The units whose data a move of this one leaves behind: itself, and those that move with it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sticky_units: Vec<StickyUnit>,
 }
 
 /// The claim of a machine that may still be running a fenced unit.

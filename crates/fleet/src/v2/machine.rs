@@ -55,6 +55,9 @@ pub struct LostMachine {
     pub mass_failure: bool,
     /// The number of units that stay assigned to the machine.
     pub retained_units: usize,
+    /// Those of them whose data is on the machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sticky_units: Vec<super::StickyUnit>,
     /// The cordon of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cordon: Option<Cordon>,

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
-use fleet::v2::MachineSummary;
+use fleet::v2::{MachineSummary, StickyUnit};
 
 use crate::machines::{self, NotFound};
 use crate::{format, output};
@@ -29,7 +29,7 @@ const HELP: &str = "\
 The units of a lost machine are rescheduled automatically, except in these cases:
   - the unit has Sticky= or MoveDelaySec=, or the machine has a grace period
   - many machines were lost at once, which looks like a network failure
-\"fleetctl forget\" reschedules them immediately.
+\"fleetctl forget\" reschedules them immediately. Sticky units start without their data.
 
 A unit with Fence=yes still waits until the machine must have stopped it. --powered-off ends that
 wait. Check first that the machine is off: otherwise the unit runs twice.
@@ -66,6 +66,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
                 "rescheduling {}",
                 format::unit_count(machine.retained_units)
             ));
+            if let Some(data) = StickyUnit::describe_data(&machine.sticky_units) {
+                let machine = format::machine_id(id, options.full);
+                output::eprint(&format!("This leaves {data} behind on {machine} (Sticky=yes)"));
+            }
         }
         if options.powered_off {
             let off = client.forget_powered_off(id).await.context(failed)?;

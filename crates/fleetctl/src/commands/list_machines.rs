@@ -151,10 +151,11 @@ fn describe_duplicate(duplicate: &Machine, other_address: Option<&str>) -> Strin
 fn describe_lost(machine: &LostMachine, full: bool) -> String {
     let id = &machine.machine_id;
     format!(
-        "Machine {} is lost and {}; \"fleetctl forget {}\" reschedules its units",
+        "Machine {} is lost and {}; \"fleetctl forget {}\" reschedules its units{}",
         machine_id(id, full),
         retained_units(machine),
-        short_id(id)
+        short_id(id),
+        crate::machines::left_behind(machine)
     )
 }
 

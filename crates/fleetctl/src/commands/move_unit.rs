@@ -1,20 +1,21 @@
 //! `fleetctl move UNIT MACHINE`: moves a unit to another machine.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, UnitWatch};
-use fleet::v2::UnitStatus;
+use fleet::v2::{StickyUnit, UnitStatus};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handover::still_running_note;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::wait::{MoveOutcome, Progress, TrackedUnit, goal_after_move, move_outcome};
-use crate::{machines, output};
+use crate::{format, machines, output};
 
 /// Move a unit to another machine, together with the units tied to it
 #[derive(Debug, Args)]
@@ -24,6 +25,9 @@ pub(crate) struct Options {
     unit: String,
     /// Target machine: name, ID prefix or address
     machine: String,
+    /// Move units with Sticky=yes without a pause; their data stays behind
+    #[arg(long)]
+    sticky: bool,
     /// Return immediately
     #[arg(long)]
     no_block: bool,
@@ -32,11 +36,16 @@ pub(crate) struct Options {
 const HELP: &str = "\
 The machine must meet the unit's requirements. Units that follow this one with MachineOf= move, too.
 
+If one of them has Sticky=yes, the command names the data that stays behind. On a terminal it then
+waits for 5 seconds, so that you can cancel with Ctrl-C.
+
 Example:
   fleetctl move db.service 113f16a7";
 
 /// How long the leader may take to reassign the unit.
 const REASSIGNMENT_LIMIT: Duration = Duration::from_secs(15);
+/// How long a person has to cancel the move of a sticky unit.
+const STICKY_PAUSE: Duration = Duration::from_secs(5);
 /// How often progress is reported.
 const TICK: Duration = Duration::from_millis(500);
 
@@ -45,6 +54,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let machine = machines::find_live(client, &options.machine)
         .await
         .context("Unable to move")?;
+    let is_attended = !options.sticky && std::io::stderr().is_terminal();
+    if warn_about_data(client, &unit, &machine.id).await? && is_attended {
+        output::eprint(&format!(
+            "Moving in {}s; press Ctrl-C to cancel, or use --sticky to move at once",
+            STICKY_PAUSE.as_secs()
+        ));
+        sleep(STICKY_PAUSE).await;
+    }
     if options.no_block {
         request_move(client, &unit, &machine.id).await?;
         output::print(&format!("Triggered unit {unit} move"));
@@ -56,6 +73,19 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&moved.message);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the data that a move leaves behind. Returns whether there is any.
+async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyhow::Result<bool> {
+    let explanation = client.explain(unit).await;
+    let explanation = explanation.with_context(|| format!("Unable to move {unit}"))?;
+    let leaving = explanation.filter(|it| it.status.machine_id != machine_id).unwrap_or_default();
+    let data = StickyUnit::describe_data(&leaving.sticky_units);
+    if let Some(data) = &data {
+        let machine = format::machine_id(&leaving.status.machine_id, false);
+        output::eprint(&format!("This leaves {data} behind on {machine} (Sticky=yes)"));
+    }
+    Ok(data.is_some())
 }
 
 /// A move that has not failed.

@@ -81,6 +81,27 @@ async fn remedies_are_suggested_only_if_another_machine_fits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn advice_to_forget_a_machine_names_the_data_on_it() {
+    let mut cluster = TestCluster::new().await;
+    let mut a = cluster.add_machine("aaa").await;
+    a.launch("db.service", "Sticky=yes").await;
+    cluster.wait_until_active("db.service", &a.id).await;
+    let b = cluster.add_machine("bbb").await;
+    let id = a.id.clone();
+    a.stop(Shutdown::KeepUnits).await;
+    let is_lost = |records: &Cluster| records.lost_machines.contains_key(&id);
+    cluster.wait_until("the machine is lost", is_lost).await;
+
+    let response = b.get("/fleet/v2/units/db.service/why").await;
+    let explanation: Explanation = serde_json::from_str(&response.body).unwrap();
+    let reason = explanation.status.pending_reason;
+    let advice = "\"fleetctl forget aaa\" moves it now, and leaves the data of db.service behind";
+    assert!(reason.ends_with(advice), "{reason}");
+    let lost = b.get("/fleet/v2/lost-machines").await.body;
+    assert!(lost.contains(r#""stickyUnits":[{"name":"db.service"}]"#), "{lost}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_unit_starts_on_the_machine_in_its_request() {
     let mut cluster = TestCluster::new().await;
     let (a, b) = (

@@ -7,7 +7,7 @@ use axum::extract::{Path, Query};
 use axum::response::Redirect;
 use client::{Client, Undo, put_error, unit_options};
 use fleet::text::names;
-use fleet::v2::{MachineFit, PutUnits, SimulationRequest};
+use fleet::v2::{MachineFit, PutUnits, SimulationRequest, StickyUnit};
 use fleet::{DesiredState, v1};
 use maud::{Markup, Render, html};
 
@@ -103,6 +103,10 @@ pub(crate) async fn propose(
             arguments.push(&machine.name);
             html! {
                 p { "The unit stops" (place) " and starts on " (machine.link()) ". Units that must share its machine move with it. Files on the old machine stay there." }
+                @if let Some(data) = StickyUnit::describe_data(&unit.explanation.sticky_units) {
+                    p.notice.warning { "This leaves " (data) " behind" (place) " (" code { "Sticky=yes" } ")." }
+                    label.check { input type="checkbox" name="sticky" value="true" required; "Move without the data" }
+                }
                 input type="hidden" name="to" value=(machine.id());
             }
         }
@@ -220,7 +224,14 @@ pub(crate) async fn perform(
             stop.await
                 .unwrap_or_else(|error| Err(Error::conflict(error.to_string())))?;
         }
-        Action::Move => client.move_unit(&name, &fields.to).await?,
+        Action::Move => match StickyUnit::describe_data(&unit.explanation.sticky_units) {
+            Some(data) if !fields.sticky => {
+                return Err(Error::conflict(format!(
+                    "The move would leave {data} behind, and this was not confirmed. Nothing was changed."
+                )));
+            }
+            _ => client.move_unit(&name, &fields.to).await?,
+        },
         Action::Undo => undo(client, &unit, &fields.to).await?,
         _ => return Err(Error::no_such_page()),
     }

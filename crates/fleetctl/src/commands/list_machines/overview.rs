@@ -52,10 +52,11 @@ pub(super) async fn print(client: &Client, full: bool) -> anyhow::Result<()> {
         "MACHINE", "ID", "IP", "STATE", "UNITS", "VERSION", "METADATA",
     ];
     terminal_table::print(&header, machines.iter().map(row).collect());
-    for LostMachine { machine_id: id, .. } in lost.iter().filter(|lost| lost.retained_units > 0) {
+    for machine in lost.iter().filter(|lost| lost.retained_units > 0) {
+        let (id, loss) = (&machine.machine_id, crate::machines::left_behind(machine));
         let (name, id) = (machine_id(id, false), short_id(id));
         output::eprint(&format!(
-            "\"fleetctl forget {id}\" reschedules the units that wait for machine {name}"
+            "\"fleetctl forget {id}\" reschedules the units that wait for machine {name}{loss}"
         ));
     }
     for duplicate in &duplicates {

@@ -16,7 +16,7 @@ use unitfile::UnitName;
 
 use crate::agent::Agent;
 use crate::failure::{systemd_failure, with_causes};
-use crate::runs::resume;
+use crate::runs::{remove_stamp, resume};
 use crate::unit_files::UnitFiles;
 use results::Results;
 use write::FileWriter;
@@ -32,11 +32,12 @@ pub(crate) struct FileBatch {
     pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
     pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
+    pub(crate) harmful_stamps: Vec<UnitName>,
     pub(crate) resumes: Vec<(Arc<Version>, Assignment)>,
 }
 
 impl FileBatch {
-    /// Claims and resumes follow a write or a check, and a reload precedes a restart.
+    /// The other actions accompany a write, a check or a restart.
     pub(crate) fn is_empty(&self) -> bool {
         self.removals.is_empty()
             && self.writes.is_empty()
@@ -99,6 +100,13 @@ impl FileBatch {
         self.resumes
             .retain(|(version, _)| results.continues(&version.spec.names.record));
         let stamps = systemd.timer_stamps();
+        if let Some(stamps) = &stamps {
+            let timers = self
+                .harmful_stamps
+                .iter()
+                .filter(|it| results.continues(it));
+            timers.for_each(|timer| remove_stamp(stamps, timer));
+        }
         for (name, outcome) in Box::pin(resume(
             &self.resumes,
             &agent.registry,

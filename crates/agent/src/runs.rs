@@ -6,12 +6,14 @@
 
 mod observer;
 mod resume;
+mod stamps;
 mod writer;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) use observer::RunObserver;
 pub(crate) use resume::resume;
+pub(crate) use stamps::remove_stamp;
 pub(crate) use writer::RunWriter;
 
 fn unix_millis(time: SystemTime) -> u64 {

@@ -9,7 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use machine::{Failure, Interruption, StartResult, UnitEvent, Version};
 use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
-use unitfile::{UnitName, UnitType};
+use unitfile::UnitName;
 
 use crate::counters::Counters;
 use crate::failure::{systemd_failure, with_causes};
@@ -119,17 +119,22 @@ impl<S: Systemd> StartStop<'_, S> {
         }
     }
 
-    /// Starts units concurrently. Sockets are first: systemd refuses one whose service runs.
+    /// Starts units concurrently. Sockets, timers and paths are first: systemd refuses a socket whose
+    /// service runs, and forgets the run of a job that no timer refers to.
     pub(crate) async fn start_units(&self, starts: Vec<Start>) {
         let is_first = |start: &Start| {
-            start.version.spec.names.systemd.unit_type() == UnitType::Socket
-                && start.interruption.is_none()
+            start.version.spec.kind.activated_unit().is_some() && start.interruption.is_none()
         };
-        let (sockets, others): (Vec<_>, Vec<_>) = starts.into_iter().partition(is_first);
-        let queued = join_all(sockets.iter().map(|start| self.queue_start(&start.version))).await;
-        let sockets = sockets.iter().zip(queued);
+        let (triggers, others): (Vec<_>, Vec<_>) = starts.into_iter().partition(is_first);
+        let queued = join_all(
+            triggers
+                .iter()
+                .map(|start| self.queue_start(&start.version)),
+        )
+        .await;
+        let triggers = triggers.iter().zip(queued);
         tokio::join!(
-            run_all(sockets.map(|(start, queued)| self.report_outcome(&start.version, queued))),
+            run_all(triggers.map(|(start, queued)| self.report_outcome(&start.version, queued))),
             run_all(others.iter().map(|start| self.start_unit(start)))
         );
     }

@@ -4,7 +4,12 @@
 //! log outlives the machine, so the next machine of the unit continues where this one has stopped.
 //! All times are in milliseconds since the Unix epoch, by the clock of the machine.
 
+mod timer;
+
 use serde::{Deserialize, Serialize};
+
+pub(crate) use timer::needs_first_run;
+pub use timer::{Stamp, returns_to};
 
 /// How many runs of a unit a machine keeps.
 pub const MAX_RUNS: usize = 10;

@@ -6,6 +6,7 @@ use unitfile::{UnitFile, UnitName, expand_specifiers};
 
 use crate::credentials::{UsedCredential, used_credentials};
 use crate::requirements::stop_dependencies;
+use crate::run::{Stamp, needs_first_run};
 use crate::{Kind, Requirements};
 
 /// The default of `WaitForJobSec=`.
@@ -33,8 +34,11 @@ pub struct UnitSpec {
     pub refuses_manual_start: bool,
     /// Whether it has an `[Install]` section, from which systemd creates links.
     pub is_installable: bool,
-    /// `Persistent=` of a timer.
-    is_persistent: bool,
+    /// What the stamp of a timer with `Persistent=yes` is good for.
+    pub stamp: Option<Stamp>,
+    /// Whether it is a timer with only intervals, which never elapses before its job has run on the
+    /// machine.
+    pub needs_first_run: bool,
 }
 
 /// The names of a unit. They are the same for a unit file that systemd reads as it is.
@@ -75,7 +79,8 @@ impl UnitSpec {
             credentials: used_credentials(file),
             refuses_manual_start: file.is_enabled("Unit", "RefuseManualStart"),
             is_installable: !name.is_template() && file.has_section("Install"),
-            is_persistent: file.is_enabled("Timer", "Persistent"),
+            stamp: Stamp::of(file),
+            needs_first_run: needs_first_run(file),
         }
     }
 
@@ -97,7 +102,7 @@ impl UnitSpec {
 
     /// Whether a timer takes its stamp along to other machines. A global timer has one on each.
     pub fn has_shared_stamp(&self) -> bool {
-        self.is_persistent && !self.requirements.global
+        self.stamp == Some(Stamp::Needed) && !self.requirements.global
     }
 
     /// Whether the unit can run on no other machine than its own, and needs no claim to start there.

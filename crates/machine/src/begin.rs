@@ -48,6 +48,7 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
         | Action::Claim(..)
         | Action::Reload
         | Action::Restart
+        | Action::RemoveStamp
         | Action::Resume(..) => {
             unit.origin.is_outdated = false;
             let write = None;

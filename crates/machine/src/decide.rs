@@ -7,6 +7,7 @@ mod stop;
 use std::cell::LazyCell;
 use std::time::Duration;
 
+use fleet::run::Stamp;
 use unitfile::UnitName;
 
 use crate::failure::Failure;
@@ -223,7 +224,11 @@ fn change_unit(
         draft.act(name, Action::Restart);
     }
     if let Some((version, assignment)) = start {
-        let has_history = version.spec.runs_once() || version.spec.has_shared_stamp();
+        if version.spec.stamp == Some(Stamp::Harmful) {
+            draft.act(name, Action::RemoveStamp);
+        }
+        let runs_once = version.spec.runs_once() && !draft.interval_timers.contains_key(name);
+        let has_history = runs_once || version.spec.has_shared_stamp();
         if has_history && draft.state.basis != Basis::Alone {
             draft.act(name, Action::Resume(version.clone(), assignment));
         }

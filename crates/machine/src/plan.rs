@@ -54,6 +54,8 @@ pub enum Action {
     Reload,
     /// Restart the unit if it is up.
     Restart,
+    /// Remove the stamp that would keep the timer from its first run.
+    RemoveStamp,
     /// Read how far the job or timer has come on other machines.
     Resume(Arc<Version>, Assignment),
     /// Start the unit. `StartQueued`, and later `StartEnded`.

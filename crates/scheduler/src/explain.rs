@@ -78,7 +78,9 @@ impl Explainer {
         let found = find_unit(view.snapshot, unit).zip(view.snapshot.machines.find(machine));
         let group = found.map(|(unit, machine)| view.affinity_group_of(unit, machine));
         let members = group.into_iter().flatten();
-        members.map(|unit| &view.snapshot.units[unit].name).collect()
+        members
+            .map(|unit| &view.snapshot.units[unit].name)
+            .collect()
     }
 
     /// Whether the next plan gives a unit to another machine because this one does not run it: the

@@ -45,6 +45,17 @@ impl TimerStamps {
         File::create(self.path(timer))?.set_modified(time.min(SystemTime::now()))
     }
 
+    /// Removes the stamp of a timer, if it has one.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub fn remove(&self, timer: &UnitName) -> io::Result<()> {
+        match fs::remove_file(self.path(timer)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
     fn path(&self, timer: &UnitName) -> PathBuf {
         self.0.join(format!("stamp-{timer}"))
     }

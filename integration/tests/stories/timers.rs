@@ -90,6 +90,49 @@ fn the_job_of_a_timer_ends_before_it_moves_and_stops_on_request() -> Result<()> 
 }
 
 #[test]
+fn interval_timers_continue_on_their_next_machine_and_leave_no_stamps() -> Result<()> {
+    run_story("timer-interval-s", 2, Backing::EmbeddedStore, |cluster| {
+        let timers = [
+            ("boot", "OnBootSec=1ms\nOnUnitActiveSec=1\nPersistent=yes"),
+            ("bare", "OnUnitInactiveSec=1"),
+        ];
+        for (name, options) in timers {
+            let job =
+                format!("[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo run >>/srv/{name}'\n");
+            let beside = "[X-Fleet]\nMachineOf=db.service\n";
+            cluster.write_unit(&format!("{name}.service"), &(job + beside))?;
+            let timer = format!(
+                "[Timer]\nAccuracySec=1ms\n{options}\n[X-Fleet]\nMachineOf={name}.service\n"
+            );
+            cluster.write_unit(&format!("{name}.timer"), &timer)?;
+        }
+        cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nPrefer=name=m1\n"))?;
+        cluster.fleetctl("load boot.service")?;
+        cluster.fleetctl("start boot.timer bare.timer bare.service")?;
+        let keep_running_on = |machine: &str| -> Result<()> {
+            let machine = cluster.machine(machine)?;
+            for (name, _) in timers {
+                let runs = || machine.read(["cat", &format!("/srv/{name}")]);
+                wait_for_text(&["run\nrun\nrun"], runs)?;
+            }
+            Ok(())
+        };
+        keep_running_on("m1")?;
+        cluster.fleetctl("move db m2")?;
+        keep_running_on("m2")?;
+
+        cluster.fleetctl("destroy boot.timer")?;
+        for machine in ["m1", "m2"] {
+            let test = "test -e /var/lib/systemd/timers/stamp-boot.timer || echo removed";
+            wait_for_text(&["removed"], || {
+                cluster.machine(machine)?.read(["sh", "-c", test])
+            })?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn a_job_that_outlasts_the_interval_of_its_timer_has_results() -> Result<()> {
     run_story("timer-overdue-s", 1, Backing::EmbeddedStore, |cluster| {
         let command = "sleep 3; test -e /srv/ok || { echo no tape; exit 3; }";

@@ -185,7 +185,10 @@ fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
 
 fn take_all_actions(cluster: &Cluster, browser: &Browser) -> Result<()> {
     let (unit, path) = ("db.service", "/units/db");
-    cluster.write_unit(unit, &format!("{SLEEP}StateDirectory=db\n[X-Fleet]\nSticky=yes\n"))?;
+    cluster.write_unit(
+        unit,
+        &format!("{SLEEP}StateDirectory=db\n[X-Fleet]\nSticky=yes\n"),
+    )?;
     cluster.fleetctl("submit db")?;
     browser.reloads_until("/units/db/start", "main", "The leader would place 1 unit")?;
     act(browser, path, "Start", "fleetctl start db.service")?;
@@ -202,7 +205,10 @@ fn take_all_actions(cluster: &Cluster, browser: &Browser) -> Result<()> {
     browser.activate("Move")?;
     browser.activate(other)?;
     browser.shows(".command", &format!("fleetctl move db.service {other}"))?;
-    browser.shows(".notice", "leaves the data of db.service (/var/lib/db) behind")?;
+    browser.shows(
+        ".notice",
+        "leaves the data of db.service (/var/lib/db) behind",
+    )?;
     ensure!(browser.evaluate("document.querySelector('main form').checkValidity()")? == false);
     browser.evaluate("document.querySelector('[name=sticky]').click()")?;
     browser.activate("Move")?;

@@ -80,6 +80,7 @@ impl<S: Systemd> Driver<S> {
             Action::Claim(version, assignment) => batch.claims.push((version, assignment)),
             Action::Reload => batch.must_reload = true,
             Action::Restart => drop(batch.restarts.insert(name)),
+            Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
             Action::Start(interruption) => {
                 work.starts.extend(version.map(|version| Start {

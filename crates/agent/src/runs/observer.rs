@@ -68,6 +68,9 @@ impl RunObserver {
         let mut seen = self.lock();
         seen.latest.remove(name);
         seen.timers.remove(name);
+        if name.unit_type() == UnitType::Timer {
+            self.writer.timer_removed(name);
+        }
     }
 
     fn observe_timer(&self, systemd: &impl Systemd, spec: &UnitSpec) {

@@ -1,6 +1,6 @@
 //! Writes this machine's run logs, and adds the last line of each run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use systemd::Systemd;
 use tokio::sync::Notify;
 use unitfile::UnitName;
 
+use super::stamps::remove_leftovers;
 use crate::failure::with_causes;
 
 /// How many updates of a unit wait while the records are unavailable. They fill a log.
@@ -36,6 +37,8 @@ struct Pending {
     without_result: BTreeMap<UnitName, Vec<Range<u64>>>,
     /// Recorded runs whose last line is still to be read.
     without_line: BTreeMap<UnitName, Vec<Run>>,
+    /// Timers that have left the machine, and may have left a stamp.
+    removed_timers: BTreeSet<UnitName>,
 }
 
 impl RunWriter {
@@ -61,6 +64,12 @@ impl RunWriter {
         let mut pending = self.lock();
         let periods = pending.without_result.entry(unit.clone()).or_default();
         push_bounded(periods, period, MAX_RUNS);
+    }
+
+    /// Removes the stamp of a timer when it is recorded, unless the timer is to return.
+    pub(super) fn timer_removed(&self, timer: &UnitName) {
+        self.lock().removed_timers.insert(timer.clone());
+        self.has_work.notify_one();
     }
 
     /// Writes updates as they arrive. Never returns.
@@ -115,7 +124,12 @@ impl RunWriter {
         machine: &MachineId,
         systemd: &impl Systemd,
     ) -> Result<(), registry::Error> {
+        let timers = Vec::from_iter(self.lock().removed_timers.clone());
         self.flush(machine).await?;
+        if let Some(stamps) = systemd.timer_stamps() {
+            Box::pin(remove_leftovers(&timers, machine, &self.registry, &stamps)).await?;
+        }
+        self.lock().removed_timers.retain(|it| !timers.contains(it));
         let without_result = std::mem::take(&mut self.lock().without_result);
         for (unit, periods) in without_result {
             for period in periods {

@@ -67,7 +67,9 @@ fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
         rollout: describe_rollout(cluster, name).unwrap_or_default(),
         drain_blocked: drain_blocked.unwrap_or_default(),
         fence_problem: String::new(),
-        sticky_units: group.filter_map(|it| StickyUnit::find(cluster, it)).collect(),
+        sticky_units: group
+            .filter_map(|it| StickyUnit::find(cluster, it))
+            .collect(),
     })
 }
 

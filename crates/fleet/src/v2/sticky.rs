@@ -33,7 +33,9 @@ impl StickyUnit {
                 directories.clear();
             }
             // what follows a colon is a symbolic link
-            let paths = value.split_whitespace().filter_map(|it| it.split(':').next());
+            let paths = value
+                .split_whitespace()
+                .filter_map(|it| it.split(':').next());
             let absolute = |path| format!("/var/lib/{}", expand_specifiers(path, name));
             directories.extend(paths.map(absolute));
         }

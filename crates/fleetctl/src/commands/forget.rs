@@ -68,7 +68,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             ));
             if let Some(data) = StickyUnit::describe_data(&machine.sticky_units) {
                 let machine = format::machine_id(id, options.full);
-                output::eprint(&format!("This leaves {data} behind on {machine} (Sticky=yes)"));
+                output::eprint(&format!(
+                    "This leaves {data} behind on {machine} (Sticky=yes)"
+                ));
             }
         }
         if options.powered_off {

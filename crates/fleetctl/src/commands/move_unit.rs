@@ -79,11 +79,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyhow::Result<bool> {
     let explanation = client.explain(unit).await;
     let explanation = explanation.with_context(|| format!("Unable to move {unit}"))?;
-    let leaving = explanation.filter(|it| it.status.machine_id != machine_id).unwrap_or_default();
+    let leaving = explanation
+        .filter(|it| it.status.machine_id != machine_id)
+        .unwrap_or_default();
     let data = StickyUnit::describe_data(&leaving.sticky_units);
     if let Some(data) = &data {
         let machine = format::machine_id(&leaving.status.machine_id, false);
-        output::eprint(&format!("This leaves {data} behind on {machine} (Sticky=yes)"));
+        output::eprint(&format!(
+            "This leaves {data} behind on {machine} (Sticky=yes)"
+        ));
     }
     Ok(data.is_some())
 }

@@ -98,7 +98,10 @@ async fn advice_to_forget_a_machine_names_the_data_on_it() {
     let advice = "\"fleetctl forget aaa\" moves it now, and leaves the data of db.service behind";
     assert!(reason.ends_with(advice), "{reason}");
     let lost = b.get("/fleet/v2/lost-machines").await.body;
-    assert!(lost.contains(r#""stickyUnits":[{"name":"db.service"}]"#), "{lost}");
+    assert!(
+        lost.contains(r#""stickyUnits":[{"name":"db.service"}]"#),
+        "{lost}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
 //! A plan while it is being made.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use unitfile::UnitName;
@@ -14,6 +14,9 @@ use crate::wait::Wait;
 pub(crate) struct Draft<'a> {
     pub(super) state: &'a State,
     pub(super) now: Duration,
+    /// The jobs that run on each of their machines, because a timer there counts its interval from that
+    /// run. Each has the timer.
+    pub(super) interval_timers: BTreeMap<&'a UnitName, &'a UnitName>,
     pub(crate) plan: Plan,
     pub(crate) topics: BTreeSet<Topic>,
     /// The units that are prepared for a start.
@@ -22,7 +25,16 @@ pub(crate) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, now: Duration) -> Self {
+        let interval_timers = state.units.iter().filter_map(|(name, timer)| {
+            let spec = &timer.starting_version()?.spec;
+            let is_waiting_for_run = spec.needs_first_run && timer.order.intent.is_run();
+            Some((
+                spec.kind.activated_unit().filter(|_| is_waiting_for_run)?,
+                name,
+            ))
+        });
         Draft {
+            interval_timers: interval_timers.collect(),
             state,
             now,
             plan: Plan::default(),

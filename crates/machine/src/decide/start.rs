@@ -37,8 +37,12 @@ pub(super) struct Stopping<'a> {
 
 pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
     let mut gate = own_gate(draft, stopping, name);
+    let units = &draft.state.units;
+    let mut others = started_together(units, name);
+    let timer = draft.interval_timers.get(name).copied();
+    others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|it| !it.seen.is_up())));
     // all questions are asked at once
-    for other in started_together(&draft.state.units, name) {
+    for other in others {
         gate = match (gate, own_gate(draft, stopping, other)) {
             (Gate::Closed(wait), _) => Gate::Closed(wait),
             (_, Gate::Closed(wait)) => Gate::Closed(Wait::Dependency(other.clone(), wait.into())),

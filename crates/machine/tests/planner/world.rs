@@ -48,6 +48,7 @@ pub(crate) fn verb(action: &Action) -> &'static str {
         Action::Claim(..) => "claim",
         Action::Reload => "reload",
         Action::Restart => "restart",
+        Action::RemoveStamp => "remove-stamp",
         Action::Resume(..) => "resume",
         Action::Start(_) => "start",
         Action::ExplainCrash(_) => "explain",

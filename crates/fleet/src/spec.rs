@@ -10,7 +10,7 @@ use crate::run::{Stamp, needs_first_run};
 use crate::{Kind, Requirements};
 
 /// The default of `WaitForJobSec=`.
-const DEFAULT_JOB_WAIT: Duration = Duration::from_secs(3600);
+pub const DEFAULT_JOB_WAIT: Duration = Duration::from_secs(3600);
 
 /// The options of `[Unit]` that name units which systemd starts together with a unit.
 const STARTED_TOGETHER: [&str; 4] = ["Requires", "BindsTo", "Wants", "Upholds"];

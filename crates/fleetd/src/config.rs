@@ -3,6 +3,7 @@
 //! Files of fleet 1.0 work unchanged, with one difference: fleet 1.0 replaced invalid values by 0
 //! or false; this fleetd reports them with file, line and option, and does not start.
 
+mod lint;
 mod load;
 mod options;
 mod parse;

@@ -29,6 +29,16 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ParseError> {
     }
 }
 
+/// Decodes another configuration file as [`decode`] does, but replaces invalid bytes. The text has no
+/// byte-order mark, and its lines end in LF.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    let text = decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    // files that were concatenated have a mark in the middle
+    let lines = text.split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    let lines: Vec<&str> = lines.map(|line| line.trim_start_matches('\u{feff}')).collect();
+    lines.join("\n")
+}
+
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, ParseError> {
     let (units, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();

@@ -20,7 +20,7 @@ mod specifiers;
 mod syntax;
 mod unit_type;
 
-pub use encoding::decode;
+pub use encoding::{decode, decode_lossy};
 pub use file::{UnitFile, UnitOption};
 pub use hash::{Hash, HashError};
 pub use name::{NameError, UnitName};

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use super::options::{
     Config, OPTIONS, RETIRED_OPTION_NAMES, STORE_LISTEN, STORE_LISTEN_REMEDY, is_local_url,
 };
-use super::syntax;
+use super::{lint, syntax};
 
 /// A valid configuration and its warnings.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct LoadedConfig {
     /// The configuration.
     pub config: Config,
-    /// Options that are ignored, one message each.
+    /// Options that are ignored and values that are probably mistakes, one message each.
     pub warnings: Vec<String>,
 }
 
@@ -122,7 +122,7 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
         path: path.into(),
         source,
     })?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(unitfile::decode_lossy(&bytes))
 }
 
 /// Collects the options and all problems with them.
@@ -144,6 +144,10 @@ impl Loader {
             line,
         };
         for setting in file.settings {
+            if let Some(problem) = lint::setting(&setting) {
+                let (origin, option) = (origin(setting.line), &setting.option);
+                self.warn(format!("{origin}: option {option}: {problem}"));
+            }
             self.set(origin(setting.line), &setting.option, &setting.value);
         }
         for (line, option) in file.options_in_sections {
@@ -171,7 +175,10 @@ impl Loader {
             let config = &mut self.loaded.config;
             config.etcd_servers_set |= option == "etcd_servers";
             if let Err(problem) = (known.set)(config, value) {
-                self.refuse(origin, option, value, problem);
+                return self.refuse(origin, option, value, problem);
+            }
+            for problem in lint::value(option, value) {
+                self.warn(format!("{origin}: option {option}: {problem}"));
             }
         } else if option == STORE_LISTEN {
             if is_local_url(value) {

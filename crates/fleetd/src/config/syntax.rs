@@ -21,6 +21,10 @@ pub(super) struct Setting {
     pub(super) line: usize,
     pub(super) option: String,
     pub(super) value: String,
+    /// Whether a comment follows the value without a space in between.
+    pub(super) has_adjacent_comment: bool,
+    /// The line of an earlier setting of the option, which has no effect.
+    pub(super) replaced_line: Option<usize>,
 }
 
 /// An invalid line.
@@ -55,11 +59,16 @@ pub(super) fn parse(text: &str) -> Result<ConfFile, SyntaxError> {
                 file.options_in_sections.push((line, option));
                 continue;
             }
-            file.settings.retain(|earlier| earlier.option != option);
+            let earlier = file.settings.iter().position(|it| it.option == option);
+            let replaced_line = earlier.map(|index| file.settings.remove(index).line);
+            let unquoted = unquote(&value);
+            let rest = value.strip_prefix(unquoted).filter(|_| !unquoted.is_empty());
             file.settings.push(Setting {
                 line,
                 option,
-                value: unquote(&value).to_owned(),
+                value: unquoted.to_owned(),
+                has_adjacent_comment: rest.is_some_and(|rest| rest.len() > 1 && rest.starts_with(['#', ';'])),
+                replaced_line,
             });
         }
     }

@@ -15,6 +15,20 @@ fn configuration_scenarios() {
     }
 }
 
+#[test]
+fn files_of_other_editors_are_read() {
+    let text = "agent_ttl=30s\n# comment\nmetadata=a=1,\\\nb=2\n";
+    let expected = parse(Some((Path::new("fleet.conf"), text)), std::iter::empty()).unwrap();
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in [windows.into_bytes(), text.replace('\n', "\r").into_bytes(), utf16] {
+        std::fs::write(&file, &bytes).unwrap();
+        let loaded = fleetd::config::load(Some(file.path()), std::iter::empty());
+        assert_eq!(loaded.unwrap(), expected, "{bytes:?}");
+    }
+}
+
 /// Loads a file, and the variables after a line `environment:`. Returns the warnings and the
 /// options that are not at their defaults.
 fn load(input: &str) -> String {

@@ -22,7 +22,7 @@ impl FleetConf {
     /// If the file cannot be read, or `cluster_port` is invalid.
     pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
         let failed = || format!("cannot read {}", path.display());
-        match std::fs::read_to_string(path) {
+        match std::fs::read(path).map(|bytes| unitfile::decode_lossy(&bytes)) {
             Err(error) if error.kind() == ErrorKind::NotFound => FleetConf::parse(""),
             text => FleetConf::parse(&text.with_context(failed)?).with_context(failed),
         }

@@ -73,7 +73,7 @@ Examples:
 
 const HELP: &str = "\
 A unit reads a credential with `LoadCredential=NAME` in its `[Service]` section, from the file
-$CREDENTIALS_DIRECTORY/NAME, or %d/NAME in its unit file. Values are encrypted in the cluster's
+${CREDENTIALS_DIRECTORY}/NAME, in its unit file as well. Values are encrypted in the cluster's
 records, and no command prints them.
 
 Examples:

@@ -1,7 +1,7 @@
 # Runs nginx, and reloads it when web servers have come or gone.
 
 cd "$RUNTIME_DIRECTORY"
-nginx="/usr/sbin/nginx -e stderr -c $CREDENTIALS_DIRECTORY/balancer.conf"
+nginx="/usr/sbin/nginx -c $CREDENTIALS_DIRECTORY/balancer.conf"
 
 # Writes a line such as "server 10.0.0.1:8081;" for each running web server. Fails if the cluster does
 # not answer or has none: nginx then keeps the servers that it has.

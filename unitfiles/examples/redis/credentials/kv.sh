@@ -22,12 +22,11 @@ repl-timeout 15
 repl-diskless-sync-delay 0
 END
     ;;
-promote)
-    until redis-cli replicaof no one | grep -q OK; do sleep 0.2; done
-    ;;
 lead)
     trap 'timeout 1 redis-cli replicaof $PRIMARY' EXIT
     trap 'exit 0' TERM
+    until redis-cli replicaof no one | grep -q OK; do sleep 0.2; done
+    systemd-notify --ready
     while timeout 10 redis-cli role | grep -qx master; do sleep 1; done
     echo "Redis on this machine is not the primary any more, or does not answer" >&2
     exit 1

@@ -36,7 +36,8 @@ fi
 @functions@
 saved=/var/lib/rpm-state/flotilla
 if ! accepts_configuration; then
-    [ "$1" -eq 1 ] || mv -f "$saved"/fleetd "$saved"/fleetctl /usr/bin/
+    # -Z: the SELinux label of /usr/bin. With that of /var/lib, systemd could not run fleetd.
+    [ "$1" -eq 1 ] || mv -fZ "$saved"/fleetd "$saved"/fleetctl /usr/bin/
     say 'the previous programs stay. Correct the configuration and run "dnf reinstall flotilla".'
     exit 1
 fi

@@ -51,7 +51,8 @@ pub(crate) async fn histories(
     .await
 }
 
-fn selected_jobs(cluster: &Cluster, selection: &Selection) -> BTreeSet<UnitName> {
+/// The selected jobs, and the services of the selected timers.
+pub(crate) fn selected_jobs(cluster: &Cluster, selection: &Selection) -> BTreeSet<UnitName> {
     let job = |unit: &Unit| {
         let job = match unit.name.unit_type() {
             UnitType::Timer => {

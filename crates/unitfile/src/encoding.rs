@@ -34,8 +34,12 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ParseError> {
 pub fn decode_lossy(bytes: &[u8]) -> String {
     let text = decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
     // files that were concatenated have a mark in the middle
-    let lines = text.split('\n').flat_map(|line| line.trim_end_matches('\r').split('\r'));
-    let lines: Vec<&str> = lines.map(|line| line.trim_start_matches('\u{feff}')).collect();
+    let lines = text
+        .split('\n')
+        .flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    let lines: Vec<&str> = lines
+        .map(|line| line.trim_start_matches('\u{feff}'))
+        .collect();
     lines.join("\n")
 }
 

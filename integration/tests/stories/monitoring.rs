@@ -42,6 +42,20 @@ fn wait_for_sample(cluster: &Cluster, expression: &str) -> Result<()> {
     )
 }
 
+#[test]
+fn alerts_outlast_elections_and_notice_jobs_that_never_run() -> Result<()> {
+    let tests = "/tests/stories/monitoring/alerts.test.yml";
+    let output = std::process::Command::new("promtool")
+        .args([
+            "test",
+            "rules",
+            &format!("{}{tests}", env!("CARGO_MANIFEST_DIR")),
+        ])
+        .output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
 fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<()> {
     run_story("monitoring-s", 3, Backing::EmbeddedStore, |cluster| {
         deploy(cluster)?;

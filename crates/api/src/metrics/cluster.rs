@@ -1,6 +1,8 @@
 //! The metrics of the whole cluster and of its jobs. Only the leader serves them, so that the records
 //! are read once for each round of scrapes.
 
+use std::collections::BTreeSet;
+
 use fleet::run::{Run, RunResult};
 use fleet::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
@@ -15,6 +17,8 @@ use crate::selection::Selection;
 pub(super) struct ClusterMetrics {
     machines: usize,
     down_units: Vec<UnitName>,
+    /// All jobs, including those that have no history.
+    job_names: BTreeSet<UnitName>,
     jobs: Vec<JobHistory>,
 }
 
@@ -24,7 +28,10 @@ impl ClusterMetrics {
         api.query(|snapshot| {
             let cluster = snapshot.cluster();
             let down = cluster.units.values().filter(|unit| is_down(cluster, unit));
+            let mut job_names = jobs::selected_jobs(cluster, &Selection::default());
+            job_names.retain(|job| cluster.units.contains_key(job) && !job.is_template());
             ClusterMetrics {
+                job_names,
                 machines: cluster.machines.len(),
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
@@ -49,6 +56,16 @@ impl ClusterMetrics {
             "1 for each unit that should run and does not",
             &["unit"],
             self.down_units.iter().map(|unit| ([unit.as_str()], 1.0)),
+        );
+        let with_runs = self.jobs.iter().filter(|job| last_run(job).is_some());
+        let with_runs: BTreeSet<&UnitName> = with_runs.map(|job| &job.unit).collect();
+        page.gauges(
+            "fleet_job_has_run",
+            "1 if a run of a job is over; 0 before that",
+            &["unit"],
+            self.job_names
+                .iter()
+                .map(|job| ([job.as_str()], with_runs.contains(job).into())),
         );
         let gauges = |name, help, value: fn(&JobHistory) -> Option<f64>| {
             let rows = self.jobs.iter().filter_map(|job| {

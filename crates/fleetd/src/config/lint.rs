@@ -15,7 +15,9 @@ pub(super) fn setting(setting: &Setting) -> Option<String> {
                 .to_owned(),
         );
     }
-    let line = setting.replaced_line.filter(|_| setting.option == "metadata")?;
+    let line = setting
+        .replaced_line
+        .filter(|_| setting.option == "metadata")?;
     Some(format!(
         "this line replaces line {line}; write all items on one line, separated by commas"
     ))
@@ -62,21 +64,32 @@ fn public_ip(text: &str) -> Option<String> {
         Ok(address) if address.is_unspecified() => "leave the option empty to find the address",
         Ok(_) => return None,
         Err(_) if text.is_empty() || is_host_name(text) => return None,
-        Err(_) if text.parse::<SocketAddr>().is_ok() || text.split_once(':').is_some_and(has_port) => {
+        Err(_)
+            if text.parse::<SocketAddr>().is_ok() || text.split_once(':').is_some_and(has_port) =>
+        {
             "remove the port, which is the option cluster_port"
         }
-        Err(_) if text.split_once('/').is_some_and(|(it, _)| it.parse::<IpAddr>().is_ok()) => {
+        Err(_)
+            if text
+                .split_once('/')
+                .is_some_and(|(it, _)| it.parse::<IpAddr>().is_ok()) =>
+        {
             "remove the prefix length"
         }
         Err(_) => "expected one IP address or DNS name",
     };
-    Some(format!("other machines cannot connect to {text:?}; {remedy}"))
+    Some(format!(
+        "other machines cannot connect to {text:?}; {remedy}"
+    ))
 }
 
 /// Whether a text can be a DNS name. One that ends in a number is a mistyped IPv4 address.
 fn is_host_name(text: &str) -> bool {
     let is_label = |label: &str| {
-        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+        !label.is_empty()
+            && label
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
     };
     let mut labels = text.strip_suffix('.').unwrap_or(text).rsplit('.');
     let last = labels.next().unwrap_or_default();

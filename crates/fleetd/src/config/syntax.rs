@@ -62,12 +62,15 @@ pub(super) fn parse(text: &str) -> Result<ConfFile, SyntaxError> {
             let earlier = file.settings.iter().position(|it| it.option == option);
             let replaced_line = earlier.map(|index| file.settings.remove(index).line);
             let unquoted = unquote(&value);
-            let rest = value.strip_prefix(unquoted).filter(|_| !unquoted.is_empty());
+            let rest = value
+                .strip_prefix(unquoted)
+                .filter(|_| !unquoted.is_empty());
             file.settings.push(Setting {
                 line,
                 option,
                 value: unquoted.to_owned(),
-                has_adjacent_comment: rest.is_some_and(|rest| rest.len() > 1 && rest.starts_with(['#', ';'])),
+                has_adjacent_comment: rest
+                    .is_some_and(|rest| rest.len() > 1 && rest.starts_with(['#', ';'])),
                 replaced_line,
             });
         }

@@ -22,7 +22,11 @@ fn files_of_other_editors_are_read() {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let file = tempfile::NamedTempFile::new().unwrap();
-    for bytes in [windows.into_bytes(), text.replace('\n', "\r").into_bytes(), utf16] {
+    for bytes in [
+        windows.into_bytes(),
+        text.replace('\n', "\r").into_bytes(),
+        utf16,
+    ] {
         std::fs::write(&file, &bytes).unwrap();
         let loaded = fleetd::config::load(Some(file.path()), std::iter::empty());
         assert_eq!(loaded.unwrap(), expected, "{bytes:?}");

@@ -104,6 +104,7 @@ fn assert_documented(page: &str) {
         "| `fleet_agent_address` | gauge |",
         "| `fleet_agent_unit_cpu_seconds_total` | counter |",
         "| `fleet_agent_unit_memory_bytes` | gauge |",
+        "| `fleet_job_has_run` | gauge |",
         "| `fleet_job_last_run_duration_seconds` | gauge |",
         "| `fleet_job_last_run_failed` | gauge |",
         "| `fleet_job_last_run_timestamp_seconds` | gauge |",

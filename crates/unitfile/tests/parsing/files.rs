@@ -54,14 +54,19 @@ fn shipped_unit_files_parse() {
 #[test]
 fn examples_use_credentials_as_systemd_247_provides_them() {
     let examples = crate_directory().join("../../unitfiles/examples");
-    let entries = fs::read_dir(&examples).unwrap().map(|it| it.unwrap().path());
-    let folders = entries.filter(|path| path.is_dir()).chain([examples.clone()]);
+    let entries = fs::read_dir(&examples)
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let folders = entries
+        .filter(|path| path.is_dir())
+        .chain([examples.clone()]);
     let mut readers = 0;
     for path in folders.flat_map(|folder| Vec::from_iter(unit_files(&folder))) {
         let file = UnitFile::parse(&fs::read(&path).unwrap()).unwrap();
         for option in file.options() {
             let is_reader = option.value.contains("CREDENTIALS_DIRECTORY");
-            let is_supported = !option.value.contains("%d") && (!is_reader || option.name == "ExecStart");
+            let is_supported =
+                !option.value.contains("%d") && (!is_reader || option.name == "ExecStart");
             assert!(is_supported, "{}: {}", path.display(), option.name);
             readers += usize::from(is_reader);
         }

@@ -1,10 +1,13 @@
 # "page": a service is down, or the cluster cannot repair itself. "ticket": it can wait until morning.
-# The rules aggregate the leader's metrics, so that an alert continues when the leader changes.
+# Only the leader serves the metrics of the cluster. While none answers, "ALERTS unless on ()
+# fleet_cluster_machines" keeps an alert as it is, so that an election does not reset it.
 groups:
   - name: fleet
     rules:
       - alert: FleetUnitDown
-        expr: max by (unit) (fleet_cluster_unit_down)
+        expr: |
+          max by (unit) (fleet_cluster_unit_down)
+          or (max by (unit) (ALERTS{alertname="FleetUnitDown"}) unless on () fleet_cluster_machines)
         for: 5m
         labels: {severity: page}
         annotations:
@@ -27,7 +30,9 @@ groups:
           command: "fleetctl cluster status"
 
       - alert: FleetMassFailure
-        expr: max(fleet_engine_mass_failure) == 1
+        expr: |
+          max(fleet_engine_mass_failure) == 1
+          or (max(ALERTS{alertname="FleetMassFailure"}) unless on () fleet_cluster_machines)
         for: 2m
         labels: {severity: page}
         annotations:
@@ -35,19 +40,33 @@ groups:
           command: "fleetctl list-machines"
 
       - alert: FleetJobFailed
-        expr: max by (unit) (fleet_job_last_run_failed) == 1
+        expr: |
+          max by (unit) (fleet_job_last_run_failed) == 1
+          or (max by (unit) (ALERTS{alertname="FleetJobFailed"}) unless on () fleet_cluster_machines)
         labels: {severity: ticket}
         annotations:
           summary: "The last run of {{ $labels.unit }} failed"
           command: "fleetctl runs {{ $labels.unit }}"
 
-      # Name your daily jobs here.
+      # Name your daily jobs in this rule and in the next one.
       - alert: FleetJobOverdue
-        expr: time() - min by (unit) (fleet_job_last_success_timestamp_seconds{unit="backup.service"}) > 26 * 3600
+        expr: |
+          time() - min by (unit) (fleet_job_last_success_timestamp_seconds{unit="backup.service"}) > 26 * 3600
+          or (max by (unit) (ALERTS{alertname="FleetJobOverdue", runs=""}) unless on () fleet_cluster_machines)
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.unit }} has not succeeded for 26 hours"
           command: "fleetctl runs {{ $labels.unit }}"
+
+      - alert: FleetJobOverdue
+        expr: |
+          max by (unit) (fleet_job_has_run{unit="backup.service"}) == 0
+          or (max by (unit) (ALERTS{alertname="FleetJobOverdue", runs="none"}) unless on () fleet_cluster_machines)
+        for: 26h
+        labels: {severity: ticket, runs: none}
+        annotations:
+          summary: "{{ $labels.unit }} has not finished its first run within 26 hours"
+          command: "fleetctl why {{ $labels.unit }}"
 
       - alert: FleetMachineDown
         expr: up{job="fleet"} == 0 or fleet_member == 0

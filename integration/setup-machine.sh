@@ -4,7 +4,7 @@
 #   setup-machine.sh --programs DIR --unitfiles DIR [--root DIR] [--conf LINE]... [OPTION]...
 #
 #   --programs DIR   directory with fleetd and fleetctl
-#   --unitfiles DIR  directory with fleet.service, fleet.socket and the sample fleet.conf
+#   --unitfiles DIR  directory with the list installed-files, its files and the sample fleet.conf
 #   --root DIR       install to the root file system in DIR instead of this machine's
 #   --prefix DIR     directory of the files below the root, /usr/local by default
 #   --conf LINE      line of fleet.conf, as in --conf metadata=disk=ssd; the lines replace an existing
@@ -25,15 +25,12 @@ install_files() {
     for program in fleetd fleetctl; do
         put "$programs/$program" "bin/$program" 755
     done
-    # the unit files have the paths of a distribution's package
-    for unit in fleet.service fleet.socket; do
-        sed "s|=\([-+@!:]*\)/usr/bin/fleet|=\1$prefix/bin/fleet|" "$unitfiles/$unit" |
-            put - "lib/systemd/system/$unit"
-    done
-    # members of this group may open fleetd's socket
-    echo 'g fleet -' | put - lib/sysusers.d/fleet.conf
-    # fleetd holds up a reboot until running jobs have ended (WaitForJobSec=); logind would wait for 5 s
-    printf '[Login]\nInhibitDelayMaxSec=1h\n' | put - lib/systemd/logind.conf.d/fleet.conf
+    while read -r source path; do
+        case $source in '' | '#'*) continue ;; esac
+        [ -f "$unitfiles/$source" ] || fail "$unitfiles/$source is missing"
+        # the files have the paths of a distribution's package
+        sed "s|/usr/bin/fleet|$prefix/bin/fleet|g" "$unitfiles/$source" | put - "$path"
+    done <"$unitfiles/installed-files"
 
     [ -z "$no_docs" ] || return 0
     fleetctl=$root$prefix/bin/fleetctl

@@ -81,10 +81,14 @@ fn a_running_machine_can_be_set_up_and_upgraded() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let carry = |from: PathBuf, to: &str| m1.write_file(to, fs::read(&from).unwrap()).unwrap();
     carry(here.join("setup-machine.sh"), "/root/setup-machine.sh");
-    for unit in ["fleet.service", "fleet.socket", "fleet.conf"] {
+    let unitfiles = fs::read_dir(here.join("../unitfiles")).unwrap();
+    for file in unitfiles
+        .map(Result::unwrap)
+        .filter(|it| it.path().is_file())
+    {
         carry(
-            here.join("../unitfiles").join(unit),
-            &format!("/root/{unit}"),
+            file.path(),
+            &format!("/root/{}", file.file_name().display()),
         );
     }
     m1.write_file(

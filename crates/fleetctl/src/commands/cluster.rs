@@ -3,6 +3,7 @@
 mod backup;
 mod fleet_conf;
 mod init;
+mod installation;
 mod join;
 mod new_records;
 mod probe;

@@ -7,7 +7,7 @@ use identity::{JoinToken, MachineIdentity};
 
 use super::fleet_conf::FleetConf;
 use super::this_machine::{LocalPaths, ThisMachine};
-use super::token;
+use super::{installation, token};
 use crate::{format, output};
 
 /// Create a cluster with this machine as its first member
@@ -35,12 +35,15 @@ Creates the cluster's CA, starts fleetd, and prints the command with which other
 Needs root. The settings in /etc/fleet/fleet.conf stay in effect. If etcd_servers is set there, the
 records stay in that etcd.
 
+On a machine without the package, first installs the programs, the units and the group fleet.
+
 Example:
   fleetctl cluster init";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let machine = ThisMachine::new(&options.paths)?;
     let conf = FleetConf::load(&options.paths.config)?;
+    installation::complete(&options.paths.config).await?;
     let chosen = options.token.as_ref();
     let directory = machine.identity_directory();
     match machine.identity()? {

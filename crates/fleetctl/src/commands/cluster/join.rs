@@ -14,6 +14,7 @@ use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
+use super::installation;
 use super::probe::Probe;
 use super::this_machine::{LocalPaths, ThisMachine};
 use crate::args::{GlobalOptions, values};
@@ -40,7 +41,8 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Starts fleetd, and returns when the machine is a member. Needs root. An interrupted command can be
 repeated. The members must be able to connect to port 7443 of this machine (cluster_port in
-/etc/fleet/fleet.conf).
+/etc/fleet/fleet.conf). On a machine without the package, first installs the programs, the units and
+the group fleet.
 
 A machine that is a member already connects to the others again. Use this without a token if they have
 new addresses and do not find each other by themselves.
@@ -69,6 +71,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         .collect::<Result<_, _>>()?;
     let machine = ThisMachine::new(&options.paths)?;
     let conf = FleetConf::load(&options.paths.config)?;
+    installation::complete(&options.paths.config).await?;
     let directory = machine.identity_directory();
     let is_member = match machine.identity()? {
         Some(identity) => reconnect(global, &members, identity, token.as_ref(), &machine).await?,

@@ -1,5 +1,6 @@
 //! The machine on which fleetctl runs, as a future member of a cluster.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -192,18 +193,27 @@ impl ThisMachine {
     }
 }
 
-async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
-    let output = Command::new("systemctl")
+pub(super) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+    run("systemctl", arguments).await.map(drop)
+}
+
+/// Runs a program, and returns what it has printed.
+///
+/// # Errors
+/// If the program cannot be started, or fails.
+pub(super) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Result<String> {
+    let name = program.as_ref().display();
+    let output = Command::new(&program)
         .args(arguments)
         .output()
         .await
-        .context("cannot run systemctl")?;
+        .with_context(|| format!("cannot run {name}"))?;
     let messages = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
-        "\"systemctl {}\" failed: {}",
+        "\"{name} {}\" failed: {}",
         arguments.join(" "),
         messages.trim()
     );
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

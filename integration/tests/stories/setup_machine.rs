@@ -190,8 +190,8 @@ fn other_users_can_never_read_the_configuration() {
     for program in ["fleetd", "fleetctl"] {
         write_program(&path(program), "#!/bin/sh\n");
     }
-    for unit in ["fleet.service", "fleet.socket", "fleet.conf"] {
-        fs::write(path(unit), "").unwrap();
+    for file in ["installed-files", "fleet.conf"] {
+        fs::write(path(file), "").unwrap();
     }
     let cat = "#!/bin/sh\nexec stat --dereference --format=%a /proc/self/fd/1\n";
     write_program(&path("bin/cat"), cat);

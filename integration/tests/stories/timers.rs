@@ -107,8 +107,9 @@ fn interval_timers_continue_on_their_next_machine_and_leave_no_stamps() -> Resul
             cluster.write_unit(&format!("{name}.timer"), &timer)?;
         }
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nPrefer=name=m1\n"))?;
-        cluster.fleetctl("load boot.service")?;
-        cluster.fleetctl("start boot.timer bare.timer bare.service")?;
+        cluster.fleetctl("load boot.service bare.service")?;
+        cluster.fleetctl("start boot.timer bare.timer")?;
+        cluster.fleetctl("start bare.service")?;
         let keep_running_on = |machine: &str| -> Result<()> {
             let machine = cluster.machine(machine)?;
             for (name, _) in timers {

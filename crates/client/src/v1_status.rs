@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use fleet::v1;
-use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::v2::{Extensible, MachineUnitState, UnitStatus};
 
 use crate::{Client, ClientError, is_global, unit_file};
 
@@ -74,8 +74,8 @@ impl Lists {
                 .unwrap_or_default(),
             next_hash: String::new(),
             global: file.is_some_and(|file| is_global(name, &file)),
-            desired_state: unit.desired_state.clone(),
-            current_state: unit.current_state.clone(),
+            desired_state: Extensible::from_name(&unit.desired_state),
+            current_state: Extensible::from_name(&unit.current_state),
             machine_id: unit.machine_id.clone(),
             primary_ip: machine
                 .map(|machine| machine.primary_ip.clone())
@@ -128,7 +128,7 @@ fn machine_unit_state(state: &v1::UnitState, unit: &v1::Unit) -> MachineUnitStat
         load: state.systemd_load_state.clone(),
         active: state.systemd_active_state.clone(),
         sub: state.systemd_sub_state.clone(),
-        current_state: unit.current_state.clone(),
+        current_state: Extensible::from_name(&unit.current_state),
         // API v1 does not report the other fields
         ..MachineUnitState::default()
     }

@@ -8,6 +8,7 @@ mod credential;
 mod endpoint;
 mod event;
 mod explanation;
+mod extensible;
 mod fault_tolerance;
 mod journal;
 mod machine;
@@ -27,6 +28,7 @@ pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials
 pub use endpoint::Endpoint;
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
+pub use extensible::Extensible;
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{
     Cordon, FenceOutcome, FenceTest, LostMachine, MachineStatus, MachineSummary, PoweredOff,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fleet::DesiredState;
 use fleet::v1;
 use fleet::v2::Orphan;
 
@@ -35,13 +36,14 @@ pub(crate) fn import_candidates(orphans: Vec<Orphan>) -> Vec<ImportCandidate> {
     let mut units: BTreeMap<String, v1::Unit> = BTreeMap::new();
     for orphan in orphans {
         let other = units.get(&orphan.name);
-        let other_is_launched = other.is_some_and(|other| other.desired_state == "launched");
-        if other_is_launched && orphan.desired_state != "launched" {
+        let other_is_launched =
+            other.is_some_and(|other| other.desired_state == DesiredState::Launched.as_str());
+        if other_is_launched && orphan.desired_state != DesiredState::Launched {
             continue;
         }
         let unit = v1::Unit {
             name: orphan.name.clone(),
-            desired_state: orphan.desired_state,
+            desired_state: orphan.desired_state.to_string(),
             machine_id: orphan.machine_id,
             options: orphan.options,
             ..v1::Unit::default()

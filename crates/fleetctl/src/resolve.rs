@@ -163,7 +163,7 @@ impl Resolver<'_> {
             ));
             return Ok(FileAction::Keep);
         }
-        let desired_state: DesiredState = status.desired_state.parse().unwrap_or_default();
+        let desired_state: DesiredState = status.desired_state.known().unwrap_or_default();
         if desired_state > replace_up_to {
             output::eprint(&format!(
                 "Warning: can not replace Unit({name}) in state '{}', use the appropriate command",

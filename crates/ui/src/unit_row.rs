@@ -1,7 +1,7 @@
 //! A unit on one machine, or on none: the element of lists and of the map.
 
-use fleet::Activity;
 use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::{Activity, DesiredState};
 use maud::Markup;
 
 use crate::links::unit_link;
@@ -87,9 +87,9 @@ impl<'a> UnitRow<'a> {
     }
 
     fn unreported(unit: &'a UnitStatus) -> Self {
-        let (health, state) = match unit.desired_state.as_str() {
+        let (health, state) = match unit.desired_state.known() {
             _ if is_template(&unit.name) => (Health::Idle, "template"),
-            "inactive" => (Health::Idle, "inactive"),
+            Some(DesiredState::Inactive) => (Health::Idle, "inactive"),
             _ if unit.skipped => (Health::Warning, "skipped"),
             _ if unit.pending_reason.is_empty() => (Health::Busy, "scheduling"),
             _ => (Health::Bad, "pending"),
@@ -139,7 +139,7 @@ mod tests {
 
     fn unit(name: &str, activity: Activity, restarts: u64) -> UnitStatus {
         let state = MachineUnitState {
-            activity: activity.to_string(),
+            activity: activity.into(),
             restarts,
             since: 1000,
             ..MachineUnitState::default()

@@ -121,7 +121,7 @@ impl EventFilter {
     }
 
     fn matches_kind(&self, event: &Event) -> bool {
-        self.kinds.is_empty() || self.kinds.iter().any(|kind| kind.as_str() == event.kind)
+        self.kinds.is_empty() || self.kinds.iter().any(|kind| event.kind == *kind)
     }
 
     fn matches_unit_or_machine(&self, event: &Event) -> bool {

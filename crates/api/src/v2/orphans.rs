@@ -32,7 +32,7 @@ fn orphans(cluster: &Cluster) -> Vec<Orphan> {
             Orphan {
                 name: unit.to_string(),
                 machine_id: machine.to_string(),
-                desired_state: state.current_state.to_string(),
+                desired_state: state.current_state.into(),
                 options: file
                     .map(|record| convert::options(&record.file))
                     .unwrap_or_default(),

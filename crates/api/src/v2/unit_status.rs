@@ -2,7 +2,7 @@
 
 use fleet::address::address_service;
 use fleet::format_time_span;
-use fleet::v2::{FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus};
+use fleet::v2::{Extensible, FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus};
 use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
@@ -30,9 +30,9 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
     let requirements = unit.requirements.as_ref();
     let global = requirements.is_some_and(|requirements| requirements.global);
     let current_state = if global {
-        String::new()
+        Extensible::Absent
     } else {
-        cluster.current_state(name).unwrap_or_default().to_string()
+        cluster.current_state(name).unwrap_or_default().into()
     };
     let machine = cluster.targets.get(name);
     let needs_machine =
@@ -44,7 +44,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         next_hash: next_hash(cluster, unit),
         global,
         job: requirements.is_some_and(|requirements| requirements.is_job),
-        desired_state: unit.desired.to_string(),
+        desired_state: unit.desired.into(),
         current_state,
         machine_id: machine.map(ToString::to_string).unwrap_or_default(),
         primary_ip: machine.map_or_else(String::new, |id| address(cluster, id)),
@@ -221,7 +221,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
         active: state.active.clone(),
         sub: state.sub.clone(),
         since: state.since,
-        current_state: state.current_state.to_string(),
+        current_state: state.current_state.into(),
         starting: state.starting,
         problem: problem(cluster, machine, &state.problem),
         rejected_hash: state
@@ -229,7 +229,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
             .map_or_else(String::new, |hash| hash.to_string()),
         crash: state.crash.clone(),
         start_failed: state.start_failed,
-        activity: state.activity().to_string(),
+        activity: state.activity().into(),
         ending: state
             .ending
             .as_ref()

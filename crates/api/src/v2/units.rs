@@ -62,7 +62,7 @@ fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
             name: unit.name.to_string(),
             hash: unit.hash.to_string(),
             next_hash: next_hash(cluster, unit),
-            desired_state: unit.desired.to_string(),
+            desired_state: unit.desired.into(),
             machine_id: target.map(ToString::to_string).unwrap_or_default(),
             global: unit.is_global(target.is_some()),
             failed: states

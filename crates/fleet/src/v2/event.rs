@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Extensible;
+use crate::EventKind;
+
 /// Something that happened to a unit or to a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -12,8 +15,8 @@ pub struct Event {
     /// The revision at which the event was recorded. Later events have higher revisions, even if
     /// the clocks of the machines differ.
     pub revision: i64,
-    /// What happened: the name of an [`EventKind`](crate::EventKind).
-    pub kind: String,
+    /// What happened.
+    pub kind: Extensible<EventKind>,
     /// The unit; empty if the event is about a machine or summarizes several units.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub unit: String,
@@ -52,13 +55,19 @@ impl Event {
         Event {
             time: milliseconds.and_then(Result::ok).unwrap_or(written_at),
             revision,
-            kind: event.kind.to_string(),
+            kind: event.kind.into(),
             unit: to_text(event.unit.as_ref()),
             count: event.count,
             machine_id: to_text(event.machine.as_ref()),
             from_machine_id: to_text(event.from_machine.as_ref()),
             reason: event.reason.clone(),
         }
+    }
+
+    /// Whether a summary of this kind counts machines instead of units. The name decides, so that
+    /// the kinds of later releases are included.
+    pub fn is_about_machines(&self) -> bool {
+        self.kind.to_string().starts_with("machine-")
     }
 }
 

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Extensible;
+use crate::rollout::{RolloutPhase, TargetState};
 use crate::v1;
 
 /// The latest rollout of a service: the update of its units, a few at a time.
@@ -12,8 +14,8 @@ pub struct Rollout {
     pub service: String,
     /// Distinguishes the requests for the same service.
     pub id: String,
-    /// `running`, `restoring`, `succeeded` or `failed`.
-    pub state: String,
+    /// How far the rollout is.
+    pub state: Extensible<RolloutPhase>,
     /// Who requested the rollout.
     pub author: String,
     /// When it was requested, in seconds since the Unix epoch.
@@ -39,8 +41,8 @@ pub struct RolloutUnit {
     /// The ID of its machine; empty while it has none.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
-    /// `waiting`, `updating`, `pending`, `updated`, `restoring`, `restored` or `skipped`.
-    pub state: String,
+    /// How far its update is.
+    pub state: Extensible<TargetState>,
     /// The hash of the previous unit file.
     pub from: String,
     /// The hash of the new unit file.
@@ -77,6 +79,11 @@ pub struct UnitVersion {
 }
 
 impl Rollout {
+    /// Whether the rollout has succeeded or failed.
+    pub fn has_ended(&self) -> bool {
+        self.state == RolloutPhase::Succeeded || self.state == RolloutPhase::Failed
+    }
+
     /// Creates the object of a rollout. `machine_of` returns the machine of a unit that is not
     /// global.
     pub fn new<'a>(
@@ -90,7 +97,7 @@ impl Rollout {
             RolloutUnit {
                 name: id.unit.to_string(),
                 machine_id: machine.map(ToString::to_string).unwrap_or_default(),
-                state: target.state.to_string(),
+                state: target.state.into(),
                 from: target.from.to_string(),
                 to: target.to.to_string(),
             }
@@ -98,7 +105,7 @@ impl Rollout {
         Rollout {
             service: service.to_owned(),
             id: rollout.id.to_string(),
-            state: rollout.phase.to_string(),
+            state: rollout.phase.into(),
             author: rollout.author.to_string(),
             time: rollout.time,
             parallelism: rollout.parallelism,

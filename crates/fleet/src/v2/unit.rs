@@ -4,6 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
+use super::Extensible;
 use crate::activity::{ActiveState, Activity, Observation};
 use crate::{DesiredState, v1};
 
@@ -37,8 +38,8 @@ pub struct UnitSummary {
     /// The hash of the unit file that the unit is about to get in a rollout; empty if there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub next_hash: String,
-    /// `inactive`, `loaded` or `launched`.
-    pub desired_state: String,
+    /// The state that the operator wants.
+    pub desired_state: Extensible<DesiredState>,
     /// The machine to which the unit is scheduled; empty for a global unit.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
@@ -67,7 +68,7 @@ pub struct UnitSummary {
 impl UnitSummary {
     /// Whether the unit needs a machine and has none.
     pub fn is_pending(&self) -> bool {
-        self.desired_state != "inactive" && !self.global && self.machine_id.is_empty()
+        self.desired_state != DesiredState::Inactive && !self.global && self.machine_id.is_empty()
     }
 }
 
@@ -121,12 +122,12 @@ pub struct UnitStatus {
     /// Whether the unit ends by itself (`Type=oneshot`). systemd calls it activating while it runs.
     #[serde(skip_serializing_if = "Not::not")]
     pub job: bool,
-    /// `inactive`, `loaded` or `launched`.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub desired_state: String,
-    /// The `currentState` of API v1; empty for a global unit.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub current_state: String,
+    /// The state that the operator wants.
+    #[serde(skip_serializing_if = "Extensible::is_absent")]
+    pub desired_state: Extensible<DesiredState>,
+    /// The `currentState` of API v1; absent for a global unit.
+    #[serde(skip_serializing_if = "Extensible::is_absent")]
+    pub current_state: Extensible<DesiredState>,
     /// The machine to which the unit is scheduled; empty for a global unit.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
@@ -183,7 +184,7 @@ pub struct FailedAttempt {
 impl UnitStatus {
     /// Whether the unit is launched and has no machine, for another reason than its conditions.
     pub fn waits_for_machine(&self) -> bool {
-        self.desired_state == "launched"
+        self.desired_state == DesiredState::Launched
             && self.machine_id.is_empty()
             && !self.pending_reason.is_empty()
             && !self.skipped
@@ -225,7 +226,7 @@ pub struct MachineUnitState {
     pub since: u64,
     /// The state to which the agent has brought the unit: `loaded`, or `launched` as soon as
     /// systemd has been asked to start it.
-    pub current_state: String,
+    pub current_state: Extensible<DesiredState>,
     /// Whether a start job is running and the unit is not active yet, so that the states of systemd
     /// are not final.
     #[serde(skip_serializing_if = "Not::not")]
@@ -244,10 +245,9 @@ pub struct MachineUnitState {
     /// Whether that crash was the failure of the start itself.
     #[serde(skip_serializing_if = "Not::not")]
     pub start_failed: bool,
-    /// What the unit is doing: the name of an [`Activity`]. Empty if an earlier release of fleetd
-    /// has answered.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub activity: String,
+    /// What the unit is doing. Absent if an earlier release of fleetd has answered.
+    #[serde(skip_serializing_if = "Extensible::is_absent")]
+    pub activity: Extensible<Activity>,
     /// Why the unit is down although it has not failed; empty if it is not, or if the reason is not
     /// known.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -272,10 +272,10 @@ impl MachineUnitState {
 
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
-        self.activity.parse().unwrap_or_else(|_| {
+        self.activity.known().unwrap_or_else(|| {
             let observation = Observation {
                 state: self.active_state(),
-                launched: self.current_state == DesiredState::Launched.as_str(),
+                launched: self.current_state == DesiredState::Launched,
                 starting: self.starting,
                 problem: &self.problem,
                 ending: None,
@@ -287,7 +287,7 @@ impl MachineUnitState {
     /// Whether the machine has yet to carry out a stop. Once it has, the unit may be up again at any
     /// time, because a socket, timer or path unit starts it.
     pub fn awaits_stop(&self) -> bool {
-        self.current_state == DesiredState::Launched.as_str()
+        self.current_state == DesiredState::Launched
     }
 
     /// Why the unit does not run: the problem of the agent, the crash of a unit that systemd has not
@@ -324,7 +324,7 @@ pub struct Orphan {
     pub machine_id: String,
     /// The state of the unit on that machine: `loaded` or `launched`.
     #[serde(rename = "desiredState")]
-    pub desired_state: String,
+    pub desired_state: Extensible<DesiredState>,
     /// The unit file; empty until the machine has written it back.
     #[serde(default)]
     pub options: Vec<v1::UnitOption>,

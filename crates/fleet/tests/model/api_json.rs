@@ -1,6 +1,6 @@
 //! The exact JSON of API objects.
 
-use fleet::{v1, v2};
+use fleet::{DesiredState, v1, v2};
 
 fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string(value).unwrap()
@@ -66,7 +66,7 @@ fn empty_fields_are_omitted() {
 #[test]
 fn starting_is_omitted_unless_true() {
     let mut state = v2::MachineUnitState {
-        current_state: "launched".into(),
+        current_state: DesiredState::Launched.into(),
         ..v2::MachineUnitState::default()
     };
     let started =
@@ -121,4 +121,18 @@ fn missing_and_unknown_fields_are_accepted() {
     assert_eq!(unit.options, [v1::UnitOption::default()]);
     let result: v2::PutResult = serde_json::from_str(r#"{"name":"u.service","code":201}"#).unwrap();
     assert_eq!((result.code, result.message.as_str()), (201, ""));
+}
+
+#[test]
+fn states_of_other_releases_are_read_and_keep_their_names() {
+    for (name, state) in [
+        ("launched", v2::Extensible::Known(DesiredState::Launched)),
+        ("paused", v2::Extensible::Unknown("paused".into())),
+        ("", v2::Extensible::Absent),
+    ] {
+        let json = format!(r#"{{"name":"a.service","hash":"h","desiredState":"{name}"}}"#);
+        let summary: v2::UnitSummary = serde_json::from_str(&json).unwrap();
+        assert_eq!(summary.desired_state, state);
+        assert_eq!(to_json(&summary), json);
+    }
 }

@@ -199,7 +199,7 @@ impl Planner<'_> {
             });
             return None;
         }
-        let current_state: DesiredState = current.desired_state.parse().unwrap_or_default();
+        let current_state: DesiredState = current.desired_state.known().unwrap_or_default();
         let has_file = self.has_file(current, &unit.file);
         let state = match unit.state {
             // it was started by hand; once it has finished, it is left to the unit that starts it
@@ -266,7 +266,7 @@ impl Planner<'_> {
         is_changed.then(|| {
             Change::Put(PutChange {
                 file: Some(file),
-                state: current.desired_state.parse().unwrap_or_default(),
+                state: current.desired_state.known().unwrap_or_default(),
                 is_retry: false,
                 in_set: false,
                 started_by: None,

@@ -60,8 +60,8 @@ fn action(unit: &PlannedUnit) -> &'static str {
     let Some(current) = &unit.current else {
         return ADD;
     };
-    let is_launched = current.desired_state == "launched";
-    match (&change.file, current.desired_state == change.state.as_str()) {
+    let is_launched = current.desired_state == DesiredState::Launched;
+    match (&change.file, current.desired_state == change.state) {
         _ if change.is_retry => RESTART,
         (Some(_), _) if is_launched => RESTART,
         (Some(_), true) => CHANGE,
@@ -101,7 +101,7 @@ fn reason(unit: &PlannedUnit, stored_files: &HashMap<String, UnitFile>) -> Strin
         "is pending".to_owned()
     } else if change.is_retry {
         "is down".to_owned()
-    } else if current.desired_state != state.as_str() {
+    } else if current.desired_state != *state {
         format!("is {}", current.desired_state)
     } else if current.set.is_empty() {
         "belongs to no set".to_owned()

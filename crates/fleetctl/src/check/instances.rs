@@ -27,7 +27,7 @@ pub(super) async fn to_check(client: &Client, files: &[SourceFile]) -> Vec<Strin
     if !templates.is_empty() {
         // if the server does not answer, the check itself says so
         let mut units = client.unit_summaries().await.unwrap_or_default();
-        units.retain(|unit| unit.desired_state != DesiredState::Inactive.as_str());
+        units.retain(|unit| unit.desired_state != DesiredState::Inactive);
         let names = units.iter().filter_map(|it| UnitName::parse(&it.name).ok());
         instances.extend(instances_of(&templates, names));
     }

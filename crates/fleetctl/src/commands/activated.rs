@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::Client;
-use fleet::Activity;
 use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::{Activity, DesiredState};
 use tokio::time::timeout;
 
 use super::unit_changes::{UnitChange, send_changes};
@@ -19,10 +19,12 @@ const LAUNCH_LIMIT: Duration = Duration::from_secs(60);
 pub(super) fn is_activated(status: &UnitStatus) -> bool {
     let is_running = |state: &MachineUnitState| {
         state.machine_id == status.machine_id
-            && state.current_state == "loaded"
+            && state.current_state == DesiredState::Loaded
             && matches!(state.activity(), Activity::Starting | Activity::Running)
     };
-    !status.global && status.desired_state == "loaded" && status.states.iter().any(is_running)
+    !status.global
+        && status.desired_state == DesiredState::Loaded
+        && status.states.iter().any(is_running)
 }
 
 /// Makes an activated unit a launched one, which can be stopped. The unit keeps running.
@@ -35,7 +37,9 @@ pub(super) async fn launch(client: &Client, status: &UnitStatus) -> anyhow::Resu
     let change = UnitChange::set_state(status.clone(), false);
     let sent = send_changes(client, Goal::Started, &[change]).await?;
     let launched = async {
-        while sent.refused.is_empty() && watch.next().await?.current_state != "launched" {}
+        while sent.refused.is_empty() && watch.next().await?.current_state != DesiredState::Launched
+        {
+        }
         anyhow::Ok(())
     };
     timeout(LAUNCH_LIMIT, launched)

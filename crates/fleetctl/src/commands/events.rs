@@ -77,7 +77,7 @@ const COLUMNS: [Column<Event>; 5] = [
     Column::new("time", |event, context| {
         timestamp::format(event.time, context.full)
     }),
-    Column::new("kind", |event, _| or_dash(&event.kind)),
+    Column::new("kind", |event, _| or_dash(&event.kind.to_string())),
     Column::new("unit", |event, _| unit(event)),
     Column::new("machine", machine),
     Column::new("reason", reason),
@@ -206,14 +206,10 @@ fn no_events(options: &Options) -> String {
     message
 }
 
-fn is_machine_event(event: &Event) -> bool {
-    event.kind.starts_with("machine-")
-}
-
 fn unit(event: &Event) -> String {
-    let is_summary = event.unit.is_empty() && !is_machine_event(event);
+    let is_summary = event.unit.is_empty() && !event.is_about_machines();
     match event.count {
-        1 if event.kind == "adopted" => unit_count(1),
+        1 if event.kind == EventKind::Adopted => unit_count(1),
         count if count > 1 && is_summary => unit_count(count),
         _ => or_dash(&event.unit),
     }
@@ -221,7 +217,7 @@ fn unit(event: &Event) -> String {
 
 fn machine(event: &Event, context: &Context) -> String {
     match event.machine_id.as_str() {
-        "" if is_machine_event(event) => format!("{} machines", event.count),
+        "" if event.is_about_machines() => format!("{} machines", event.count),
         "" => "-".to_owned(),
         id => machine_id(id, context.full),
     }

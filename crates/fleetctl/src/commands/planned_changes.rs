@@ -5,9 +5,9 @@ mod followers;
 use std::iter::zip;
 
 use client::{Client, UnitWatch, is_global};
-use fleet::Requirements;
 use fleet::rollout::DEFAULT_SETTLE_TIME;
 use fleet::v2::UnitStatus;
+use fleet::{DesiredState, Requirements};
 use unitfile::UnitName;
 
 use super::destroy::destroy_units;
@@ -147,7 +147,9 @@ impl<'a> Put<'a> {
 
     fn unit_change(&self, before: UnitStatus) -> UnitChange {
         let file = self.change.file.clone();
-        let starts = file.is_some() || self.change.is_retry || before.desired_state != "launched";
+        let starts = file.is_some()
+            || self.change.is_retry
+            || before.desired_state != DesiredState::Launched;
         let settle_time = file.as_ref().map(|file| settle_time(self.name, file));
         UnitChange {
             settle_time: starts.then(|| settle_time.unwrap_or(DEFAULT_SETTLE_TIME)),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
+use fleet::DesiredState;
 use fleet::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
@@ -70,17 +71,17 @@ async fn restart(
     unit: &ResolvedUnit,
 ) -> anyhow::Result<bool> {
     let name = &unit.name;
-    let mut desired_state = unit.status.desired_state.as_str();
+    let mut desired_state = unit.status.desired_state.known();
     if is_activated(&unit.status) {
         launch(client, &unit.status).await?;
-        desired_state = "launched";
+        desired_state = Some(DesiredState::Launched);
     }
     match desired_state {
-        "launched" => {
+        Some(DesiredState::Launched) => {
             if !stop(client, blocking, unit).await? {
                 // its machine would stop the unit later, and leave it down
                 let (status, _) = watch(client, unit).await?;
-                if status.desired_state == "loaded" {
+                if status.desired_state == DesiredState::Loaded {
                     let change = UnitChange::set_state(status, unit.global);
                     send_changes(client, Goal::Started, &[change]).await?;
                 }
@@ -92,7 +93,7 @@ async fn restart(
             }
             Ok(restarted)
         }
-        "loaded" => {
+        Some(DesiredState::Loaded) => {
             output::eprint(&format!("INFO: Unit({name}) already loaded, starting."));
             apply(client, blocking, unit, Goal::Started).await
         }

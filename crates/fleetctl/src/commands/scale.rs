@@ -109,7 +109,7 @@ fn plan(
         let current = numbered.remove(&name);
         if current
             .as_ref()
-            .is_some_and(|unit| unit.desired_state == "launched")
+            .is_some_and(|unit| unit.desired_state == DesiredState::Launched)
         {
             continue;
         }

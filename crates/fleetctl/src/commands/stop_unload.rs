@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
+use fleet::DesiredState;
 use fleet::v2::UnitStatus;
 use unitfile::UnitName;
 
@@ -134,12 +135,14 @@ fn report_unstoppable(units: &[UnitStatus]) -> bool {
     let mut any = false;
     for unit in units {
         let name = &unit.name;
-        if let Some(state) = on_previous_machine(unit).filter(|_| unit.desired_state == "loaded") {
+        if let Some(state) =
+            on_previous_machine(unit).filter(|_| unit.desired_state == DesiredState::Loaded)
+        {
             output::eprint(&format!(
                 "Unable to stop unit {name}: {state}; \"fleetctl unload {name}\" stops it there"
             ));
             any = true;
-        } else if unit.desired_state == "inactive" && !unit.global {
+        } else if unit.desired_state == DesiredState::Inactive && !unit.global {
             output::eprint(&format!("Unable to stop unit {name} in state inactive"));
             suggest_instances("stop", name);
             any = true;
@@ -155,7 +158,7 @@ fn is_instance(unit: &UnitStatus) -> bool {
 /// The change that a unit needs. `None` if it has reached the goal.
 fn change(goal: Goal, status: UnitStatus) -> Option<UnitChange> {
     // stopping an inactive unit would load it
-    if goal == Goal::Stopped && status.desired_state == "inactive" {
+    if goal == Goal::Stopped && status.desired_state == DesiredState::Inactive {
         return None;
     }
     let is_global = status.global;

@@ -87,7 +87,7 @@ impl UnitChange {
 
     /// Whether the change replaces the file of a unit that is to run.
     fn is_update(&self) -> bool {
-        self.file.is_some() && self.before.desired_state == Goal::Started.desired_state().as_str()
+        self.file.is_some() && self.before.desired_state == Goal::Started.desired_state()
     }
 
     /// Whether there is something to send. Otherwise the command only waits for the unit.
@@ -95,7 +95,7 @@ impl UnitChange {
         self.file.is_some()
             || self.start_again
             || !self.set.is_empty()
-            || self.before.desired_state != goal.desired_state().as_str()
+            || self.before.desired_state != goal.desired_state()
     }
 
     fn request(&self, goal: Goal) -> v1::Unit {
@@ -152,7 +152,7 @@ fn replacements(
                 // it is updated together with its instances
                 DesiredState::Launched
             } else {
-                status.desired_state.parse().unwrap_or_default()
+                status.desired_state.known().unwrap_or_default()
             };
             by_state.entry(desired).or_default().push(UnitChange {
                 global: status.global,

@@ -7,7 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 use fleet::v2::{Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus};
-use fleet::{Activity, format_time_span};
+use fleet::{Activity, DesiredState, format_time_span};
 
 use super::handover::{how_to_keep, previous_machine};
 use crate::args::OutputFormat;
@@ -114,7 +114,7 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
         let instance = name.replacen("@.", "@1.", 1);
         return format!("{name} is a template; only its instances run, such as {instance}.");
     }
-    if status.desired_state == "inactive" {
+    if status.desired_state == DesiredState::Inactive {
         return format!(
             "{name} is not scheduled: its desired state is inactive. Start it with \"fleetctl start {name}\"."
         );

@@ -41,7 +41,7 @@ impl Goal {
 
     /// Whether a unit has the goal's state as its desired and, unless it is global, current state.
     pub(crate) fn is_state_of(self, status: &UnitStatus) -> bool {
-        let state = self.desired_state().as_str();
+        let state = self.desired_state();
         status.desired_state == state && (status.global || status.current_state == state)
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use fleet::v2::{FailedAttempt, UnitStatus};
-use fleet::{Activity, Ending};
+use fleet::{Activity, DesiredState, Ending};
 
 use super::goal::Goal;
 use super::phase::{Phase, current_state, describe, phase, success_message};
@@ -25,8 +25,8 @@ pub(crate) enum MoveOutcome {
 
 /// The goal of a unit that is moved to another machine.
 pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
-    match status.desired_state.as_str() {
-        "launched" => Goal::Started,
+    match status.desired_state.known() {
+        Some(DesiredState::Launched) => Goal::Started,
         _ => Goal::Loaded,
     }
 }
@@ -52,7 +52,7 @@ pub(crate) fn move_outcome(
 /// The outcome for a unit that leaves one of the `drained` machines for whichever the leader chooses.
 /// `None` while it is on its way, or still runs on a drained machine.
 pub(crate) fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<MoveOutcome> {
-    if !["launched", "loaded"].contains(&status.desired_state.as_str()) {
+    if status.desired_state.known() < Some(DesiredState::Loaded) {
         // another client has unloaded the unit
         return Some(MoveOutcome::Arrived(success_message(status)));
     }
@@ -129,16 +129,16 @@ mod tests {
         let state = MachineUnitState {
             machine_id: machine.to_owned(),
             load: "loaded".to_owned(),
-            current_state: "launched".to_owned(),
-            activity: activity.to_string(),
+            current_state: DesiredState::Launched.into(),
+            activity: activity.into(),
             ending: format!("{CONDITION} is not met"),
             ..MachineUnitState::default()
         };
         UnitStatus {
             name: "a.service".to_owned(),
             exists: true,
-            desired_state: "launched".to_owned(),
-            current_state: "launched".to_owned(),
+            desired_state: DesiredState::Launched.into(),
+            current_state: DesiredState::Launched.into(),
             machine_id: machine.to_owned(),
             states: vec![state],
             ..UnitStatus::default()

@@ -77,7 +77,7 @@ fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<Str
             status.hash
         ));
     }
-    if status.desired_state != goal.desired_state().as_str() {
+    if status.desired_state != goal.desired_state() {
         return Some(format!(
             "another client set its desired state to {}",
             status.desired_state
@@ -100,7 +100,7 @@ fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
 fn load_phase(status: &UnitStatus) -> Phase {
     match current_state(status) {
         Some(state) if !state.problem.is_empty() => failed(status, state),
-        Some(_) if status.current_state == "loaded" => {
+        Some(_) if status.current_state == DesiredState::Loaded => {
             on_previous_machine(status).map_or(Phase::Reached, Phase::InProgress)
         }
         _ => Phase::InProgress(describe(status)),
@@ -117,7 +117,7 @@ fn start_phase(status: &UnitStatus) -> Phase {
     if !state.problem.is_empty() {
         return failed(status, state);
     }
-    if status.current_state != "launched" {
+    if status.current_state != DesiredState::Launched {
         return Phase::InProgress(describe(status));
     }
     let is_loaded = state.load == "loaded";
@@ -142,7 +142,7 @@ fn stop_phase(status: &UnitStatus) -> Phase {
     if let Some(description) = on_previous_machine(status) {
         return Phase::InProgress(description);
     }
-    let is_unloaded = status.current_state == "loaded";
+    let is_unloaded = status.current_state == DesiredState::Loaded;
     match state.active_state() {
         ActiveState::Inactive | ActiveState::Failed if is_unloaded => Phase::Reached,
         // a socket, timer or path unit has started it again
@@ -208,7 +208,7 @@ pub(crate) fn describe(status: &UnitStatus) -> String {
 }
 
 fn describe_state(state: &MachineUnitState) -> String {
-    let is_started = state.current_state == "launched" && state.active_state().is_up();
+    let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
     if state.starting && !is_started && !state.problem.is_empty() {
         return format!("not started yet: {}", state.problem);
     }
@@ -229,9 +229,9 @@ pub(crate) fn success_message(status: &UnitStatus) -> String {
     }
     let skipped = current_state(status).filter(|state| state.activity() == Activity::Skipped);
     let (outcome, reason) = match skipped {
-        Some(state) => ("skipped", format!(": {}", state.ending)),
-        None if status.skipped => ("skipped", format!(": {}", status.pending_reason)),
-        None => (status.current_state.as_str(), String::new()),
+        Some(state) => ("skipped".to_owned(), format!(": {}", state.ending)),
+        None if status.skipped => ("skipped".to_owned(), format!(": {}", status.pending_reason)),
+        None => (status.current_state.to_string(), String::new()),
     };
     let name = &status.name;
     match machine(status) {
@@ -247,6 +247,8 @@ fn machine(status: &UnitStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use fleet::v2::Extensible;
+
     use super::{Goal, MachineUnitState, Phase, UnitStatus, phase, success_message};
 
     fn status(desired: &str, current: &str, systemd: &str) -> UnitStatus {
@@ -256,8 +258,8 @@ mod tests {
             name: "a.service".to_owned(),
             exists: true,
             hash: "aaaaaaaaaa".to_owned(),
-            desired_state: desired.to_owned(),
-            current_state: current.to_owned(),
+            desired_state: Extensible::from_name(desired),
+            current_state: Extensible::from_name(current),
             machine_id: "1f8dd9642222".to_owned(),
             primary_ip: "10.0.0.1".to_owned(),
             states: vec![MachineUnitState {
@@ -266,7 +268,7 @@ mod tests {
                 load: field(),
                 active: field(),
                 sub: field(),
-                current_state: current.to_owned(),
+                current_state: Extensible::from_name(current),
                 problem: field(),
                 ..MachineUnitState::default()
             }],
@@ -381,7 +383,7 @@ mod tests {
         unscheduled.pending_reason = "there are no machines".to_owned();
         let pending = Phase::Pending("there are no machines".to_owned());
         assert_eq!(phase(Goal::Started, None, &unscheduled), pending);
-        unscheduled.desired_state = "loaded".to_owned();
+        unscheduled.desired_state = Extensible::from_name("loaded");
         assert_eq!(phase(Goal::Stopped, None, &unscheduled), Phase::Reached);
         assert_eq!(success_message(&unscheduled), "Unit a.service inactive");
     }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use client::{Client, ClientError};
-use fleet::v2::{PutResult, Rollout, RolloutUnit};
+use fleet::rollout::{RolloutPhase, TargetState};
+use fleet::v2::{Extensible, PutResult, Rollout, RolloutUnit};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -135,7 +136,7 @@ impl FollowedRollouts {
             messages.extend(followed.report_updated(rollout, addresses, &self.unreported));
             messages.extend(followed.report_failure(rollout, addresses));
             messages.extend(followed.report_end(rollout));
-            matches!(rollout.state.as_str(), "succeeded" | "failed")
+            rollout.has_ended()
         } else {
             messages.push(replaced(rollout));
             true
@@ -215,12 +216,12 @@ impl FollowedRollout {
 
     /// Reports what the end of a rollout means for the units that do not run with the new version.
     fn report_end(&mut self, rollout: &Rollout) -> Vec<Message> {
-        let texts = match rollout.state.as_str() {
-            "failed" => {
+        let texts = match rollout.state.known() {
+            Some(RolloutPhase::Failed) => {
                 self.updated.clear();
                 vec![format!("Previous version of {} restored", rollout.service)]
             }
-            "succeeded" => {
+            Some(RolloutPhase::Succeeded) => {
                 let others = self.units.difference(&self.updated).map(String::as_str);
                 let (pending, skipped): (Vec<&str>, Vec<&str>) =
                     others.partition(|unit| is_pending(rollout, unit));
@@ -267,19 +268,23 @@ fn still_pending(units: &[&str]) -> String {
 /// Whether a unit runs with the new version on all its machines that are not lost.
 fn is_updated(rollout: &Rollout, name: &str) -> bool {
     let mut states = states(rollout, name);
-    let is_running = states.clone().any(|state| state == "updated");
-    is_running && states.all(|state| ["updated", "pending"].contains(&state))
+    let is_running = states.clone().any(|state| *state == TargetState::Updated);
+    is_running
+        && states.all(|state| *state == TargetState::Updated || *state == TargetState::Pending)
 }
 
 /// Whether no machine can run a unit, which has the new version.
 fn is_pending(rollout: &Rollout, name: &str) -> bool {
-    states(rollout, name).any(|state| state == "pending")
+    states(rollout, name).any(|state| *state == TargetState::Pending)
 }
 
 /// How far the update of a unit is, on each machine if it is global.
-fn states<'a>(rollout: &'a Rollout, name: &'a str) -> impl Iterator<Item = &'a str> + Clone {
+fn states<'a>(
+    rollout: &'a Rollout,
+    name: &'a str,
+) -> impl Iterator<Item = &'a Extensible<TargetState>> + Clone {
     let targets = rollout.units.iter().filter(move |unit| unit.name == name);
-    targets.map(|target| target.state.as_str())
+    targets.map(|target| &target.state)
 }
 
 /// The message of `start` for a unit that runs, as in fleet 1.0.
@@ -287,7 +292,7 @@ fn launched(rollout: &Rollout, name: &str, addresses: &MachineAddresses) -> Stri
     let targets: Vec<&RolloutUnit> = rollout
         .units
         .iter()
-        .filter(|unit| unit.name == name && unit.state == "updated")
+        .filter(|unit| unit.name == name && unit.state == TargetState::Updated)
         .collect();
     match targets.as_slice() {
         [target] if !target.machine_id.is_empty() => {
@@ -319,13 +324,13 @@ mod tests {
         let unit = |&(name, state): &(&str, &str)| RolloutUnit {
             name: name.to_owned(),
             machine_id: "1f8dd964".to_owned(),
-            state: state.to_owned(),
+            state: Extensible::from_name(state),
             ..RolloutUnit::default()
         };
         Rollout {
             service: "web@.service".to_owned(),
             id: id.to_owned(),
-            state: state.to_owned(),
+            state: Extensible::from_name(state),
             units: units.iter().map(unit).collect(),
             ..Rollout::default()
         }
@@ -372,7 +377,7 @@ mod tests {
                         configuration; restoring the previous version";
         assert_eq!(update(&mut followed, &restoring), [expected]);
         let failed = Rollout {
-            state: "failed".to_owned(),
+            state: RolloutPhase::Failed.into(),
             ..restoring
         };
         let restored = "Previous version of web@.service restored";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fleet::v2::{MachineUnitState, UnitStatus};
-use fleet::{ActiveState, Activity};
+use fleet::{ActiveState, Activity, DesiredState};
 use tokio::time::Instant;
 
 use super::goal::Goal;
@@ -73,7 +73,7 @@ impl TrackedUnit {
         TrackedUnit {
             goal,
             settle_time: Duration::ZERO,
-            is_change: hash.is_some() || before.desired_state != goal.desired_state().as_str(),
+            is_change: hash.is_some() || before.desired_state != goal.desired_state(),
             starts_again: false,
             hash,
             states_before: before.states.clone(),
@@ -247,7 +247,7 @@ impl TrackedUnit {
     /// the request.
     fn start_job_ended(&self) -> bool {
         current_state(&self.status).is_some_and(|state| {
-            let ended = state.current_state == "launched" && !state.starting;
+            let ended = state.current_state == DesiredState::Launched && !state.starting;
             ended && (!self.is_change || !self.states_before.contains(state))
         })
     }
@@ -298,17 +298,18 @@ impl TrackedUnit {
 
 #[cfg(test)]
 mod tests {
+    use fleet::v2::Extensible;
+
     use super::*;
 
     fn status(desired: &str, state: Option<MachineUnitState>) -> UnitStatus {
         UnitStatus {
             name: "a.service".to_owned(),
             exists: true,
-            desired_state: desired.to_owned(),
+            desired_state: Extensible::from_name(desired),
             current_state: state
                 .as_ref()
-                .map_or("", |state| &state.current_state)
-                .to_owned(),
+                .map_or(Extensible::Absent, |state| state.current_state.clone()),
             machine_id: "m1".to_owned(),
             states: state.into_iter().collect(),
             ..UnitStatus::default()
@@ -321,7 +322,7 @@ mod tests {
             load: "loaded".to_owned(),
             active: active.to_owned(),
             sub: "dead".to_owned(),
-            current_state: current.to_owned(),
+            current_state: Extensible::from_name(current),
             starting,
             ..MachineUnitState::default()
         })
@@ -387,7 +388,7 @@ mod tests {
 
     fn skipped(start_request: u64) -> UnitStatus {
         let skipped = state("launched", "inactive", false).map(|state| MachineUnitState {
-            activity: Activity::Skipped.to_string(),
+            activity: Activity::Skipped.into(),
             start_request,
             ..state
         });

@@ -111,7 +111,7 @@ async fn check_content(release: &Release, store_dir: &Path) {
         .map(|unit| {
             (
                 unit.name.as_str(),
-                unit.desired_state.as_str(),
+                unit.desired_state.known().unwrap().as_str(),
                 unit.set.as_str(),
             )
         })

@@ -30,7 +30,7 @@ fn parse(line: &str) -> Event {
 
 fn summary(event: &Event) -> String {
     let parts = [
-        &event.kind,
+        &event.kind.to_string(),
         &event.unit,
         &event.from_machine_id,
         &event.machine_id,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fleet::DesiredState;
 use fleet::v2::UnitStatus;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
@@ -67,8 +68,8 @@ async fn watch_reports_every_change_of_its_units_only() {
     let created = watcher.next().await;
     assert!(created.exists && created.machine_id.is_empty());
     assert_eq!(
-        (created.desired_state.as_str(), created.scheduled_machines),
-        ("launched", 0)
+        (created.desired_state.known(), created.scheduled_machines),
+        (Some(DesiredState::Launched), 0)
     );
     assert_eq!(created.pending_reason, "no leader is elected");
 
@@ -86,23 +87,23 @@ async fn watch_reports_every_change_of_its_units_only() {
     assert_eq!(
         (
             scheduled.pending_reason.as_str(),
-            scheduled.current_state.as_str()
+            scheduled.current_state.known()
         ),
-        ("", "inactive")
+        ("", Some(DesiredState::Inactive))
     );
 
     put(&api, "other.service", r#"{"desiredState":"loaded"}"#).await;
     api.run_command("@state a.service m1 loaded inactive dead launched starting")
         .await;
     let starting = watcher.next().await;
-    assert_eq!(starting.current_state, "launched");
+    assert_eq!(starting.current_state, DesiredState::Launched);
     assert!(starting.states[0].starting);
 
     api.run_command("@state a.service m1 loaded active running launched")
         .await;
     let running = watcher.next().await;
     assert_eq!(running.name, "a.service");
-    assert_eq!(running.current_state, "launched");
+    assert_eq!(running.current_state, DesiredState::Launched);
     assert_eq!(
         (
             running.states[0].machine_id.as_str(),
@@ -140,6 +141,6 @@ async fn global_unit_is_scheduled_to_every_feasible_machine() {
     let unit = r#"{"desiredState":"launched","options":[{"section":"X-Fleet","name":"Global","value":"true"},{"section":"X-Fleet","name":"MachineMetadata","value":"region=eu"}]}"#;
     put(&api, "g.service", unit).await;
     let status = Watcher::connect(&api, &["g.service"]).await.next().await;
-    assert!(status.global && status.current_state.is_empty());
+    assert!(status.global && status.current_state.is_absent());
     assert_eq!(status.scheduled_machines, 2);
 }

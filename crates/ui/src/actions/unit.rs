@@ -65,7 +65,7 @@ fn check(unit: &UnitView, action: Action) -> Result<()> {
 }
 
 fn desired(unit: &UnitView) -> DesiredState {
-    unit.status().desired_state.parse().unwrap_or_default()
+    unit.status().desired_state.known().unwrap_or_default()
 }
 
 pub(crate) async fn propose(
@@ -266,7 +266,7 @@ async fn undo(client: &Client, unit: &UnitView, confirmed: &str) -> Result<()> {
     }
     let summaries = client.unit_summaries().await?.into_iter();
     let mut states: HashMap<String, String> = summaries
-        .map(|unit| (unit.name, unit.desired_state))
+        .map(|unit| (unit.name, unit.desired_state.to_string()))
         .collect();
     let units = undo.files.into_iter().filter_map(|(name, file)| {
         Some(v1::Unit {

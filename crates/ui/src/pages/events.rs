@@ -91,10 +91,10 @@ fn items<'a>(events: impl ExactSizeIterator<Item = &'a Event>, machines: &Machin
 
 fn describe(event: &Event, machines: &MachineIndex) -> Markup {
     html! {
-        (health(event).badge(&event.kind)) " "
+        (health(event).badge(&event.kind.to_string())) " "
         @if !event.unit.is_empty() { (unit_link(&event.unit)) }
         @if event.count > 1 {
-            " " (event.count) @if !event.unit.is_empty() { " times" } @else if event.kind.starts_with("machine-") { " machines" } @else { " units" }
+            " " (event.count) @if !event.unit.is_empty() { " times" } @else if event.is_about_machines() { " machines" } @else { " units" }
         }
         @if !event.from_machine_id.is_empty() {
             " from " (machines.link(&event.from_machine_id))
@@ -109,15 +109,15 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
 
 fn health(event: &Event) -> Health {
     use EventKind as Kind;
-    match event.kind.parse() {
-        Ok(Kind::Failed | Kind::MachineLost | Kind::MassFailure | Kind::RolloutFailed) => {
+    match event.kind.known() {
+        Some(Kind::Failed | Kind::MachineLost | Kind::MassFailure | Kind::RolloutFailed) => {
             Health::Bad
         }
-        Ok(Kind::Restarted | Kind::Pending | Kind::RolloutRestored) => Health::Warning,
-        Ok(Kind::Moved | Kind::Updated | Kind::RolloutStarted | Kind::Draining) => Health::Busy,
-        Ok(Kind::Started | Kind::MachineJoined | Kind::MachineReturned | Kind::RolloutFinished) => {
-            Health::Good
-        }
+        Some(Kind::Restarted | Kind::Pending | Kind::RolloutRestored) => Health::Warning,
+        Some(Kind::Moved | Kind::Updated | Kind::RolloutStarted | Kind::Draining) => Health::Busy,
+        Some(
+            Kind::Started | Kind::MachineJoined | Kind::MachineReturned | Kind::RolloutFinished,
+        ) => Health::Good,
         _ => Health::Idle,
     }
 }

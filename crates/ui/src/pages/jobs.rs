@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use axum::Extension;
 use axum::extract::Query;
+use fleet::DesiredState;
 use fleet::run::RunResult;
 use fleet::text::duration;
 use fleet::v2::UnitRun;
@@ -28,9 +29,9 @@ pub(crate) async fn get(
     let (shown, pages) = paging::page(&latest, PAGE_SIZE, parameters.page, "/jobs");
     let units = visit.client.unit_statuses().await?;
     let has_run: HashSet<&str> = latest.iter().map(|it| it.unit.as_str()).collect();
-    let new = units
-        .iter()
-        .filter(|it| it.job && it.desired_state != "inactive" && !has_run.contains(&*it.name));
+    let new = units.iter().filter(|it| {
+        it.job && it.desired_state != DesiredState::Inactive && !has_run.contains(&*it.name)
+    });
     let new = unit_row::rows(new, visit.now);
     let body = html! {
         div.title { h1 { "Jobs" } p.muted { "The last run of each job" } }

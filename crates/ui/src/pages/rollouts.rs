@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use axum::Extension;
 use axum::extract::Query;
 use fleet::format_time_span;
-use fleet::rollout::RolloutPhase;
+use fleet::rollout::{RolloutPhase, TargetState};
 use fleet::v2::{Rollout, RolloutUnit};
 use maud::{Markup, html};
 
@@ -47,10 +47,7 @@ pub(crate) async fn get(
 }
 
 pub(crate) fn is_active(rollout: &Rollout) -> bool {
-    !matches!(
-        rollout.state.parse(),
-        Ok(RolloutPhase::Succeeded | RolloutPhase::Failed)
-    )
+    !rollout.has_ended()
 }
 
 /// The units of a rollout without the template, which does not run.
@@ -64,10 +61,10 @@ fn targets(rollout: &Rollout) -> Vec<&RolloutUnit> {
 
 /// Says who has started a rollout, how far it is, and why it has failed.
 pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> Markup {
-    let badge = match rollout.state.parse() {
-        Ok(RolloutPhase::Succeeded) => Health::Good.badge("rolled out"),
-        Ok(RolloutPhase::Failed) => Health::Warning.badge("withdrawn"),
-        Ok(RolloutPhase::Restoring) => Health::Warning.badge("restoring"),
+    let badge = match rollout.state.known() {
+        Some(RolloutPhase::Succeeded) => Health::Good.badge("rolled out"),
+        Some(RolloutPhase::Failed) => Health::Warning.badge("withdrawn"),
+        Some(RolloutPhase::Restoring) => Health::Warning.badge("restoring"),
         _ => Health::Busy.badge("rolling out"),
     };
     let targets = targets(rollout);
@@ -101,13 +98,15 @@ fn details(rollout: &Rollout, hashes: &HashMap<&str, &str>, machines: &MachineIn
     let mut targets = targets(rollout);
     targets.sort_by_key(|unit| (health(unit), natural_order(&unit.name)));
     let rows = targets.iter().take(LISTED).map(|unit| {
-        let state = match (unit.state.as_str(), hashes.get(&*unit.name)) {
+        let state = match (unit.state.known(), hashes.get(&*unit.name)) {
             (_, None) => Health::Idle.badge("destroyed"),
-            ("waiting", _) if rollout.failure.is_some() => Health::Idle.badge("untouched"),
-            ("updated", Some(hash)) if !is_active(rollout) && *hash != unit.to => {
+            (Some(TargetState::Waiting), _) if rollout.failure.is_some() => {
+                Health::Idle.badge("untouched")
+            }
+            (Some(TargetState::Updated), Some(hash)) if !is_active(rollout) && *hash != unit.to => {
                 html! { (Health::Idle.badge("replaced")) " with " (version(hash)) }
             }
-            (state, _) => health(unit).badge(state),
+            _ => health(unit).badge(&unit.state.to_string()),
         };
         let versions = html! { (version(&unit.from)) " → " (version(&unit.to)) };
         [
@@ -121,10 +120,10 @@ fn details(rollout: &Rollout, hashes: &HashMap<&str, &str>, machines: &MachineIn
 }
 
 fn health(unit: &RolloutUnit) -> Health {
-    match unit.state.as_str() {
-        "pending" | "restored" => Health::Warning,
-        "updating" | "restoring" => Health::Busy,
-        "updated" => Health::Good,
+    match unit.state.known() {
+        Some(TargetState::Pending | TargetState::Restored) => Health::Warning,
+        Some(TargetState::Updating | TargetState::Restoring) => Health::Busy,
+        Some(TargetState::Updated) => Health::Good,
         _ => Health::Idle,
     }
 }

@@ -7,6 +7,7 @@ mod versions;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use client::Client;
+use fleet::DesiredState;
 use fleet::resources::format_size;
 use fleet::run::{MAX_RUNS, RunResult};
 use fleet::text::{duration, shell_word};
@@ -114,9 +115,9 @@ pub(crate) async fn get(
 /// Puts what should be beside what is.
 fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
     let status = unit.status();
-    let desired = match status.desired_state.as_str() {
-        "launched" => "launched: it should run",
-        "loaded" => "loaded: on a machine, not started by the cluster",
+    let desired = match status.desired_state.known() {
+        Some(DesiredState::Launched) => "launched: it should run",
+        Some(DesiredState::Loaded) => "loaded: on a machine, not started by the cluster",
         _ => "inactive: stored, on no machine",
     };
     let state = status

@@ -1,7 +1,7 @@
 //! A row of the list of units.
 
 use fleet::v2::{MachineUnitState, UnitStatus, UnitUsage};
-use fleet::{Activity, v1};
+use fleet::{Activity, DesiredState, v1};
 
 /// The active state of a unit that waits for a machine.
 pub(super) const PENDING: &str = "pending";
@@ -48,7 +48,8 @@ impl Row {
             .map(|state| Row::on_machine(status, state))
             .collect();
         let is_template = status.name.contains("@.");
-        let needs_machine = !matches!(status.desired_state.as_str(), "" | "inactive");
+        let needs_machine =
+            !status.desired_state.is_absent() && status.desired_state != DesiredState::Inactive;
         let has_none = status.scheduled_machines == 0 && needs_machine && !is_template;
         if has_none || !status.pending_reason.is_empty() {
             rows.push(Row::pending(status));

@@ -60,6 +60,8 @@ fn machines(count: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use fleet::DesiredState;
+
     use super::*;
 
     /// A unit that is scheduled to two machines, with these active states and problems.
@@ -68,7 +70,7 @@ mod tests {
             machine_id: "1f8dd9642222".to_owned(),
             active: (*active).to_owned(),
             problem: (*problem).to_owned(),
-            current_state: "launched".to_owned(),
+            current_state: DesiredState::Launched.into(),
             ..MachineUnitState::default()
         };
         UnitStatus {

@@ -177,7 +177,7 @@ fn events(path: &str, state: &ServerState) -> Response {
         .unwrap()
         .iter()
         .filter(|event| subjects.is_empty() || subjects.iter().any(|one| concerns(event, one)))
-        .filter(|event| kinds.is_empty() || kinds.contains(&event.kind.as_str()))
+        .filter(|event| kinds.is_empty() || kinds.contains(&event.kind.to_string().as_str()))
         .filter(|event| event.revision > after && event.time >= since)
         .map(|event| serde_json::to_string(event).unwrap() + "\n")
         .collect();

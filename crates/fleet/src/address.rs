@@ -95,6 +95,8 @@ fn v6_mask(prefix: u8) -> u128 {
         .unwrap_or(0)
 }
 
+unitfile::serde_as_text!(IpNetwork);
+
 impl FromStr for IpNetwork {
     type Err = AddressError;
 

@@ -4,24 +4,13 @@
 //! read each other's records, and some transactions compare values byte by byte. A new field comes
 //! last, with `#[serde(default, skip_serializing_if = "is_default")]`.
 
+use std::fmt::Display;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::address::IpNetwork;
-use crate::rollout::{RolloutPhase, TargetState};
-use crate::{DesiredState, Ending, EventKind, MachineId};
-
-unitfile::serde_as_text!(
-    TargetState,
-    DesiredState,
-    EventKind,
-    IpNetwork,
-    MachineId,
-    RolloutPhase
-);
 
 /// An epoch begins each time that records are lost or restored. A forged higher number would never
 /// end, because no later epoch could follow it.
@@ -84,18 +73,40 @@ adapter! {
     shared: Arc<str> as String, ToString::to_string, Arc::from
 }
 
-adapter! {
-    /// A state that counts as inactive if only a later release knows it.
-    lenient_state: DesiredState as String,
-    ToString::to_string,
-    |text| text.parse().unwrap_or_default()
+/// A name that counts as the default value if only a later release knows it.
+pub(crate) mod lenient {
+    use super::*;
+
+    pub(crate) fn serialize<S: Serializer>(value: &impl Display, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(value)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromStr + Default>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        lenient_option::deserialize(from).map(Option::unwrap_or_default)
+    }
 }
 
-adapter! {
-    /// An ending that counts as none if only a later release knows it.
-    lenient_ending: Option<Ending> as String,
-    |ending| ending.iter().map(ToString::to_string).collect(),
-    |text| text.parse().ok()
+/// A name that counts as none if only a later release knows it.
+pub(crate) mod lenient_option {
+    use super::*;
+
+    pub(crate) fn serialize<S: Serializer>(
+        value: &Option<impl Display>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        match value {
+            Some(value) => to.collect_str(value),
+            None => to.serialize_str(""),
+        }
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromStr>(
+        from: D,
+    ) -> Result<Option<T>, D::Error> {
+        String::deserialize(from).map(|name| name.parse().ok())
+    }
 }
 
 fn as_millis(time: &Duration) -> u64 {

@@ -52,6 +52,8 @@ impl MachineId {
 #[error("invalid machine id {0:?}: expected letters, digits, `-`, `_` or `.`")]
 pub struct MachineIdError(String);
 
+unitfile::serde_as_text!(MachineId);
+
 impl FromStr for MachineId {
     type Err = MachineIdError;
 

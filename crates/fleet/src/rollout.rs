@@ -265,6 +265,8 @@ macro_rules! names {
     };
 }
 
+unitfile::serde_as_text!(RolloutPhase, TargetState);
+
 names! { RolloutPhase:
     Requested "requested",
     Running "running",

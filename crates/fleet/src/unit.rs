@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use crate::encoding::{is_default, lenient_ending, lenient_state, millis};
+use crate::encoding::{is_default, lenient, lenient_option, millis};
 use crate::{Ending, MachineId, Requirements, UnknownFields, Versions};
 
 /// A unit of the cluster.
@@ -82,6 +82,8 @@ impl fmt::Display for DesiredState {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid value {0:?} for JobState")]
 pub struct DesiredStateError(String);
+
+unitfile::serde_as_text!(DesiredState);
 
 impl FromStr for DesiredState {
     type Err = DesiredStateError;
@@ -178,7 +180,7 @@ pub struct UnitState {
     pub hash: Hash,
     /// The state to which the agent has brought the unit. It is launched as soon as systemd has
     /// been asked to start it.
-    #[serde(rename = "current", with = "lenient_state", default)]
+    #[serde(rename = "current", with = "lenient", default)]
     pub current_state: DesiredState,
     /// Whether a start job is running and the unit is not active yet, so that the states of systemd
     /// are not final.
@@ -215,7 +217,7 @@ pub struct UnitState {
     pub since: u64,
     /// How the latest run of the unit ended that fleetd has started. None while the unit is up, and
     /// if the ending is not known.
-    #[serde(with = "lenient_ending", default, skip_serializing_if = "is_default")]
+    #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
     pub ending: Option<Ending>,
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -162,6 +162,8 @@ impl fmt::Display for EventKind {
     }
 }
 
+unitfile::serde_as_text!(EventKind);
+
 impl FromStr for EventKind {
     type Err = EventKindError;
 

@@ -152,7 +152,6 @@ stories! {
 }
 
 /// The new copy takes longer to start than a machine waits for an address without complaint.
-#[test]
 fn an_address_is_handed_over_when_the_new_copy_is_ready() -> Result<()> {
     run_story("address-handover-s", 3, Backing::EmbeddedStore, |cluster| {
         let witness = Witness::start(cluster, ADDRESS)?;
@@ -282,7 +281,6 @@ fn an_interrupted_address_is_an_event() -> Result<()> {
 }
 
 /// The example with an address of the lab.
-#[test]
 fn redis_is_reached_at_one_address_wherever_it_runs() -> Result<()> {
     run_story("address-redis-s", 3, Backing::EmbeddedStore, |cluster| {
         let unit = include_str!("../../../unitfiles/examples/cache.service");
@@ -308,4 +306,11 @@ fn redis_is_reached_at_one_address_wherever_it_runs() -> Result<()> {
         wait_until_moved(cluster, "cache.service", &active_on)?;
         ping()
     })
+}
+
+mod long {
+    crate::support::tests! {
+        an_address_is_handed_over_when_the_new_copy_is_ready,
+        redis_is_reached_at_one_address_wherever_it_runs,
+    }
 }

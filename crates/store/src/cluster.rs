@@ -10,7 +10,7 @@ use crate::incarnation::latest_first;
 use crate::members::{Members, PROTOCOL};
 use crate::node::{Node, Request};
 use crate::peers::{Connect, register};
-use crate::proto::peerpb::Member;
+use crate::proto::peerpb::{Member, MemberHealth};
 use crate::proto::storepb::Identity;
 use crate::{Store, members};
 
@@ -51,6 +51,8 @@ pub type KnownMembers = Arc<dyn Fn() -> Vec<(String, String)> + Send + Sync>;
 pub struct ClusterStatus {
     /// The name of the leader; `None` if there is none, and so no writes.
     pub leader: Option<String>,
+    /// Whether there is a leader, and most voters answer it and have disks that take writes.
+    pub is_writable: bool,
     /// For how long there has been no leader; zero if there is one.
     pub without_leader: Duration,
     /// The members by name.
@@ -69,11 +71,10 @@ pub struct MemberStatus {
     pub address: String,
     /// Whether it votes.
     pub role: Role,
-    /// Whether the leader has heard from the member lately, and a voter keeps up; `None` if there is
-    /// no leader.
+    /// Whether the member answers the leader, its disk takes writes, and a voter keeps up; `None` if
+    /// there is no leader.
     pub online: Option<bool>,
-    /// Whether the leader hears from the voter, although it does not keep up: it cannot save the
-    /// entries.
+    /// Whether the member answers, but does not save the entries in time.
     pub is_behind: bool,
     /// The number of entries that the member has not saved yet.
     pub lag: u64,
@@ -105,9 +106,20 @@ impl Store {
             &roles.voters_outgoing
         };
         let is_next_voter = |id: &u64| roles.voters.contains(id);
+        // a member without others does not check itself
+        let hangs_here = |id: u64| id == node.member.identity.member_id && node.disk_hangs();
+        let health_of = |id: u64| {
+            let known = health.members.iter().find(|known| known.id == id);
+            known.filter(|_| leadership.leader.is_some())
+        };
+        let saves = |id: &&u64| {
+            let saves = |it: &MemberHealth| (it.online || it.is_behind) && !it.disk_hangs;
+            health_of(**id).is_none_or(saves) && !hangs_here(**id)
+        };
+        let has_quorum =
+            voters.is_empty() || voters.iter().filter(saves).count() * 2 > voters.len();
         let describe = |member: &Member| {
-            let known = health.members.iter().find(|known| known.id == member.id);
-            let known = known.filter(|_| leadership.leader.is_some());
+            let known = health_of(member.id);
             MemberStatus {
                 name: member.name.clone(),
                 address: member.address.clone(),
@@ -116,8 +128,8 @@ impl Store {
                     id if roles.learners.contains(&id) || is_next_voter(&id) => Role::Standby,
                     _ => Role::Joining,
                 },
-                online: known.map(|known| known.online),
-                is_behind: known.is_some_and(|known| known.is_behind),
+                online: known.map(|known| known.online && !hangs_here(member.id)),
+                is_behind: known.is_some_and(|known| known.is_behind || hangs_here(member.id)),
                 lag: known.map_or(0, |known| known.lag),
             }
         };
@@ -126,6 +138,7 @@ impl Store {
         let leader = leadership.leader.and_then(|leader| members.get(&leader));
         ClusterStatus {
             leader: leader.map(|leader| leader.name.clone()),
+            is_writable: leader.is_some() && has_quorum,
             without_leader: match leadership.leader {
                 Some(_) => Duration::ZERO,
                 None => leadership.since.elapsed(),

@@ -13,6 +13,8 @@
 //! | `state` | the replicated state machine: revisions of keys, transactions, leases; pure |
 //! | `raft_node` | raft as a function from inputs to outputs; pure |
 //! | `roles` | which members vote; pure |
+//! | `links` | which voter should lead when a link is broken; pure |
+//! | `disk` | what a member does when its disk hangs |
 //! | `log` | the database file with the raft log and the state |
 //! | `raft_loop` | the loop that moves requests through raft and the log to the state |
 //! | `members` | the list of members, which is part of the state |
@@ -28,10 +30,12 @@
 //! | `serve` | listeners, and connections within the process |
 
 mod cluster;
+mod disk;
 mod error;
 mod grpc;
 mod incarnation;
 mod lease_queue;
+mod links;
 mod log;
 mod members;
 mod node;
@@ -49,6 +53,7 @@ mod state;
 mod watch;
 
 pub use cluster::{ClusterOptions, ClusterStatus, KnownMembers, MemberStatus, Role};
+pub use disk::DiskTest;
 pub use error::Error;
 pub use incarnation::{DESCRIBE_PATH, NewCluster, superseded_by};
 pub use log::MemoryLog;
@@ -63,7 +68,7 @@ use tokio::sync::watch as latch;
 
 use error::panic_message;
 use log::{DiskLog, Log, NewFile, run_blocking};
-use node::{LocalMember, Node, Retention, random_id};
+use node::{Leadership, LocalMember, Node, Retention, random_id};
 use peers::{GrpcPeers, NoPeers, Peers};
 use proto::storepb::Identity;
 use raft_loop::RaftLoop;
@@ -298,6 +303,7 @@ async fn run(
             error = error.as_ref() as &dyn std::error::Error,
             "the store has stopped"
         );
+        node.leadership.send_replace(Leadership::unknown());
     }
     node.closing.cancel();
     node.stopped.cancel();

@@ -65,6 +65,8 @@ pub(crate) struct Node {
     pub(crate) health: watch::Sender<Health>,
     /// See [`Store::silent_members`](crate::Store::silent_members).
     pub(crate) silent_members: watch::Sender<Vec<String>>,
+    /// When the write in progress began.
+    pub(crate) writing_since: watch::Sender<Option<Instant>>,
     state: RwLock<State>,
     lease_queue: Mutex<LeaseQueue>,
     lease_calls: LeaseCalls,
@@ -129,6 +131,8 @@ pub(crate) enum Request {
     ReceiveSnapshot(Box<ReceivedSnapshot>),
     /// Give the only vote to another member.
     HandOverVote(u64),
+    /// Write to the disk, and answer when that is done.
+    TestDisk(oneshot::Sender<()>),
     /// A snapshot was sent to another member.
     SnapshotSent {
         to: u64,
@@ -241,6 +245,7 @@ impl Node {
             roles: watch::Sender::default(),
             health: watch::Sender::default(),
             silent_members: watch::Sender::default(),
+            writing_since: watch::Sender::default(),
             state: RwLock::new(state),
             lease_queue: Mutex::new(lease_queue),
             lease_calls: LeaseCalls::default(),

@@ -48,7 +48,9 @@ impl Node {
         let mut call = None;
         loop {
             let current = *leadership.borrow_and_update();
-            if current.leads {
+            if renew && self.gives_up_leases() {
+                sleep(REPEAT_AFTER).await;
+            } else if current.leads {
                 if let Some(seconds) = self.own_lease_seconds(&leases, renew).await? {
                     return Ok(seconds);
                 }

@@ -6,6 +6,7 @@
 //! arrives or a lease expires.
 
 mod apply;
+mod link_tests;
 mod read_index;
 mod responses;
 #[cfg(test)]
@@ -20,9 +21,10 @@ use futures_util::future::BoxFuture;
 use prost::Message as _;
 use prost_raft::Message as _;
 use raft::eraftpb::{Message, MessageType};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::links::Links;
 use crate::log::{Batch, Checkpoint, Log};
 use crate::node::{Leadership, Node, ReceivedSnapshot, Request};
 use crate::proto::etcdserverpb::{CompactionRequest, LeaseRevokeRequest};
@@ -55,12 +57,15 @@ pub(crate) struct RaftLoop {
     unproposed: Vec<Proposal>,
     /// The write in progress.
     saving: Option<Saving>,
+    /// The tests that wait for the end of a write.
+    disk_tests: Vec<oneshot::Sender<()>>,
     /// The state of a snapshot that raft is processing.
     received_state: Option<State>,
     applied: u64,
     unsaved: Unsaved,
     compacting: bool,
     upkeep: Upkeep,
+    links: Links,
     /// The indexes of entries that cannot be applied.
     skipped: BTreeSet<u64>,
 }
@@ -100,11 +105,13 @@ impl RaftLoop {
             reads: ReadIndex::new(member),
             unproposed: Vec::new(),
             saving: None,
+            disk_tests: Vec::new(),
             received_state: None,
             applied,
             unsaved: Unsaved::default(),
             compacting: false,
             upkeep: Upkeep::new(),
+            links: Links::default(),
             skipped,
             node,
         };
@@ -233,6 +240,13 @@ impl RaftLoop {
                     let own_id = self.node.member.identity.member_id;
                     self.drive(Input::ChangeRoles(roles::hand_over(own_id, to)))?;
                 }
+                Request::TestDisk(done) => {
+                    self.disk_tests.retain(|test| !test.is_closed());
+                    self.disk_tests.push(done);
+                    if self.saving.is_none() {
+                        self.drive(Input::SaveAgain)?;
+                    }
+                }
                 Request::SnapshotSent { to, has_arrived } => {
                     self.drive(Input::SnapshotSent { to, has_arrived })?;
                 }
@@ -247,6 +261,7 @@ impl RaftLoop {
             peer_message::Kind::Raft(encoded) => match Message::decode(&encoded[..]) {
                 Ok(message) => {
                     self.raft_node.check(&message)?;
+                    self.upkeep.note_answer(&message);
                     self.drive(Input::Receive(Box::new(message)))?;
                 }
                 Err(error) => tracing::warn!(%error, from, "ignoring malformed message"),
@@ -259,6 +274,8 @@ impl RaftLoop {
                 self.node.receive_lease_response(response);
             }
             peer_message::Kind::Health(health) => _ = self.node.health.send_replace(health),
+            peer_message::Kind::DiskHangs(_) => self.upkeep.note_hanging_disk(from),
+            peer_message::Kind::LinkTest(test) => self.receive_link_test(test),
         }
         Ok(())
     }
@@ -349,6 +366,7 @@ impl RaftLoop {
             let mut lease_queue = self.node.lease_queue();
             lease_queue.reset(state.leases(), current.since);
             self.upkeep.begin_leadership();
+            self.links.begin_leadership();
             self.compacting = false;
         }
         if !current.leads {
@@ -376,10 +394,16 @@ impl RaftLoop {
             write: Box::pin(write),
             messages,
         });
+        self.node.writing_since.send_replace(Some(Instant::now()));
     }
 
     fn saved(&mut self, result: Result<(), Error>) -> Result<(), Error> {
+        self.node.writing_since.send_replace(None);
         result?;
+        for test in self.disk_tests.drain(..) {
+            // the caller may have gone
+            _ = test.send(());
+        }
         if let Some(saving) = self.saving.take() {
             self.send(saving.messages);
         }

@@ -3,22 +3,23 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use raft::eraftpb::{Message, MessageType};
 use tokio::time::Instant;
 
 use super::RaftLoop;
 use crate::Error;
-use crate::proto::peerpb::{Health, MemberHealth, peer_message};
-use crate::raft_node::Input;
+use crate::links::View;
+use crate::proto::peerpb::{DiskHangs, Health, MemberHealth, peer_message};
+use crate::raft_node::{HEARTBEAT_TICKS, Input};
 use crate::roles::{self, Candidate, MAX_LAG, RoleChange};
 
 /// The unit of raft's timeouts.
 const TICK: Duration = Duration::from_millis(100);
 /// The number of ticks between two checks of the members.
 const CHECK_TICKS: u64 = 5;
-/// A member is offline if the leader has not heard from it for this time.
+/// A member is offline if it has not answered the leader for this time.
 const OFFLINE_AFTER: Duration = Duration::from_secs(5);
 /// A voter does not keep up if it has not saved, for this time, what the leader had one check before.
-/// Its disk is full or too slow.
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
 /// A leader is lost if nothing was heard from it for this time, which is ten heartbeats.
 const LEADER_SILENT: Duration = Duration::from_secs(2);
@@ -33,6 +34,12 @@ pub(super) struct Upkeep {
     has_new_members: bool,
     started: Instant,
     last_heard: HashMap<u64, Instant>,
+    /// When each member last answered. A member that receives nothing may still be heard.
+    last_answer: HashMap<u64, Instant>,
+    /// When each member last said that its disk hangs.
+    last_hanging: HashMap<u64, Instant>,
+    /// Whether this member's disk hung at the previous tick.
+    disk_hung: bool,
     /// The last entry at the previous check of the members.
     checked_index: u64,
     /// When each member had all entries of the previous check.
@@ -48,6 +55,9 @@ impl Upkeep {
             has_new_members: false,
             started: now,
             last_heard: HashMap::new(),
+            last_answer: HashMap::new(),
+            last_hanging: HashMap::new(),
+            disk_hung: false,
             checked_index: 0,
             last_current: HashMap::new(),
         }
@@ -68,11 +78,24 @@ impl Upkeep {
     pub(super) fn begin_leadership(&mut self) {
         self.started = Instant::now();
         self.last_heard.clear();
+        self.last_answer.clear();
         self.last_current.clear();
     }
 
     pub(super) fn heard_from(&mut self, member: u64) {
         self.last_heard.insert(member, Instant::now());
+    }
+
+    /// Notes a message if it answers one of the leader.
+    pub(super) fn note_answer(&mut self, message: &Message) {
+        use MessageType::{MsgAppendResponse, MsgHeartbeatResponse};
+        if matches!(message.msg_type(), MsgHeartbeatResponse | MsgAppendResponse) {
+            self.last_answer.insert(message.from, Instant::now());
+        }
+    }
+
+    pub(super) fn note_hanging_disk(&mut self, member: u64) {
+        self.last_hanging.insert(member, Instant::now());
     }
 
     /// Whether the leader is silent. raft itself notices this only on members that vote.
@@ -81,10 +104,18 @@ impl Upkeep {
         last.is_none_or(|last| last.elapsed() > LEADER_SILENT)
     }
 
-    /// Whether a member was heard from lately. A new leader gives all members time to report.
-    fn is_online(&self, member: u64) -> bool {
-        let last = self.last_heard.get(&member).unwrap_or(&self.started);
-        last.elapsed() < OFFLINE_AFTER
+    /// When a member last answered. A new leader gives all members time to do so.
+    fn last_answer(&self, member: u64) -> Instant {
+        *self.last_answer.get(&member).unwrap_or(&self.started)
+    }
+
+    fn answers(&self, member: u64) -> bool {
+        self.last_answer(member).elapsed() < OFFLINE_AFTER
+    }
+
+    fn disk_hangs(&self, member: u64) -> bool {
+        let last = self.last_hanging.get(&member);
+        last.is_some_and(|last| last.elapsed() < MEMBER_SILENT)
     }
 
     /// Whether a member saves what the leader sends. A new leader gives all members time to do so.
@@ -104,6 +135,10 @@ impl RaftLoop {
         self.upkeep.ticks += 1;
         self.drive(Input::Tick)?;
         self.report_silent_members();
+        self.report_hanging_disk();
+        if self.raft_node.leads() && self.upkeep.ticks.is_multiple_of(HEARTBEAT_TICKS as u64) {
+            self.check_links()?;
+        }
         if self.raft_node.leader().is_some() {
             let waiting = std::mem::take(&mut self.unproposed);
             self.propose(waiting)?;
@@ -122,13 +157,50 @@ impl RaftLoop {
 
     /// The voter that should lead after this member.
     pub(super) fn successor(&self) -> Option<u64> {
-        let own_id = self.node.member.identity.member_id;
+        let voters = self.working_voters().filter(|_| self.raft_node.leads());
+        voters.max_by_key(|id| (self.raft_node.matched(*id), self.upkeep.last_answer(*id)))
+    }
+
+    /// The other voters that answer, and whose disks take writes.
+    fn working_voters(&self) -> impl Iterator<Item = u64> {
+        let (own_id, upkeep) = (self.node.member.identity.member_id, &self.upkeep);
         let voters = self.raft_node.roles().voters.iter().copied();
-        let online = voters.filter(|id| *id != own_id && self.upkeep.is_online(*id));
-        if self.raft_node.leads() {
-            online.max_by_key(|id| self.raft_node.matched(*id))
-        } else {
-            None
+        voters.filter(move |id| *id != own_id && upkeep.answers(*id) && !upkeep.disk_hangs(*id))
+    }
+
+    pub(super) fn link_view(&self) -> View {
+        let own_id = self.node.member.identity.member_id;
+        let members = self.node.members.borrow();
+        let others = members.keys().filter(|id| **id != own_id);
+        let successors = self.working_voters().filter(|id| self.upkeep.keeps_up(*id));
+        View {
+            now: Instant::now(),
+            answers: others
+                .map(|id| (*id, self.upkeep.last_answer(*id)))
+                .collect(),
+            successors: successors.collect(),
+        }
+    }
+
+    /// The name of a member, for the log.
+    pub(super) fn name_of(&self, member: u64) -> String {
+        let members = self.node.members.borrow();
+        members
+            .get(&member)
+            .map(|it| it.name.clone())
+            .unwrap_or_default()
+    }
+
+    fn report_hanging_disk(&mut self) {
+        let hangs = self.node.disk_hangs();
+        match (std::mem::replace(&mut self.upkeep.disk_hung, hangs), hangs) {
+            (false, true) => tracing::warn!("the disk of the store hangs: this member is offline"),
+            (true, false) => tracing::info!("the disk of the store takes writes again"),
+            _ => {}
+        }
+        if let Some(leader) = self.raft_node.leader().filter(|_| hangs) {
+            let message = peer_message::Kind::DiskHangs(DiskHangs {});
+            self.node.peers.send(leader, vec![message]);
         }
     }
 
@@ -171,6 +243,13 @@ impl RaftLoop {
             self.node.peers.send(member.id, vec![message]);
         }
         self.node.health.send_replace(health);
+        if self.node.disk_hangs() {
+            // this leader could not apply new roles
+            return match self.successor().filter(|_| self.node.is_dispensable()) {
+                Some(successor) => self.drive(Input::Transfer(successor)),
+                None => Ok(()),
+            };
+        }
         match roles::next_change(own_id, &candidates, self.raft_node.roles(), max_voters) {
             Some(RoleChange::Propose(change)) => self.drive(Input::ChangeRoles(change)),
             Some(RoleChange::Transfer(successor)) => self.drive(Input::Transfer(successor)),
@@ -198,19 +277,24 @@ impl RaftLoop {
         let voters = &self.raft_node.roles().voters;
         let health = members.keys().map(|id| {
             if *id == own_id {
+                let disk_hangs = self.node.disk_hangs();
                 return MemberHealth {
                     id: *id,
-                    online: true,
-                    ..Default::default()
+                    online: !disk_hangs,
+                    lag: 0,
+                    is_behind: disk_hangs,
+                    disk_hangs,
                 };
             }
-            let is_heard = self.upkeep.is_online(*id);
-            let is_behind = is_heard && voters.contains(id) && !self.upkeep.keeps_up(*id);
+            let (answers, disk_hangs) = (self.upkeep.answers(*id), self.upkeep.disk_hangs(*id));
+            let is_slow = voters.contains(id) && !self.upkeep.keeps_up(*id);
+            let is_behind = disk_hangs || (answers && is_slow);
             MemberHealth {
                 id: *id,
-                online: is_heard && !is_behind,
+                online: answers && !is_behind,
                 lag: last - self.raft_node.matched(*id),
                 is_behind,
+                disk_hangs,
             }
         });
         Health {

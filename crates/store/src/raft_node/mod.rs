@@ -21,7 +21,7 @@ use log_cache::LogCache;
 /// number is random between this and twice as many.
 const ELECTION_TICKS: usize = 8;
 /// The number of ticks between two heartbeats.
-const HEARTBEAT_TICKS: usize = 2;
+pub(crate) const HEARTBEAT_TICKS: usize = 2;
 /// The maximum size of a message with entries, in bytes.
 const MAX_APPEND_BYTES: u64 = 1 << 20;
 
@@ -65,6 +65,8 @@ pub(crate) enum Input {
     /// A snapshot was sent to another member. Even if it has arrived, the member may lose it in a
     /// crash.
     SnapshotSent { to: u64, has_arrived: bool },
+    /// Ask for a [`Save`], even if nothing has changed.
+    SaveAgain,
     /// The last [`Save`] is durable.
     Saved,
 }
@@ -217,6 +219,10 @@ impl RaftNode {
                     SnapshotStatus::Failure
                 };
                 self.node.report_snapshot(to, status);
+            }
+            Input::SaveAgain => {
+                let hard_state = self.node.raft.hard_state();
+                self.unsaved.get_or_insert_default().hard_state = Some(hard_state);
             }
             Input::Saved => {
                 if let Some(number) = self.saving.take() {

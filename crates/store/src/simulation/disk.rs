@@ -1,9 +1,10 @@
-//! A disk that may be slow. A crash loses the writes in progress, or not.
+//! A disk that may be slow, or hang. A crash loses the writes in progress, or not.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use testkit::Rng;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::MemoryLog;
@@ -14,6 +15,7 @@ use crate::log::Batch;
 pub(crate) struct SimulatedDisk {
     pub(crate) log: MemoryLog,
     timing: Arc<Mutex<Timing>>,
+    hangs: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -32,6 +34,7 @@ impl SimulatedDisk {
         Self {
             log,
             timing: Arc::new(Mutex::new(Timing { rng, slowest })),
+            hangs: watch::Sender::default(),
         }
     }
 
@@ -41,10 +44,17 @@ impl SimulatedDisk {
         timing.slowest = slowest.unwrap_or(NORMAL);
     }
 
+    /// Lets no write end, or lets them continue.
+    pub(super) fn set_hanging(&self, hangs: bool) {
+        self.hangs.send_replace(hangs);
+    }
+
     /// Writes a batch. It is durable at a random moment before this returns.
     pub(crate) async fn commit(&self, batch: Batch) {
         let (before, after) = self.durations();
         sleep(before).await;
+        // cannot fail: `self` has the sender
+        _ = self.hangs.subscribe().wait_for(|hangs| !hangs).await;
         self.log.commit(batch);
         sleep(after).await;
     }

@@ -23,13 +23,15 @@ pub(super) async fn cause(cluster: Arc<Cluster>, mut rng: Rng, end: Instant) {
         let Some(target) = choose_target(&cluster, &mut rng) else {
             continue;
         };
-        match rng.range(0..=8) {
+        match rng.range(0..=10) {
             0 | 1 => divide(&cluster, &mut rng, &target, duration).await,
             2 => crash(&cluster, &mut rng, &target, duration).await,
             3 => stop(&cluster, &target, duration).await,
             4 => freeze(&cluster, &target, duration).await,
             5 => slow_clock(&cluster, &target, duration).await,
             6 => slow_disk(&cluster, &mut rng, &target, duration).await,
+            7 => hang_disk(&cluster, &target, duration).await,
+            8 => break_link(&cluster, &mut rng, &target, duration).await,
             _ => bad_network(&cluster, &mut rng, duration).await,
         }
     }
@@ -73,6 +75,23 @@ async fn divide(cluster: &Cluster, rng: &mut Rng, target: &Process, duration: Du
             .network
             .block(others.iter().map(|id| (*id, target.id)));
     }
+    sleep(duration).await;
+    cluster.network.unblock_all();
+    cluster.recorder.event("the network is whole");
+}
+
+/// Breaks the link between the target and one other member.
+async fn break_link(cluster: &Cluster, rng: &mut Rng, target: &Process, duration: Duration) {
+    let Some(other) = rng.choose(&cluster.running()) else {
+        return;
+    };
+    cluster.recorder.event(format!(
+        "the link between {} and {} is broken for {duration:?}",
+        target.name, other.name
+    ));
+    cluster
+        .network
+        .block([(target.id, other.id), (other.id, target.id)]);
     sleep(duration).await;
     cluster.network.unblock_all();
     cluster.recorder.event("the network is whole");
@@ -155,6 +174,16 @@ async fn slow_disk(cluster: &Cluster, rng: &mut Rng, target: &Process, duration:
         .for_each(|member| member.disk.set_slowest(Some(slowest)));
     sleep(duration).await;
     disks.for_each(|member| member.disk.set_slowest(None));
+}
+
+async fn hang_disk(cluster: &Cluster, target: &Process, duration: Duration) {
+    let name = &target.name;
+    cluster
+        .recorder
+        .event(format!("the disk of {name} hangs for {duration:?}"));
+    target.disk.set_hanging(true);
+    sleep(duration).await;
+    target.disk.set_hanging(false);
 }
 
 async fn bad_network(cluster: &Cluster, rng: &mut Rng, duration: Duration) {

@@ -13,7 +13,8 @@
 //! | `observer` | compares the states of the members while they run |
 //! | `history`, `recorder` | what the clients saw |
 //! | `checks` | whether they may have seen that |
-//! | `disasters`, `site` | a second simulation, of whole stores: recoveries and new addresses |
+//! | `half_dead` | one fault at a time, and how soon the members work around it |
+//! | `disasters`, `site` | another simulation, of whole stores: recoveries and new addresses |
 //!
 //! `cargo test -p store simulation` runs some seeds. `STORE_SIM_SEEDS=1000` runs more, and
 //! `STORE_SIM_SEED=7` repeats one and prints its events.
@@ -24,6 +25,7 @@ mod cluster;
 mod disasters;
 mod disk;
 mod faults;
+mod half_dead;
 mod history;
 mod leases;
 mod member;

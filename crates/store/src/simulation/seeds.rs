@@ -5,13 +5,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use testkit::{Rng, determinism, env_number};
 
 use super::recorder::Totals;
-use super::{disasters, run};
+use super::{disasters, half_dead, run};
 
 type Outcome = Result<Totals, String>;
 
 #[test]
 fn clusters_keep_their_guarantees_under_faults() {
     run_seeds(12, run::simulate);
+}
+
+#[test]
+fn members_work_around_hanging_disks_and_broken_links() {
+    run_seeds(6, half_dead::simulate);
 }
 
 #[test]

@@ -1,0 +1,81 @@
+//! Whether a member's disk takes writes.
+//!
+//! Heartbeats and renewals of leases need no disk, so a member whose disk hangs would look healthy
+//! although it applies nothing. It measures its own writes instead:
+//!
+//! | a write has taken | the member |
+//! |---|---|
+//! | [`HANGS_AFTER`] | counts as offline, and hands the lead over |
+//! | [`GIVE_UP_AFTER`] | renews no leases, so that its clients are replaced |
+//!
+//! It gives up the lead and the leases only if most voters work without it. Otherwise nothing could
+//! replace it, and storage that all members share would end all leases at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use crate::node::{Node, Request};
+use crate::{Error, Store};
+
+/// A disk hangs if a write has taken this long.
+pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(5);
+/// Busy disks pause for several seconds, which must not cost a lease.
+pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+
+/// The result of a write.
+#[derive(Debug, Clone)]
+pub enum DiskTest {
+    /// The write is durable.
+    Written,
+    /// The write has not ended after this time.
+    Pending(Duration),
+    /// A write has failed, and the store has stopped.
+    Failed(Arc<Error>),
+}
+
+impl Store {
+    /// Writes to the disk, and waits for up to `limit`. A write in progress serves as well. `None` if
+    /// the store starts, or has stopped for another reason.
+    pub async fn test_disk(&self, limit: Duration) -> Option<DiskTest> {
+        let (done, written) = oneshot::channel();
+        // fails if the store has stopped, and drops `done`
+        _ = self.node.request(Request::TestDisk(done));
+        match timeout(limit, written).await {
+            Ok(Ok(())) => Some(DiskTest::Written),
+            Ok(Err(_)) => {
+                let error = self.closed().await.err()?;
+                matches!(*error, Error::File { .. }).then_some(DiskTest::Failed(error))
+            }
+            Err(_) => self.node.write_duration().map(DiskTest::Pending),
+        }
+    }
+}
+
+impl Node {
+    /// For how long the write in progress has lasted.
+    fn write_duration(&self) -> Option<Duration> {
+        self.writing_since.borrow().as_ref().map(Instant::elapsed)
+    }
+
+    /// Whether this member's disk hangs.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.write_duration() >= Some(HANGS_AFTER)
+    }
+
+    /// Whether this member must let the leases of its clients expire.
+    pub(crate) fn gives_up_leases(&self) -> bool {
+        self.write_duration() >= Some(GIVE_UP_AFTER) && self.is_dispensable()
+    }
+
+    /// Whether most voters are online without this member.
+    pub(crate) fn is_dispensable(&self) -> bool {
+        let own_id = self.member.identity.member_id;
+        let (roles, health) = (self.roles.borrow(), self.health.borrow());
+        let others = health.members.iter().filter(|member| member.id != own_id);
+        let online = others.filter(|member| member.online && roles.voters.contains(&member.id));
+        online.count() * 2 > roles.voters.len()
+    }
+}

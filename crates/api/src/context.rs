@@ -22,6 +22,7 @@ use super::page_cache::PageCache;
 use super::snapshot::Snapshot;
 use super::v1::RestartCompat;
 use crate::metrics::{Page, RequestMetrics};
+use crate::v2::cluster::reports::Reports;
 
 /// What is wrong with an external etcd, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -52,6 +53,8 @@ pub struct Api {
     pub(super) closing: CancellationToken,
     /// `None` if this machine has no identity.
     pub(super) cluster: Option<ClusterHandle>,
+    /// What the members have last reported.
+    pub(super) reports: Reports,
     /// `None` without `fence_command`.
     pub(super) fence_agent: Option<Arc<FenceAgent>>,
     /// This machine's ID and systemd's programs. `None` if the API only serves the records.
@@ -89,6 +92,7 @@ impl Api {
             is_connected: Arc::new(is_connected),
             closing,
             cluster: None,
+            reports: Reports::default(),
             fence_agent: None,
             this_machine: None,
             unit_history: UnitHistory::default(),

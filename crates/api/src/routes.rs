@@ -154,6 +154,8 @@ fn v2() -> Vec<Route> {
 
         /// the members, their health, and whether writes succeed; also without a leader
         GET "/cluster" Viewer => cluster::status::get;
+        /// tests this machine's disk and its links to members: `{"members":["ID"]}`
+        POST "/cluster/reports" Admin => cluster::reports::post;
         /// makes a machine with a join token a member; needs no certificate
         POST "/cluster/join" Viewer => cluster::join::post;
         /// the certificates that count, for members that were off; also without a leader

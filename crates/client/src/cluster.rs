@@ -19,6 +19,9 @@ use crate::{Client, ClientError};
 /// agree on a change of the membership, or write a backup.
 const EXTRA_TIME: Duration = Duration::from_secs(60);
 
+/// The same for the tests of a diagnosis.
+const TEST_TIME: Duration = Duration::from_secs(6);
+
 impl Client {
     /// Returns the members and their health.
     ///
@@ -26,6 +29,28 @@ impl Client {
     /// If the request fails.
     pub async fn cluster_status(&self) -> Result<ClusterStatus, ClientError> {
         self.get("/fleet/v2/cluster").await
+    }
+
+    /// Like [`cluster_status`](Self::cluster_status), after the members have tested their disks,
+    /// links and clocks. That takes seconds if one of them does not answer.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn diagnose_cluster(&self) -> Result<ClusterStatus, ClientError> {
+        let path = "/fleet/v2/cluster?diagnose=now";
+        let (status, body) = self
+            .http
+            .request(Method::GET, path, None, TEST_TIME)
+            .await?;
+        decode(path, &check_v2_status(status, body)?)
+    }
+
+    /// Like [`diagnose_cluster`](Self::diagnose_cluster), with the results of recent tests.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn recent_diagnosis(&self) -> Result<ClusterStatus, ClientError> {
+        self.get("/fleet/v2/cluster?diagnose=recent").await
     }
 
     /// Returns the certificates that count and the addresses of the members, as JSON: for machines only.

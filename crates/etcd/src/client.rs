@@ -204,12 +204,27 @@ impl Etcd {
         range: &Range,
         options: GetOptions,
     ) -> Result<GetResponse, Error> {
+        let response = self.range_unchecked(operation, range, options);
+        self.check_revision(response, GetResponse::header).await
+    }
+
+    /// Like [`range`](Self::range), for a serializable read: its revision may be old without a
+    /// rollback.
+    ///
+    /// # Errors
+    /// Fails if etcd refuses the request or does not answer in time.
+    pub async fn range_unchecked(
+        &self,
+        operation: &'static str,
+        range: &Range,
+        options: GetOptions,
+    ) -> Result<GetResponse, Error> {
         let options = options.with_range(range.end.clone());
         let response = self.call(operation, self.timeouts.for_ranges(), |server| {
             let (mut kv, start, options) = (server.kv(), range.start.clone(), options.clone());
             async move { kv.get(start, Some(options)).await }
         });
-        self.check_revision(response, GetResponse::header).await
+        response.await
     }
 
     async fn txn_with_timeouts(

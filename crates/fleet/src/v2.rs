@@ -5,6 +5,7 @@
 mod check;
 mod cluster;
 mod credential;
+mod diagnosis;
 mod endpoint;
 mod event;
 mod explanation;
@@ -12,6 +13,7 @@ mod extensible;
 mod fault_tolerance;
 mod journal;
 mod machine;
+mod member_report;
 mod rollout;
 mod run;
 mod simulation;
@@ -21,8 +23,8 @@ mod usage;
 
 pub use check::{CheckRequest, CheckResult, CheckedFile, FileProblem};
 pub use cluster::{
-    ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, Member, RecoverStatus, Role,
-    StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
+    ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,
+    RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use endpoint::Endpoint;
@@ -33,6 +35,7 @@ pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{
     Cordon, FenceOutcome, FenceTest, LostMachine, MachineStatus, MachineSummary, PoweredOff,
 };
+pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};

@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fleet::MachineId;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The number of addresses that are kept of each kind for a machine.
 const MAX_ADDRESSES: usize = 4;
@@ -33,6 +34,8 @@ struct Addresses {
     seen: Vec<String>,
     /// What other members have told.
     reported: Vec<String>,
+    /// When the machine last sent a request to this one.
+    last_request: Option<Instant>,
 }
 
 impl AddressBook {
@@ -69,6 +72,17 @@ impl AddressBook {
         known.reported.truncate(MAX_ADDRESSES);
         drop(machines);
         self.additions.send_modify(|count| *count += 1);
+    }
+
+    /// Notes that a machine has sent a request.
+    pub(super) fn note_request(&self, machine: &MachineId) {
+        let mut machines = self.machines();
+        machines.entry(machine.clone()).or_default().last_request = Some(Instant::now());
+    }
+
+    /// When a machine last sent a request.
+    pub(super) fn last_request(&self, machine: &MachineId) -> Option<Instant> {
+        self.machines().get(machine)?.last_request
     }
 
     /// The addresses at which a machine may be, the most likely ones first.

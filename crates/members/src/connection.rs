@@ -24,7 +24,9 @@ use tower::ServiceExt;
 
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_grpc_access, is_etcd_method};
-use super::{AddressBook, Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, probe};
+use super::{
+    AddressBook, Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, link_test, probe,
+};
 
 /// The HTTP versions that the port supports, as the TLS handshake names them.
 pub(super) const ALPN_PROTOCOLS: [&[u8]; 2] = [HTTP2, b"http/1.1"];
@@ -159,6 +161,12 @@ impl Connection {
             return status.into_http::<tonic::body::Body>().map(Body::new);
         }
         let caller = self.access_list.caller(self.owner.as_ref());
+        if let Caller::Machine(machine) = &caller {
+            self.known_addresses.note_request(machine);
+            if request.uri().path() == link_test::PATH {
+                return link_test::answer(request).await;
+            }
+        }
         if is_grpc(&request) {
             let path = request.uri().path();
             let response = match check_grpc_access(&caller, path) {
@@ -211,7 +219,7 @@ impl Connection {
 
     async fn call_grpc(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
         let Some(store) = self.services.store.get() else {
-            let message = "fleetd is starting, or the cluster's store is an external etcd";
+            let message = "fleetd is starting, or has no embedded store";
             return Status::unavailable(message).into_http();
         };
         let service = if is_etcd_method(request.uri().path()) {

@@ -124,7 +124,8 @@ impl MemberConnector {
         candidates
     }
 
-    async fn open(
+    /// Connects to one address, without a time limit.
+    pub(super) async fn open(
         &self,
         machine: Option<&MachineId>,
         address: &str,

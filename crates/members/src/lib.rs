@@ -22,6 +22,8 @@
 //! | `member_request` | HTTP requests to other members |
 //! | `failure_detector` | notices a dead machine before its lease expires |
 //! | `probe` | whether a member's machine is on the network |
+//! | `report` | what members see of their disks, clocks and links, for a diagnosis |
+//! | `link_test` | which packets pass between two members |
 //! | `pending` | limits connections without a certificate |
 //! | `publish` | writes this machine's part of the identity records |
 //! | `reissue` | gives this machine a certificate of the CA in restored records |
@@ -39,6 +41,7 @@ mod client_limits;
 mod connection;
 mod connector;
 mod failure_detector;
+mod link_test;
 mod local_network;
 mod member_request;
 pub mod memory;
@@ -50,6 +53,7 @@ mod publish;
 mod refresh;
 mod reissue;
 mod repair;
+mod report;
 mod search;
 mod store_control;
 mod this_member;
@@ -68,6 +72,7 @@ pub use own_address::{OwnAddress, is_local};
 pub use port::{ClusterPort, listen};
 pub use publish::{PublishError, follow_identity_records};
 pub use repair::repair_identity;
+pub use report::TimedReport;
 pub use store_control::{StoreControl, StoreMember, StoreStatus};
 pub use this_member::{OpenError, ThisMember};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fleet::MachineId;
-use fleet::v2::StoreRole;
+use fleet::v2::{DiskState, StoreRole};
 use futures_util::future::BoxFuture;
 use store::NewCluster;
 use tokio::sync::watch;
@@ -20,6 +20,9 @@ pub trait StoreControl: Send + Sync {
 
     /// See [`store::Store::silent_members`]. The names are machine IDs.
     fn silent_members(&self) -> watch::Receiver<Vec<String>>;
+
+    /// Writes to this machine's disk, and waits for up to `limit`. `None` if no write was tried.
+    fn test_disk(&self, limit: Duration) -> BoxFuture<'_, Option<DiskState>>;
 
     /// Removes a member's copy from the store. Succeeds if there is none.
     fn remove_member<'a>(&'a self, id: &'a MachineId) -> BoxFuture<'a, anyhow::Result<()>>;
@@ -48,6 +51,8 @@ pub trait StoreControl: Send + Sync {
 pub struct StoreStatus {
     /// The member that leads. `None` if there is no leader, and so no writes.
     pub leader: Option<MachineId>,
+    /// Whether there is a leader, and most voters can save writes.
+    pub is_writable: bool,
     /// How long there has been no leader; zero if there is one.
     pub without_leader: Duration,
     /// The members by machine ID.
@@ -64,9 +69,9 @@ pub struct StoreStatus {
 pub struct StoreMember {
     /// Its part in the store.
     pub role: StoreRole,
-    /// Whether the leader hears from it, and it keeps up if it votes. `None` if that is unknown.
+    /// See [`store::MemberStatus::online`].
     pub online: Option<bool>,
-    /// Whether the leader hears from the voter, although it does not keep up.
+    /// Whether it answers, but does not save the writes in time.
     pub is_behind: bool,
     /// How many writes its copy is behind the leader.
     pub lag: u64,

@@ -67,6 +67,22 @@ impl Registry {
         Ok(self.to_cluster(revision, &found))
     }
 
+    /// Reads the names of the claims from one server's copy, which needs no leader and may be
+    /// outdated.
+    ///
+    /// # Errors
+    /// Fails if the server does not answer in time.
+    pub async fn last_known_claims(&self) -> Result<Vec<UnitName>, Error> {
+        let range = self.range_of(RecordKind::Claims);
+        let options = GetOptions::new().with_serializable();
+        let response = self
+            .etcd
+            .range_unchecked("reading claims", &range, options)
+            .await?;
+        let claims = self.to_cluster(0, response.kvs()).claims;
+        Ok(claims.into_keys().collect())
+    }
+
     /// Reads what concerns some units: the units, their files, targets, failed attempts and states, and
     /// the machines of these.
     ///

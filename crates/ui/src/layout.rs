@@ -52,7 +52,7 @@ pub(crate) async fn render(
 /// The view in place of the requested one. Without a store, it says which members are missing.
 async fn error_page(error: &Error, visit: &Visit) -> Page {
     if error.status == StatusCode::SERVICE_UNAVAILABLE {
-        return store::outage(visit.client.cluster_status().await.ok().as_ref());
+        return store::outage(visit.client.recent_diagnosis().await.ok().as_ref());
     }
     let title = match error.status {
         StatusCode::NOT_FOUND => "Not found",

@@ -40,15 +40,16 @@ pub(crate) async fn changes(
         tokio::time::sleep(OUTAGE_PAUSE).await;
         return format!("unavailable-{}", visit.now);
     };
-    // votes change without a new revision
-    let status = visit.client.cluster_status().await.unwrap_or_default();
+    // votes and diagnoses change without a new revision
+    let status = visit.client.recent_diagnosis().await.unwrap_or_default();
     let online = status
         .members
         .iter()
         .filter(|member| member.online == Some(true));
     format!(
-        "{revision}-{}-{}",
+        "{revision}-{}-{}-{}",
         online.count(),
-        status.tolerated_failures().unwrap_or(0)
+        status.tolerated_failures().unwrap_or(0),
+        status.problems.len()
     )
 }

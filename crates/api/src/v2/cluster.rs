@@ -2,6 +2,7 @@
 
 pub(crate) mod join;
 pub(crate) mod members;
+pub(crate) mod reports;
 pub(crate) mod status;
 pub(crate) mod store;
 pub(crate) mod tokens;

@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MachineSummary, is_zero};
+use super::{MachineSummary, MemberReport, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -123,7 +123,7 @@ pub struct ClusterStatus {
     pub etcd_servers: Vec<String>,
     /// The members, by machine ID.
     pub members: Vec<Member>,
-    /// Whether the store has a leader and accepts writes.
+    /// Whether the store has a leader, and most voters can save writes.
     pub writable: bool,
     /// How many seconds ago this machine last heard from a leader; 0 if there is one.
     #[serde(skip_serializing_if = "is_zero")]
@@ -139,6 +139,26 @@ pub struct ClusterStatus {
     /// the cluster had continued without it. Empty after the next restart of fleetd.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub previous_records: String,
+    /// What is down without a leader. `None` while there is one, and if the answering machine cannot
+    /// read its copy of the records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub down: Option<LeaseBound>,
+    /// What the members see; only if the request asks for a diagnosis.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reports: Vec<MemberReport>,
+    /// What the reports show to be wrong, one sentence each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
+}
+
+/// What machines have only as long as they renew their leases.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LeaseBound {
+    /// The addresses of units (`Address=`).
+    pub addresses: Vec<String>,
+    /// The units with `Fence=yes`.
+    pub fenced_units: Vec<String>,
 }
 
 /// A member of the cluster.
@@ -162,11 +182,12 @@ pub struct Member {
     /// Whether this machine leads the store.
     #[serde(skip_serializing_if = "Not::not")]
     pub leader: bool,
-    /// Whether the leader hears from the machine, and a voter keeps up with the records. Without a
-    /// leader: whether the machine accepts connections. `None` if the answering machine does not know.
+    /// Whether the machine answers the leader, its disk takes writes, and a voter keeps up with the
+    /// records. Without a leader: whether the machine accepts connections. `None` if the answering
+    /// machine does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online: Option<bool>,
-    /// Whether the machine votes and responds, but does not save the records. Its disk may be full.
+    /// Whether the machine responds, but does not save the records in time.
     #[serde(skip_serializing_if = "Not::not")]
     pub behind: bool,
     /// How many writes the machine's copy is behind the leader.

@@ -1,18 +1,18 @@
 //! Describes what the next failure of a machine would cost.
 
-use super::{ClusterStatus, Member, StoreRole};
+use super::diagnosis::{Naming, list};
+use super::{ClusterStatus, LeaseBound, Member, StoreRole};
 use crate::format_time_span;
-use crate::text::names;
 
-/// Returns what people call the machine with an ID.
-type Naming<'a> = &'a dyn Fn(&str) -> String;
+/// The number of addresses, and of fenced units, that an outage names.
+const MAX_LISTED: usize = 10;
 
 impl ClusterStatus {
     /// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
     /// `None` with an external etcd, and until the answering machine has heard of all voters.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let votes = Votes::count(&self.members);
-        let spare = if self.writable { votes.spare() } else { 0 };
+        let spare = if self.writable { votes.spare(self) } else { 0 };
         (votes.all() > 0 && votes.is_complete).then_some(spare)
     }
 
@@ -20,7 +20,8 @@ impl ClusterStatus {
     pub fn lacks_voters(&self) -> bool {
         let votes = Votes::count(&self.members);
         let offline = votes.offline.iter().filter(|it| it.online == Some(false));
-        !self.writable && offline.count() * 2 >= votes.all().max(1)
+        let has_leader = self.members.iter().any(|member| member.leader);
+        !self.writable && !has_leader && offline.count() * 2 >= votes.all().max(1)
     }
 
     /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
@@ -43,7 +44,7 @@ fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
     }
     let votes = Votes::count(&status.members);
     let text = if status.writable {
-        let consequence = describe_next_failure(&votes, &status.members, name);
+        let consequence = describe_next_failure(status, &votes, name);
         format!("The cluster is writable. {consequence}")
     } else {
         describe_outage(status, &votes, name)
@@ -83,12 +84,43 @@ impl<'a> Votes<'a> {
     }
 
     /// How many machines may fail at the same time, whichever they are.
-    fn spare(&self) -> usize {
-        self.online.len().saturating_sub(self.quorum())
+    fn spare(&self, status: &ClusterStatus) -> usize {
+        let survives = |count: &usize| self.survives(status, &self.online, *count);
+        (1..self.online.len()).take_while(survives).count()
+    }
+
+    /// The voters of which none may fail.
+    fn necessary(&self, status: &ClusterStatus) -> Vec<&'a Member> {
+        let is_necessary =
+            |voter: &&Member| !self.survives(status, &without(&self.online, voter), 0);
+        self.online.iter().copied().filter(is_necessary).collect()
+    }
+
+    /// Whether, after any `failures` of these voters, one remains that reaches a majority.
+    fn survives(&self, status: &ClusterStatus, voters: &[&Member], failures: usize) -> bool {
+        let can_lead = |leader: &&Member| {
+            let is_reached =
+                |it: &&&Member| !status.are_divided(&leader.machine_id, &it.machine_id);
+            voters.iter().filter(is_reached).count() >= self.quorum()
+        };
+        match failures {
+            0 => voters.iter().any(can_lead),
+            _ => voters
+                .iter()
+                .all(|failed| self.survives(status, &without(voters, failed), failures - 1)),
+        }
     }
 }
 
-fn describe_next_failure(votes: &Votes<'_>, members: &[Member], name: Naming<'_>) -> String {
+fn without<'a>(members: &[&'a Member], left_out: &Member) -> Vec<&'a Member> {
+    let others = members.iter().copied();
+    others
+        .filter(|it| it.machine_id != left_out.machine_id)
+        .collect()
+}
+
+fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
+    let members = &status.members;
     if votes.all() == 0 || !votes.is_complete {
         // the answering machine has not heard of all voters yet
         return String::new();
@@ -96,8 +128,8 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member], name: Naming<'_>
     let (online, missing): (Vec<&Member>, Vec<&Member>) = members
         .iter()
         .partition(|member| member.online == Some(true));
-    let necessary = ids(&votes.online, name);
-    match (votes.spare(), members.len()) {
+    let necessary = ids(&votes.necessary(status), name);
+    match (votes.spare(status), members.len()) {
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
         ),
@@ -105,15 +137,17 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member], name: Naming<'_>
         (0, _) if !votes.offline.is_empty() => {
             format!(
                 "No failure tolerated: {necessary}. {}",
-                remedy(&votes.offline, name)
+                remedy(status, &votes.offline, name)
             )
         }
+        // the diagnosis names the broken link
+        (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary}."),
         (0, _) if missing.is_empty() => format!(
             "No failure tolerated: {necessary}, until the other machines have copied the cluster's store."
         ),
         (0, _) => format!(
             "No failure tolerated: {necessary}. {}",
-            remedy(&missing, name)
+            remedy(status, &missing, name)
         ),
         (spare, all) if missing.is_empty() => format!("Any {spare} of {all} machines may fail."),
         (spare, _) => format!(
@@ -123,31 +157,21 @@ fn describe_next_failure(votes: &Votes<'_>, members: &[Member], name: Naming<'_>
     }
 }
 
+/// The missing members that may be switched off. The diagnosis explains the others.
+fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Member> {
+    let is_silent = |member: &&Member| !member.behind && !status.is_on(&member.machine_id);
+    missing.iter().copied().filter(is_silent).collect()
+}
+
 /// What to do about members that are missing.
-fn remedy(missing: &[&Member], name: Naming<'_>) -> String {
-    let (behind, off): (Vec<&Member>, Vec<&Member>) =
-        missing.iter().partition(|member| member.behind);
-    let mut remedies = Vec::new();
+fn remedy(status: &ClusterStatus, missing: &[&Member], name: Naming<'_>) -> String {
+    let off = maybe_off(status, missing);
+    let (ids, reconnect) = (ids(&off, name), reconnect(&off));
     match off[..] {
-        [] => {}
-        [_] => remedies.push(format!(
-            "Start {}, or remove it and add another machine. If {}",
-            ids(&off, name),
-            reconnect(&off)
-        )),
-        _ => remedies.push(format!(
-            "Start {}, or remove them and add other machines. If {}",
-            ids(&off, name),
-            reconnect(&off)
-        )),
+        [] => String::new(),
+        [_] => format!("Start {ids}, or remove it and add another machine. If {reconnect}"),
+        _ => format!("Start {ids}, or remove them and add other machines. If {reconnect}"),
     }
-    if !behind.is_empty() {
-        remedies.push(format!(
-            "The store of {} does not keep up: free space on its disk, or see \"journalctl -u fleet\" there.",
-            ids(&behind, name)
-        ));
-    }
-    remedies.join(" ")
 }
 
 fn describe_external_etcd(status: &ClusterStatus) -> String {
@@ -158,29 +182,67 @@ fn describe_external_etcd(status: &ClusterStatus) -> String {
         )
     } else {
         format!(
-            "The cluster is not writable: etcd at {servers} does not respond. Running units continue."
+            "The cluster is not writable: etcd at {servers} does not respond. {}",
+            consequences(None)
         )
     }
 }
 
 fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
     let (quorum, voters) = (votes.quorum(), votes.all());
+    if status.members.iter().any(|member| member.leader) {
+        return format!(
+            "The cluster is not writable: {quorum} of {voters} voters must save each change. Running \
+             units continue. {}",
+            remedy(status, &votes.offline, name)
+        );
+    }
     let since = match status.without_leader_seconds {
         0 => "no leader".to_owned(),
         seconds => format!("no leader for {}", format_time_span(seconds)),
     };
-    let remedy = match &votes.offline[..] {
+    let elsewhere = status.writable_elsewhere();
+    if !elsewhere.is_empty() {
+        return format!(
+            "This machine has {since}, but the cluster is writable on {}. This machine's addresses and \
+             fenced units are down; its other units continue.",
+            list(&elsewhere, name)
+        );
+    }
+    let remedy = match &maybe_off(status, &votes.offline)[..] {
         _ if voters == 0 => String::new(),
-        [] => format!(
-            "{quorum} of {voters} voters must be online. If they are, and this lasts, this machine was removed: \
-             run \"fleetctl cluster join\" here."
-        ),
-        offline => format!(
+        [] => format!("{quorum} of {voters} voters must be online."),
+        off => format!(
             "{quorum} of {voters} voters must be online. {}",
-            find_or_replace(offline, name)
+            find_or_replace(off, name)
         ),
     };
-    format!("The cluster is not writable: {since}. Running units continue. {remedy}")
+    let consequences = consequences(status.down.as_ref());
+    format!("The cluster is not writable: {since}. {consequences} {remedy}")
+}
+
+/// What becomes of units while no lease can be renewed.
+fn consequences(down: Option<&LeaseBound>) -> String {
+    let Some(down) = down else {
+        return "Any addresses and fenced units are down; other running units continue.".to_owned();
+    };
+    let listed = |kind: &str, all: &[String]| {
+        let text = all[..all.len().min(MAX_LISTED)].join(", ");
+        match all.len() {
+            0 => String::new(),
+            1..=MAX_LISTED => format!("{kind} that are down without a leader: {text}. "),
+            count => format!(
+                "{kind} that are down without a leader: {text} and {} more. ",
+                count - MAX_LISTED
+            ),
+        }
+    };
+    let down = listed("Addresses", &down.addresses) + &listed("Fenced units", &down.fenced_units);
+    if down.is_empty() {
+        "Running units continue.".to_owned()
+    } else {
+        format!("{down}Other running units continue.")
+    }
 }
 
 /// What to do about voters that do not answer.
@@ -209,16 +271,13 @@ fn reconnect(missing: &[&Member]) -> &'static str {
 }
 
 fn ids(members: &[&Member], name: Naming<'_>) -> String {
-    let short: Vec<String> = members
-        .iter()
-        .map(|member| name(&member.machine_id))
-        .collect();
-    names(&short.iter().map(String::as_str).collect::<Vec<_>>())
+    let ids: Vec<&str> = members.iter().map(|it| it.machine_id.as_str()).collect();
+    list(&ids, name)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterStatus, Member, StoreRole};
+    use super::{ClusterStatus, LeaseBound, Member, StoreRole};
 
     fn describe(status: &ClusterStatus) -> String {
         status.describe(|id| id[..8].to_owned())
@@ -247,6 +306,7 @@ mod tests {
             members: members.collect(),
             writable,
             without_leader_seconds: if writable { 0 } else { 90 },
+            down: Some(LeaseBound::default()),
             ..ClusterStatus::default()
         })
     }
@@ -293,12 +353,7 @@ mod tests {
                  is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
             ),
             ("vj", "No failure tolerated: 11110000. Add a third machine."),
-            (
-                "vvb",
-                "No failure tolerated: 11110000 and 22220000. The \
-                 store of 33330000 does not keep up: free space on its disk, or see \"journalctl -u fleet\" \
-                 there.",
-            ),
+            ("vvb", "No failure tolerated: 11110000 and 22220000."),
             ("vuu", ""),
         ] {
             let text = format!("The cluster is writable. {expected}");
@@ -314,6 +369,24 @@ mod tests {
              voters must be online. 22220000 and 33330000 do not answer at their last known addresses. \
              Start them; if they are on and have new addresses, run \"fleetctl cluster join \
              ADDRESS,ADDRESS\" here. If they are lost for good, run \"fleetctl cluster recover\"."
+        );
+    }
+
+    #[test]
+    fn an_outage_names_what_is_down() {
+        let down = LeaseBound {
+            addresses: vec!["10.0.0.50".to_owned()],
+            fenced_units: (1..=12).map(|number| format!("db@{number}")).collect(),
+        };
+        let status = ClusterStatus {
+            down: Some(down),
+            ..ClusterStatus::default()
+        };
+        assert_eq!(
+            describe(&status),
+            "The cluster is not writable: no leader. Addresses that are down without a leader: \
+             10.0.0.50. Fenced units that are down without a leader: db@1, db@2, db@3, db@4, db@5, \
+             db@6, db@7, db@8, db@9, db@10 and 2 more. Other running units continue."
         );
     }
 

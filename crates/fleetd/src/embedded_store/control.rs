@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use axum::body::Body;
 use fleet::MachineId;
-use fleet::v2::StoreRole;
+use fleet::v2::{DiskState, StoreRole};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use members::{StoreControl, StoreMember, StoreStatus};
-use store::{MemberStatus, NewCluster, Role, Store};
+use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::fs::File;
 use tokio::io::{AsyncWriteExt, BufWriter};
@@ -50,6 +50,7 @@ impl StoreControl for Control {
         let members = status.members.iter();
         StoreStatus {
             leader: status.leader.as_ref().and_then(parse),
+            is_writable: status.is_writable,
             without_leader: status.without_leader,
             members: members
                 .filter_map(|member| Some((parse(&member.name)?, describe(member))))
@@ -63,8 +64,27 @@ impl StoreControl for Control {
         self.store.silent_members()
     }
 
+    fn test_disk(&self, limit: Duration) -> BoxFuture<'_, Option<DiskState>> {
+        Box::pin(async move {
+            Some(match self.store.test_disk(limit).await? {
+                DiskTest::Written => DiskState::Works,
+                DiskTest::Pending(duration) => DiskState::Pending {
+                    seconds: duration.as_secs(),
+                },
+                DiskTest::Failed(error) => DiskState::Failed {
+                    error: format!("{:#}", anyhow::Error::new(error)),
+                },
+            })
+        })
+    }
+
     fn remove_member<'a>(&'a self, id: &'a MachineId) -> BoxFuture<'a, anyhow::Result<()>> {
-        Box::pin(async move { Ok(self.store.remove_member(id.as_str()).await?) })
+        Box::pin(async move {
+            self.store
+                .remove_member(id.as_str())
+                .await
+                .map_err(|status| refusal(status.message()))
+        })
     }
 
     fn backup(&self) -> BoxFuture<'_, anyhow::Result<Body>> {
@@ -95,7 +115,10 @@ impl StoreControl for Control {
                     other => other.into(),
                 })?;
             // otherwise they would go on with the present records; they join again by themselves
-            self.store.remove_others().await?;
+            self.store
+                .remove_others()
+                .await
+                .map_err(|status| refusal(status.message()))?;
             self.replace(store::restore(&path, &self.dir)).await
         })
     }
@@ -141,6 +164,11 @@ async fn receive(body: Body, directory: &Path) -> anyhow::Result<TempPath> {
     }
     file.flush().await?;
     Ok(path)
+}
+
+/// The message of a failed request, without the prefix that etcd's clients expect.
+fn refusal(message: &str) -> anyhow::Error {
+    anyhow!("{}", message.trim_start_matches("etcdserver: "))
 }
 
 fn describe(member: &MemberStatus) -> StoreMember {

@@ -7,6 +7,7 @@
 mod addresses;
 mod automatic_backups;
 mod control;
+mod failed_disk;
 mod members;
 
 pub use members::cluster_options;
@@ -151,17 +152,27 @@ impl EmbeddedStore {
         &self.store
     }
 
-    /// Waits until the store fails, or cannot be used any more. fleetd must start again then.
+    /// Waits until the store cannot be used any more, and a restart of fleetd can help.
     pub async fn ended(&self) -> StoreError {
         tokio::select! {
             () = self.has_new_records.cancelled() => StoreError::NewRecords,
-            Err(error) = self.store.closed() => StoreError::Failed(error),
+            error = self.failed() => error,
             cluster = self.store.left_behind() => if cluster.is_open {
                 StoreError::LeftBehind(cluster.address)
             } else {
                 StoreError::Removed(cluster.address)
             },
         }
+    }
+
+    async fn failed(&self) -> StoreError {
+        let Err(error) = self.store.closed().await else {
+            return std::future::pending().await;
+        };
+        if matches!(*error, store::Error::File { .. }) {
+            failed_disk::wait_until_writable(&self.dir, &error).await;
+        }
+        StoreError::Failed(error)
     }
 
     /// Keeps the records under another name, because they are damaged or the cluster has others.
@@ -235,8 +246,8 @@ async fn log_quota(store: Store) {
         while quota_exceeded.changed().await.is_ok() {
             if *quota_exceeded.borrow_and_update() {
                 tracing::error!(
-                    "embedded store is full and refuses writes: destroy units, delete foreign keys with etcdctl, \
-                     or raise store_quota_bytes and restart fleetd"
+                    "embedded store is full and refuses writes: destroy units, or raise \
+                     store_quota_bytes and restart fleetd"
                 );
             } else {
                 tracing::info!("embedded store accepts writes again");

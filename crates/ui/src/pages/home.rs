@@ -78,7 +78,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
     let (orphans, duplicates) = tokio::try_join!(client.orphans(), client.duplicate_machines())?;
     let runs = client.runs(&[], 1).await?;
     // machines without certificates are no members of anything
-    let status = client.cluster_status().await.ok();
+    let status = client.recent_diagnosis().await.ok();
     let units = unit_row::rows(&statuses, *now);
     let overview = Overview {
         units: &units,
@@ -88,7 +88,13 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         now: *now,
     };
     let mut problems = overview.problems();
-    add_cluster_problems(&mut problems, status.as_ref(), &orphans, &duplicates);
+    add_cluster_problems(
+        &mut problems,
+        status.as_ref(),
+        &machines,
+        &orphans,
+        &duplicates,
+    );
     let (health, title) = match problems.count {
         0 => (Health::Good, "No problems".to_owned()),
         number => (Health::Bad, count(number, "problem")),
@@ -203,6 +209,7 @@ impl Overview<'_> {
 fn add_cluster_problems(
     problems: &mut Findings,
     status: Option<&ClusterStatus>,
+    machines: &MachineIndex,
     orphans: &[Orphan],
     duplicates: &[v1::Machine],
 ) {
@@ -212,9 +219,10 @@ fn add_cluster_problems(
         None,
         |problem| html! { (Health::Warning.badge("etcd")) " " (problem) },
     );
-    let members = status.iter().flat_map(|status| &status.members);
-    problems.add(members.filter(|member| member.behind), None, |member| {
-        html! { (Health::Bad.badge("behind")) " The store of " (member.hostname) " does not keep up. Its disk may be full." }
+    let name = |id: &str| machines.name(id).to_owned();
+    let diagnosis = status.iter().flat_map(|status| status.diagnose(name));
+    problems.add(diagnosis, None, |problem| {
+        html! { (Health::Bad.badge("member")) " " (problem) }
     });
     let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
     problems.add(orphans.iter().take(1), None, |_| {

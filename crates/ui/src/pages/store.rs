@@ -10,7 +10,7 @@ use crate::widgets::{Health, count, table};
 /// Says whether the cluster can lose another machine.
 pub(crate) fn tolerance(status: Option<&ClusterStatus>, machines: &MachineIndex) -> Markup {
     let Some(status) = status else {
-        return html! { p { "The cluster's store does not depend on members with certificates. Check the health of its etcd." } };
+        return html! { p { "These machines have no certificates of a cluster, so their fault tolerance is unknown." } };
     };
     html! {
         @match status.tolerated_failures() {
@@ -28,9 +28,9 @@ pub(crate) fn outage(status: Option<&ClusterStatus>) -> Page {
     let body = html! {
         h1.verdict.bad { (title) }
         section {
-            @match status.filter(|status| !status.writable) {
+            @match status.filter(|status| !status.writable || !status.problems.is_empty()) {
                 Some(status) => (voters(status)),
-                None => p { "Running units continue. If this lasts, see " code.command { "journalctl -u fleet" } " on a machine." },
+                None => p { "Running units continue, apart from addresses and fenced units. If this lasts, see " code.command { "journalctl -u fleet" } " on a machine." },
             }
         }
     };
@@ -49,7 +49,7 @@ fn voters(status: &ClusterStatus) -> Markup {
     let rows = voters.map(|member| {
         let state = match member.online {
             Some(true) => Health::Good.badge("online"),
-            Some(false) => Health::Bad.badge("no answer"),
+            Some(false) => Health::Bad.badge(if member.behind { "behind" } else { "no answer" }),
             None => Health::Idle.badge("unknown"),
         };
         [
@@ -60,6 +60,9 @@ fn voters(status: &ClusterStatus) -> Markup {
     });
     html! {
         p { (status.describe(|id| machines.name(id).to_owned())) }
+        @for problem in status.diagnose(|id| machines.name(id).to_owned()) {
+            p { (Health::Bad.badge("member")) " " (problem) }
+        }
         p.muted { "Run these commands on " (machines.name(&status.machine_id)) ", which serves this page." }
         (table(["Voter", "State", "Address"], rows, ""))
     }

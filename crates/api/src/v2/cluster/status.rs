@@ -7,12 +7,14 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use fleet::MachineId;
-use fleet::v2::{ClusterStatus, Member};
+use fleet::address::address_of_service;
+use fleet::v2::{ClusterStatus, LeaseBound, Member};
 use futures_util::future::join_all;
 use members::{ClusterHandle, StoreControl, host_and_port};
 use registry::{MemberRecord, RecordKind};
+use tokio::time::timeout;
 
-use super::responds;
+use super::{CONNECT_TIMEOUT, responds};
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
@@ -28,14 +30,72 @@ pub(crate) async fn get(
         let members = known_members(cluster).into_iter().map(TargetGroup::from);
         return Ok(json::response(&Vec::from_iter(members)));
     }
+    let diagnosis = Diagnosis::requested(&query)?;
     let mut status = match &cluster.store {
-        Some(store) => with_store(cluster, store.as_ref()).await,
+        Some(store) => describe_store(cluster, store.as_ref()),
         None => with_etcd(&api, cluster).await,
     };
-    if status.writable {
-        add_versions(&api, &mut status).await;
+    let known = status.clone();
+    let reports = async {
+        match diagnosis? {
+            Diagnosis::Now => Some(api.reports.collect(cluster, &known).await),
+            Diagnosis::Recent => Some(api.reports.recent(cluster, &known).await),
+        }
+    };
+    let (reports, ()) = tokio::join!(reports, complete(&api, cluster, &mut status));
+    if let Some(reports) = reports {
+        status.add_reports(reports);
     }
     Ok(json::response(&status))
+}
+
+/// The values of the parameter `diagnose`.
+enum Diagnosis {
+    /// The members test their disks and links for this request.
+    Now,
+    /// The response does not wait for the tests, for clients that poll.
+    Recent,
+}
+
+impl Diagnosis {
+    fn requested(query: &QueryParameters) -> Result<Option<Self>, ApiError> {
+        match query.first("diagnose") {
+            None => Ok(None),
+            Some("now") => Ok(Some(Diagnosis::Now)),
+            Some("recent") => Ok(Some(Diagnosis::Recent)),
+            Some(other) => Err(ApiError::bad_request(format!(
+                "invalid diagnose {other:?}: expected now or recent"
+            ))),
+        }
+    }
+}
+
+/// Adds what needs the records or other members.
+async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
+    let has_leader = status.members.iter().any(|member| member.leader);
+    // its reads would wait for its disk
+    let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
+    if status.writable && !status.members.iter().any(is_behind) {
+        add_versions(api, status).await;
+    } else if cluster.store.is_some() && !has_leader {
+        // only a leader hears from all members
+        let members = status.members.iter_mut();
+        let connections = join_all(members.map(|member| connect(cluster, member)));
+        status.down = tokio::join!(lease_bound(api), connections).0;
+    }
+}
+
+/// The addresses and fenced units that machines had when this one last heard from a leader.
+async fn lease_bound(api: &Api) -> Option<LeaseBound> {
+    let claims = timeout(CONNECT_TIMEOUT, api.registry.last_known_claims());
+    let mut bound = LeaseBound::default();
+    for claimed in claims.await.ok()?.ok()? {
+        match address_of_service(&claimed) {
+            Some(address) => bound.addresses.push(address.to_string()),
+            None => bound.fenced_units.push(claimed.to_string()),
+        }
+    }
+    Some(bound)
 }
 
 /// Adds the versions of the machines that are registered.
@@ -50,23 +110,7 @@ async fn add_versions(api: &Api, status: &mut ClusterStatus) {
     }
 }
 
-/// Describes a cluster whose members store the records themselves.
-async fn with_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
-    let mut status = describe_store(cluster, store);
-    if !status.writable {
-        // only a leader hears from all members
-        join_all(
-            status
-                .members
-                .iter_mut()
-                .map(|member| connect(cluster, member)),
-        )
-        .await;
-    }
-    status
-}
-
-/// Describes such a cluster as far as this machine's store knows it.
+/// Describes a cluster whose members store the records themselves, as far as this one knows it.
 pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
     let status = store.status();
     let mut members = known_members(cluster);
@@ -92,16 +136,15 @@ pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) 
     members.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));
     ClusterStatus {
         machine_id: cluster.machine.to_string(),
-        etcd_servers: Vec::new(),
         members,
-        writable: status.leader.is_some(),
+        writable: status.is_writable,
         without_leader_seconds: status.without_leader.as_secs(),
-        etcd_problems: Vec::new(),
         removed_by: status.removed_by.unwrap_or_default(),
         previous_records: status
             .previous_records
             .map(|path| path.display().to_string())
             .unwrap_or_default(),
+        ..ClusterStatus::default()
     }
 }
 

@@ -22,7 +22,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Also works while the cluster has no leader.
+The members test their disks, their clocks and their links to each other; a warning names each problem
+that they find. Also works while the cluster has no leader.
 
 Roles:
   leader, voter   their votes count: most of them must be online
@@ -34,7 +35,7 @@ Example:
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let status = client
-        .cluster_status()
+        .diagnose_cluster()
         .await
         .context("Unable to get the state of the cluster")?;
     // without a leader this is the only source of the names
@@ -62,7 +63,8 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
             format::or_dash(&member.version),
         ]
     }));
-    let problems = status.etcd_problems.iter();
+    let diagnosis = status.diagnose(|id| format::short_id(id).to_owned());
+    let problems = status.etcd_problems.iter().chain(&diagnosis);
     let problems: String = problems
         .map(|problem| format!("WARNING: {problem}\n"))
         .collect();

@@ -113,6 +113,7 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
         Behavior::Error(code, message) => return error(*code, message),
     }
     if let Some(path) = uri.strip_prefix("/fleet/v2/")
+        && let path = path.trim_end_matches("?diagnose=now")
         && let Some(response) = prescribed_response(path, &body, &state)
     {
         return response;

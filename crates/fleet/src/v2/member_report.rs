@@ -1,0 +1,92 @@
+//! What a member sees of its disk, its clock and its links to other members.
+
+use std::ops::Not;
+
+use serde::{Deserialize, Serialize};
+
+/// Asks a member for a [`MemberReport`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ReportRequest {
+    /// The IDs of the members to connect to.
+    pub members: Vec<String>,
+}
+
+/// The observations of one member.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MemberReport {
+    /// The machine that reports.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// Whether its embedded store has a leader and accepts writes.
+    pub writable: bool,
+    /// The result of a write to its embedded store; `None` if no write was tried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskState>,
+    /// Its connections to other members.
+    pub links: Vec<Link>,
+    /// How far its clock is at least ahead of that of the machine that has asked; negative if it is
+    /// behind.
+    pub clock_ahead_millis: i64,
+}
+
+/// The result of a write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
+pub enum DiskState {
+    /// The write is durable.
+    Works,
+    /// The write has not ended.
+    Pending {
+        /// For how long it has lasted.
+        seconds: u64,
+    },
+    /// The write has failed.
+    Failed {
+        /// The error.
+        error: String,
+    },
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A new connection to the cluster's port of another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Link {
+    /// The other member.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// What became of the connection.
+    #[serde(flatten)]
+    pub state: LinkState,
+    /// Whether a request of the other member arrived during the test.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub heard: bool,
+}
+
+/// What became of a connection.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
+pub enum LinkState {
+    /// Small and large packets pass in both directions.
+    Works,
+    /// The connection was neither accepted nor refused.
+    Unreachable,
+    /// The connection was refused.
+    Refused,
+    /// The connection was accepted, but fleetd did not answer in time.
+    NoAnswer,
+    /// fleetd answers in small packets at once, but not in large ones.
+    LargePacketsLost,
+    /// The TLS handshake failed.
+    Failed {
+        /// The error.
+        error: String,
+    },
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}

@@ -54,7 +54,7 @@ impl RevisionFile {
         loop {
             let mut renewals = memberships.borrow_and_update().renewals();
             if let Err(error) = self.save(registry) {
-                tracing::debug!(error = %with_causes(&error), "cannot save the revision of etcd");
+                tracing::debug!(error = %with_causes(&error), "cannot save the revision of the store");
             }
             tokio::select! {
                 Ok(()) = renewals.changed() => {}

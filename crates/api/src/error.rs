@@ -6,16 +6,17 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use fleet::limits::LimitExceeded;
-use fleet::v1::{ErrorBody, ErrorDetail};
+use fleet::v1::{ETCD_UNAVAILABLE, ErrorBody, ErrorDetail};
+use fleet::v2::STORE_UNAVAILABLE;
 use members::{Denied, LimitReached};
 
 use super::json;
 use super::rules::RequestError;
 
 /// What to do when the cluster's store takes no changes.
-const OUT_OF_SPACE: &str = "the cluster's store is full and takes no changes. An etcd of your own: compact its \
-     history, defragment it and disarm its alarm with etcdctl (see \"Use your own etcd\"). Otherwise: destroy units, or set a \
-     higher store_quota_bytes in fleet.conf";
+const OUT_OF_SPACE: &str = "the cluster's store is full and takes no changes. If it is embedded: destroy units, or \
+     set a higher store_quota_bytes in fleet.conf. If it is external: compact its history, defragment it and disarm \
+     its alarm";
 
 /// An error status and its message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,8 +83,7 @@ impl ApiError {
 
     /// The registry does not answer, or this machine is not a member of the cluster yet.
     pub(super) fn not_connected() -> Self {
-        let message = "fleet server unable to communicate with etcd";
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, STORE_UNAVAILABLE)
     }
 
     /// A 500 without a message, as in fleet 1.0. The cause must be logged.
@@ -120,14 +120,30 @@ impl From<RequestError> for ApiError {
     }
 }
 
+/// Marks the response of [`ApiError::not_connected`].
+#[derive(Clone)]
+struct NotConnected;
+
+/// Gives the response of [`ApiError::not_connected`] the message of fleet 1.0, which names etcd.
+pub(super) fn naming_etcd(response: Response) -> Response {
+    match response.extensions().get::<NotConnected>() {
+        Some(_) => ApiError::new(response.status(), ETCD_UNAVAILABLE).into_response(),
+        None => response,
+    }
+}
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        let is_not_connected = self.message == STORE_UNAVAILABLE;
         let error = ErrorDetail {
             code: self.status.as_u16(),
             message: self.message,
         };
         let mut response = json::response(&ErrorBody { error });
         *response.status_mut() = self.status;
+        if is_not_connected {
+            response.extensions_mut().insert(NotConnected);
+        }
         response
     }
 }

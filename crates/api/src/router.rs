@@ -13,7 +13,7 @@ use axum::routing::{MethodRouter, any, get};
 use members::Caller;
 
 use super::access::AccessRules;
-use super::error::ApiError;
+use super::error::{ApiError, naming_etcd};
 use super::routes::{self, CLUSTER, MONITORING, Route};
 use super::{Api, admission, health, metrics, web_page};
 
@@ -146,8 +146,16 @@ async fn handle(
     let path = request.uri().path();
     // the paths below `CLUSTER` describe and repair a cluster that has no leader
     let is_always_served = MONITORING.contains(&path) || path.starts_with(CLUSTER);
+    let may_name_etcd = api.registry.is_external() || !path.starts_with("/fleet/v2/");
+    let reword = |response| {
+        if may_name_etcd {
+            naming_etcd(response)
+        } else {
+            response
+        }
+    };
     if !is_always_served && !(api.is_connected)() {
-        return ApiError::not_connected().into_response();
+        return reword(ApiError::not_connected().into_response());
     }
     let started = Instant::now();
     let mut response = if let Some(location) = clean_location(&request) {
@@ -155,7 +163,7 @@ async fn handle(
     } else if has_escaped_slash(&request) {
         ApiError::not_found("").into_response()
     } else {
-        next.run(request).await
+        reword(next.run(request).await)
     };
     let route = route.as_ref().map_or("other", MatchedPath::as_str);
     api.request_metrics

@@ -1,5 +1,7 @@
 //! Errors of API requests.
 
+use fleet::{v1, v2};
+
 use crate::HttpError;
 
 /// A request that failed.
@@ -64,7 +66,10 @@ impl ClientError {
     /// The error in the format of fleet 1.0, for commands whose messages scripts may depend on.
     pub fn in_v1_format(self) -> Self {
         match self {
-            ClientError::Api { code, message } => ClientError::ApiV1 { code, message },
+            ClientError::Api { code, message } => {
+                let message = message.replace(v2::STORE_UNAVAILABLE, v1::ETCD_UNAVAILABLE);
+                ClientError::ApiV1 { code, message }
+            }
             error => error,
         }
     }

@@ -15,7 +15,7 @@ pub(crate) enum EndReason {
     #[error("cannot write the schedule")]
     CommitFailed(#[source] CommitError),
     /// etcd was restored to a state from before the last commit.
-    #[error("etcd was restored to an earlier state")]
+    #[error("the store was restored to an earlier state")]
     Rollback,
     /// The engine is shutting down.
     #[error("fleetd is shutting down")]

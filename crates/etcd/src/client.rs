@@ -73,7 +73,7 @@ impl Etcd {
     pub async fn from_channel(channel: Channel, request_timeout: Duration) -> Result<Self, Error> {
         let client = Client::from_channel(channel, None)
             .await
-            .map_err(|source| Error::etcd("connecting to etcd", source))?;
+            .map_err(|source| Error::etcd("connecting to the store", source))?;
         Ok(Etcd::new(vec![Server::new(client, None)], request_timeout))
     }
 

@@ -30,7 +30,7 @@ pub enum Error {
         source: EtcdCause,
     },
     /// No server answered in time.
-    #[error("{operation}: no answer from etcd in time")]
+    #[error("{operation}: no answer from the store in time")]
     TimedOut {
         /// The operation that failed.
         operation: &'static str,
@@ -55,7 +55,8 @@ impl fmt::Display for EtcdCause {
         let etcd_client::Error::GRpcStatus(status) = &self.0 else {
             return self.0.fmt(f);
         };
-        f.write_str(status.message())?;
+        // the embedded store sends this prefix too
+        f.write_str(status.message().trim_start_matches("etcdserver: "))?;
         let causes = std::iter::successors(status.source(), |cause| (*cause).source());
         let root = causes.last().map(ToString::to_string);
         match root.filter(|root| root != status.message()) {

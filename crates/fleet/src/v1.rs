@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// The message of status 503 in fleet 1.0. Scripts look for it, so API v1 and fleet's commands keep it
+/// with any store.
+pub const ETCD_UNAVAILABLE: &str = "fleet server unable to communicate with etcd";
+
 /// A unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

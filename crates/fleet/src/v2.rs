@@ -46,6 +46,9 @@ pub use unit::{
 };
 pub use usage::{UnitUsage, Usage};
 
+/// The message of status 503 while the embedded store does not answer.
+pub const STORE_UNAVAILABLE: &str = "the cluster's store does not answer";
+
 // serde passes references.
 #[allow(clippy::trivially_copy_pass_by_ref)]
 fn is_zero(number: &u64) -> bool {

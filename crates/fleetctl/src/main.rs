@@ -34,7 +34,7 @@ use std::process::ExitCode;
 
 use args::{Cli, usage_error};
 use client::ClientError;
-use fleet::escape;
+use fleet::{escape, v1, v2};
 
 /// The exit code of a usage error.
 const USAGE_ERROR: u8 = 2;
@@ -86,11 +86,10 @@ fn fail(error: &anyhow::Error) -> ExitCode {
         let client_error = cause.downcast_ref::<ClientError>()?;
         Some((client_error, client_error.remedy()?))
     });
-    output::eprint(&match unreachable {
+    let message = match unreachable {
         Some((cause, remedy)) => format!("{}; {remedy}", output::error_chain(cause)),
         None => format!("{error:#}"),
-    });
-    // the message is that of fleet 1.0, which names etcd whatever the store is
+    };
     let is_outage = error.chain().any(|cause| {
         matches!(
             cause.downcast_ref(),
@@ -98,7 +97,11 @@ fn fail(error: &anyhow::Error) -> ExitCode {
         )
     });
     if is_outage && std::io::stderr().is_terminal() {
-        output::eprint("The cluster's store does not answer; \"fleetctl cluster status\" says why");
+        // only scripts need the message of fleet 1.0, which names etcd whatever the store is
+        let message = message.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE);
+        output::eprint(&format!("{message}; \"fleetctl cluster status\" says why"));
+    } else {
+        output::eprint(&message);
     }
     ExitCode::FAILURE
 }

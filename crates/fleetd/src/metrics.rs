@@ -203,26 +203,26 @@ fn write_registry(page: &Page, registry: &Registry) {
     };
     page.counters(
         "fleet_registry_operation_count_total",
-        "Requests to etcd by operation",
+        "Requests to the store by operation",
         &["operation"],
         rows(|operation| operation.count as f64),
     );
     page.counters(
         "fleet_registry_operation_failed_count_total",
-        "Requests to etcd that failed after all attempts",
+        "Requests to the store that failed after all attempts",
         &["operation"],
         rows(|operation| operation.failures as f64).filter(|(_, failures)| *failures > 0.0),
     );
     page.counters(
         "fleet_registry_operation_duration_seconds_total",
-        "Time spent on requests to etcd",
+        "Time spent on requests to the store",
         &["operation"],
         rows(|operation| operation.time.as_secs_f64()),
     );
     if let Some(elapsed) = registry.last_contact() {
         page.gauge(
             "fleet_registry_last_contact_seconds",
-            "Time since the last response from etcd",
+            "Time since the last response from the store",
             elapsed.as_secs_f64(),
         );
     }

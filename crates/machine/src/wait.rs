@@ -79,14 +79,14 @@ impl fmt::Display for Wait {
                 write!(f, "machine {machine} may still be running it (Fence=)")
             }
             Wait::ClaimAfterRollback => f.write_str(
-                "etcd was restored to an earlier state, and another machine may still be running the unit (Fence=)",
+                "the store was restored to an earlier state, and another machine may still be running the unit (Fence=)",
             ),
             Wait::Address(ip, machine) => {
                 write!(f, "machine {} may still have {ip} (Address=)", machine.short())
             }
             Wait::AddressAfterRollback(ip) => write!(
                 f,
-                "etcd was restored to an earlier state, and another machine may have {ip}"
+                "the store was restored to an earlier state, and another machine may have {ip}"
             ),
             Wait::MalformedAddressClaim(ip, key) => {
                 write!(f, "malformed claim {key}; delete it once no machine has {ip}")

@@ -134,7 +134,7 @@ impl Registry {
     /// Fails if etcd does not answer in time.
     pub async fn ping(&self) -> Result<i64, Error> {
         let key = self.keyspace.key::<records::Leader>(&());
-        let response = self.etcd.get("pinging etcd", key).await?;
+        let response = self.etcd.get("pinging the store", key).await?;
         Ok(response.header().map_or(0, |header| header.revision()))
     }
 

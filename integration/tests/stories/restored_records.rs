@@ -41,7 +41,7 @@ fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
         }
         let events = cluster.fleetctl("events")?;
         ensure!(
-            !events.contains("etcd was restored to an earlier state"),
+            !events.contains("the store was restored to an earlier state"),
             "{events}"
         );
         Ok(())

@@ -215,7 +215,7 @@ async fn fenced_unit_waits_after_a_rollback_of_etcd() {
     assert!(
         waits
             .problem
-            .starts_with("etcd was restored to an earlier state"),
+            .starts_with("the store was restored to an earlier state"),
         "{waits:?}"
     );
     machine.wait_until_running("web.service").await;

@@ -189,7 +189,7 @@ impl WatchTask {
         if response.compact_revision() > 0 {
             tracing::info!(
                 revision = self.next_revision,
-                "etcd has compacted the next revision; listing the range again"
+                "the store has compacted the next revision; listing the range again"
             );
             return Some(StreamEnd::RelistNeeded);
         }
@@ -213,7 +213,7 @@ impl WatchTask {
             match self.etcd.is_restored(server, &self.range.start).await {
                 Ok(false) => {}
                 Ok(true) => {
-                    tracing::warn!("etcd was restored from a backup; listing the range again");
+                    tracing::warn!("the store was restored from a backup; listing the range again");
                     return Some(StreamEnd::RelistNeeded);
                 }
                 Err(error) => return Some(StreamEnd::Failed(error)),
@@ -235,7 +235,7 @@ impl WatchTask {
                 tracing::warn!(
                     revision = server_revision,
                     known_revision,
-                    "etcd was restored to an earlier state; listing the range again"
+                    "the store was restored to an earlier state; listing the range again"
                 );
                 // a server that is behind may only lag; the list, which is linearizable, will tell
                 if !is_behind {
@@ -322,9 +322,9 @@ impl WatchTask {
     fn log_failure(&mut self, error: &Error) {
         let error = error as &dyn std::error::Error;
         if !std::mem::replace(&mut self.is_outage_logged, true) {
-            tracing::warn!(error, "lost the connection to etcd, reconnecting")
+            tracing::warn!(error, "lost the connection to the store, reconnecting")
         } else {
-            tracing::debug!(error, "cannot reconnect to etcd yet")
+            tracing::debug!(error, "cannot reconnect to the store yet")
         }
     }
 }

@@ -98,8 +98,8 @@ impl MembershipKeeper {
                 }
                 () = self.registry.required_epoch_after(membership.machine.min_epoch) => {
                     tracing::warn!(
-                        "etcd lost records or was restored from a backup: the leader schedules again, \
-                         units keep running"
+                        "the store lost records or was restored from a backup: the leader schedules \
+                         again, units keep running"
                     );
                 }
                 Ok(()) = self.registration.changed() => still_valid = Some(membership.clone()),

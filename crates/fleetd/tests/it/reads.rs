@@ -10,7 +10,7 @@ async fn requests_for(api: &TestApi, path: &str) -> (u64, u64) {
     let count = || {
         let operations = api.registry.operations();
         let total = operations.values().map(|operation| operation.count).sum();
-        let pings = operations.get("pinging etcd");
+        let pings = operations.get("pinging the store");
         (pings.map_or(0, |pings| pings.count), total)
     };
     let (pings, total): (u64, u64) = count();

@@ -49,6 +49,7 @@ pub use journal::{JournalItem, JournalStream};
 pub use journal_entry::JournalEntry;
 pub use put_units::put_error;
 pub use rollouts::RolloutWatch;
+pub use servers::HandshakeTimeout;
 pub use tls::{Credentials, TlsError, TlsOptions};
 pub use undo::Undo;
 pub use unit_file::{is_global, unit_file, unit_options, version_file};

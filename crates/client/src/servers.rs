@@ -12,7 +12,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::tls::Tls;
 use crate::{Address, Connector, Endpoint, HttpError, Stream};
@@ -104,19 +104,24 @@ impl Servers {
     }
 
     async fn connect_to(&self, server: usize) -> io::Result<Connection> {
-        let opened = timeout(self.timeout, self.open(&self.endpoints[server]));
-        let sender = opened.await.unwrap_or_else(|_| {
-            let seconds = self.timeout.as_secs_f64();
-            Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                format!("no connection within {seconds}s (--request-timeout)"),
-            ))
-        })?;
+        let (endpoint, deadline) = (&self.endpoints[server], Instant::now() + self.timeout);
+        let seconds = self.timeout.as_secs_f64();
+        let stream = timeout_at(deadline, self.connector.connect(&endpoint.address)).await;
+        let stream = stream.map_err(|_| {
+            let message = format!("no connection within {seconds}s (--request-timeout)");
+            io::Error::new(io::ErrorKind::TimedOut, message)
+        })??;
+        let sender = timeout_at(deadline, self.open(endpoint, stream)).await;
+        let sender = sender
+            .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, HandshakeTimeout { seconds }))??;
         Ok(Connection { server, sender })
     }
 
-    async fn open(&self, endpoint: &Endpoint) -> io::Result<SendRequest<Full<Bytes>>> {
-        let stream = self.connector.connect(&endpoint.address).await?;
+    async fn open(
+        &self,
+        endpoint: &Endpoint,
+        stream: Box<dyn Stream>,
+    ) -> io::Result<SendRequest<Full<Bytes>>> {
         match (&self.tls, &endpoint.address) {
             (Some(tls), Address::Tcp { host, .. }) => {
                 let name = match &tls.server_name {
@@ -128,6 +133,16 @@ impl Servers {
             _ => start_http(stream).await,
         }
     }
+}
+
+/// The server has accepted the connection, so its address and port are right.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the connection was accepted, but TLS got no answer within {seconds}s (--request-timeout): fleetd \
+     hangs, or the network loses large packets (MTU)"
+)]
+pub struct HandshakeTimeout {
+    seconds: f64,
 }
 
 async fn start_http(stream: Box<dyn Stream>) -> io::Result<SendRequest<Full<Bytes>>> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
 use clap::Args;
-use client::{Client, ClientError, Credentials, Direct, Endpoint, HttpError};
+use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
 use fleet::v2::{JoinRequest, JoinResponse};
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
 use tokio::time::{Instant, sleep};
@@ -266,6 +266,12 @@ fn explain(error: ClientError, members: &[Endpoint]) -> anyhow::Error {
         ClientError::Http(HttpError::Unreachable { source, .. }) => match tls_error(&source) {
             Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
                 anyhow!("the token is for another cluster than that of {member}")
+            }
+            _ if source
+                .get_ref()
+                .is_some_and(|it| it.is::<HandshakeTimeout>()) =>
+            {
+                anyhow!("cannot reach {member}: {source}")
             }
             _ => anyhow!(
                 "cannot reach {member}: {source}; check the address, and that the member's firewall \

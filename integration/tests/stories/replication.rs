@@ -153,6 +153,7 @@ fn either_of_two_machines_may_be_switched_off() -> Result<()> {
 #[test]
 fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
     run_story("behind-s", 3, Backing::EmbeddedStore, |cluster| {
+        const CAUSE: &str = "No space left on device";
         wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
         let full = cluster.machine("m3")?;
         full.give_small_disk("/var/lib/fleet/store", 8)?;
@@ -160,13 +161,18 @@ fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
             // fails while the leader changes
             let stuffed = write_megabytes(cluster, 2);
             match cluster.fleetctl("cluster status") {
-                Ok(status) if status.contains("No failure tolerated") => Ok(()),
+                Ok(status) if status.contains(CAUSE) => Ok(()),
                 other => Err(format!("{other:?} {stuffed:?}")),
             }
         })?;
         // no write makes it fail again, and it still does not count
         let status = cluster.fleetctl("cluster status")?;
         ensure!(!status.contains("may fail"), "{status}");
+        let status = full.read(["fleetctl", "cluster", "status"])?;
+        ensure!(
+            status.contains(CAUSE) && !status.contains("removed"),
+            "{status}"
+        );
 
         full.grow_disk("/var/lib/fleet/store", 64)?;
         wait_for_status(cluster, "Any 1 of 3 machines may fail")

@@ -23,8 +23,9 @@ const PACKAGES: [&str; 13] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 7] = [
+const APPLICATIONS: [&str; 8] = [
     "fence-agents",
+    "nftables",
     "prometheus",
     "jq",
     "nginx-light",

@@ -288,7 +288,7 @@ pub(crate) async fn join(name: &str, options: &ClusterOptions, new: Identity) ->
             match register(&member, (name, address), &options.connect).await {
                 Ok(cluster_id) => return Identity { cluster_id, ..new },
                 Err(status) => {
-                    let error = status.message();
+                    let error = status.message().trim_start_matches("etcdserver: ");
                     tracing::warn!(
                         address,
                         error,

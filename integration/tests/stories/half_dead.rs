@@ -73,7 +73,8 @@ fn a_broken_link_stops_nothing_and_an_outage_names_what_is_down() -> Result<()> 
         let units = "Fenced units that are down without a leader: db.service.";
         wait_for_status(first, &[&addresses, units])?;
         let refused = first.run(["fleetctl", "events"])?;
-        let told = stderr_of(&refused) + &first.journal("fleet.service")?;
+        let log = first.read(["journalctl", "--unit=fleet", "--priority=info"])?;
+        let told = stderr_of(&refused) + &log;
         ensure!(
             !refused.status.success() && !told.contains("etcd"),
             "{told}"

@@ -151,7 +151,7 @@ impl PeerService {
 }
 
 fn stopped() -> Status {
-    Status::unavailable("etcdserver: server stopped")
+    Status::unavailable("the store has stopped")
 }
 
 /// Asks the member `name` at `address` to make `member` a member. With an empty name, any member may

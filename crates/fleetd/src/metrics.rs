@@ -195,11 +195,19 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
     );
 }
 
+/// Queries use the label that 1.0.0 has given an operation, whatever messages call it.
+fn operation_label(operation: &str) -> &str {
+    match operation {
+        "pinging the store" => "pinging etcd",
+        other => other,
+    }
+}
+
 fn write_registry(page: &Page, registry: &Registry) {
     let operations = registry.operations();
     let rows = |value: fn(&OperationStats) -> f64| {
         let operations = operations.iter();
-        operations.map(move |(name, operation)| ([*name], value(operation)))
+        operations.map(move |(name, operation)| ([operation_label(name)], value(operation)))
     };
     page.counters(
         "fleet_registry_operation_count_total",

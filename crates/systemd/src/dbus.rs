@@ -183,6 +183,12 @@ impl Systemd for DbusSystemd {
         restarted.map(drop)
     }
 
+    async fn kill(&self, name: &UnitName) -> Result<(), SystemdError> {
+        const SIGKILL: i32 = 9;
+        self.call_manager("KillUnit", &(name.as_str(), "all", SIGKILL))
+            .await
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<(), SystemdError> {
         let unit = name.as_str();
         let ((), reset) = tokio::join!(

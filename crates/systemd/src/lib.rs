@@ -177,6 +177,12 @@ pub trait Systemd: Send + Sync + 'static {
     /// starts does not apply.
     fn try_restart(&self, name: &UnitName) -> impl Reply<()>;
 
+    /// Sends SIGKILL to the processes of a unit. Unlike a stop job, this leaves the units that require
+    /// it running.
+    fn kill(&self, _name: &UnitName) -> impl Reply<()> {
+        std::future::ready(Ok(()))
+    }
+
     /// Resets the `failed` state of a unit, so that systemd can remove the unit from memory.
     fn reset_failed(&self, name: &UnitName) -> impl Reply<()>;
 

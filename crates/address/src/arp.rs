@@ -5,13 +5,11 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 
 use nix::libc;
-use nix::sys::socket::bind;
+use nix::sys::socket::{LinkAddr, bind};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::interfaces::Interface;
+use crate::neighbours::Mac;
 use crate::readable::Readable;
-
-type Mac = [u8; 6];
 
 const BROADCAST: Mac = [0xff; 6];
 /// The beginning of a packet about IPv4 on Ethernet, after the Ethernet header.
@@ -66,12 +64,12 @@ pub(crate) struct ArpSocket {
 }
 
 impl ArpSocket {
-    pub(crate) fn open(interface: &Interface, mac: Mac) -> io::Result<ArpSocket> {
+    pub(crate) fn open(link: &LinkAddr, mac: Mac) -> io::Result<ArpSocket> {
         let protocol = (libc::ETH_P_ARP as u16).to_be();
         let protocol = Protocol::from(i32::from(protocol));
         let socket = Socket::new(Domain::PACKET, Type::RAW, Some(protocol))?;
         socket.set_nonblocking(true)?;
-        bind(socket.as_raw_fd(), &interface.link)?;
+        bind(socket.as_raw_fd(), link)?;
         Ok(ArpSocket {
             readable: Readable::new(&socket)?,
             socket,
@@ -104,8 +102,8 @@ impl ArpSocket {
         })
     }
 
-    /// Waits for a packet of another machine that has the address, and returns its MAC address.
-    pub(crate) async fn other_user(&self, ip: Ipv4Addr) -> io::Result<Mac> {
+    /// Waits for a packet of a machine that has the address, and returns its MAC address.
+    pub(crate) async fn user(&self, ip: Ipv4Addr) -> io::Result<Mac> {
         loop {
             let mut frame = [0; 128];
             let length = self.readable.read(|| (&self.socket).read(&mut frame));
@@ -113,7 +111,6 @@ impl ArpSocket {
             let packet = Packet::parse(&frame[..length]);
             if let Some(packet) = packet
                 && packet.sender.1 == ip
-                && packet.sender.0 != self.mac
             {
                 return Ok(packet.sender.0);
             }

@@ -1,5 +1,6 @@
 //! The files with which fleetd grants addresses, and with which the services report about them.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::net::IpAddr;
@@ -13,16 +14,23 @@ use nix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::interfaces;
+use crate::interfaces::InterfaceAddress;
+use crate::netlink;
 
 /// The suffix of the files that the services write.
 const REPORT: &str = "report";
 /// Held while an address is added, and while its grant is revoked.
 const LOCK: &str = "lock";
-/// A lifetime ends this long before the grant. The kernel may delete an address a second late, and
-/// other machines wait for a second after the grant. Lifetimes are whole seconds: with a margin of a
-/// full second, each would end two seconds early.
+/// The service removes an address this long before the grant ends, and its lifetime ends no later. The
+/// kernel may delete an address a second late, and other machines wait for a second after the grant.
+/// Lifetimes are whole seconds: with a margin of a full second, each would end two seconds early.
 const MARGIN: Duration = Duration::from_millis(800);
+/// The kernel's timers are late by up to this part of their duration.
+const TIMER_SLACK_DIVISOR: u64 = 8;
+/// A lifetime that is set this long before a whole second loses little by rounding.
+const RENEWAL_LEAD: Duration = Duration::from_millis(100);
+/// Raise this to have fleetd replace the running services of earlier releases.
+const SERVICE_REVISION: u32 = 1;
 
 /// The right of this machine to have an address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,12 +44,37 @@ pub struct Grant {
     pub until: Duration,
 }
 
+/// For how long the kernel keeps an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Lifetime {
+    pub(crate) seconds: u32,
+    /// When to set the lifetime again, because it ends well before the grant.
+    pub(crate) renew_at: Duration,
+}
+
 impl Grant {
-    /// Returns the lifetime of the address in seconds. With 0, the machine must not have it.
-    pub(crate) fn lifetime(&self) -> u32 {
-        let remaining = self.until.saturating_sub(boot_time());
-        let seconds = remaining.saturating_sub(MARGIN).as_secs();
-        u32::try_from(seconds).unwrap_or(u32::MAX - 1)
+    /// When the service removes the address.
+    pub(crate) fn removal_time(&self) -> Duration {
+        self.until.saturating_sub(MARGIN)
+    }
+
+    /// Whether the machine may have the address.
+    pub(crate) fn is_valid(&self, now: Duration) -> bool {
+        now < self.removal_time()
+    }
+
+    /// Returns a lifetime with which the kernel deletes the address in time; none within the last second.
+    pub(crate) fn lifetime(&self, now: Duration) -> Option<Lifetime> {
+        let remaining = self.removal_time().saturating_sub(now).as_secs();
+        let slack = remaining / TIMER_SLACK_DIVISOR;
+        let renew_at = match slack {
+            0 => Duration::MAX,
+            _ => self.removal_time() - Duration::from_secs(remaining / 2) - RENEWAL_LEAD,
+        };
+        (remaining > 0).then(|| Lifetime {
+            seconds: u32::try_from(remaining - slack).unwrap_or(u32::MAX - 1),
+            renew_at,
+        })
     }
 }
 
@@ -52,10 +85,28 @@ pub struct Report {
     pub added: bool,
     /// Why the machine does not have the address; may be empty.
     pub problem: String,
+    /// The revision of the service that has added the address; 0 for release 1.1.0.
+    #[serde(default)]
+    revision: u32,
+}
+
+impl Report {
+    pub(crate) fn new(added: bool, problem: &str) -> Report {
+        Report {
+            added,
+            problem: problem.to_owned(),
+            revision: if added { SERVICE_REVISION } else { 0 },
+        }
+    }
+
+    /// Whether the service of an earlier release has added the address, and is to be replaced.
+    pub fn is_outdated(&self) -> bool {
+        self.added && self.revision < SERVICE_REVISION
+    }
 }
 
 /// The directory with both kinds of files. It must not survive a reboot.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AddressFiles {
     directory: PathBuf,
 }
@@ -111,13 +162,48 @@ impl AddressFiles {
     /// Whether the machine does not have an address because its grant has run out.
     pub fn has_expired(&self, ip: IpAddr) -> bool {
         self.read_grant(ip)
-            .is_some_and(|grant| grant.lifetime() == 0)
+            .is_some_and(|grant| grant.lifetime(boot_time()).is_none())
             && self.is_gone(ip)
     }
 
     /// Whether the machine does not have an address whose grant was revoked.
     pub fn is_gone(&self, ip: IpAddr) -> bool {
-        !self.report(ip).added || !interfaces::have(ip)
+        let is_absent = |addresses: Vec<InterfaceAddress>| {
+            addresses
+                .iter()
+                .all(|it| it.network.ip != ip || it.is_permanent)
+        };
+        !self.report(ip).added || netlink::addresses().is_ok_and(is_absent)
+    }
+
+    /// The addresses that the units of this machine need.
+    pub(crate) fn needed(&self) -> Vec<UnitAddress> {
+        let grants = self.list("").filter_map(|ip| self.read_grant(ip));
+        grants.map(|grant| grant.address).collect()
+    }
+
+    /// The addresses that the services may have added.
+    pub(crate) fn added(&self) -> BTreeSet<IpAddr> {
+        let suffix = format!(".{REPORT}");
+        self.list(&suffix)
+            .filter(|ip| self.report(*ip).added)
+            .collect()
+    }
+
+    /// The addresses that have a file with this suffix.
+    fn list(&self, suffix: &str) -> impl Iterator<Item = IpAddr> {
+        let entries = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries.filter_map(move |entry| {
+            entry
+                .file_name()
+                .to_str()?
+                .strip_suffix(suffix)?
+                .parse()
+                .ok()
+        })
     }
 
     /// Removes the report about an address that is gone.
@@ -134,11 +220,11 @@ impl AddressFiles {
     pub(crate) fn with_lifetime<T>(
         &self,
         ip: IpAddr,
-        add: impl FnOnce(u32) -> io::Result<T>,
+        add: impl FnOnce(Option<Lifetime>) -> io::Result<T>,
     ) -> io::Result<T> {
         let _lock = self.lock(FlockArg::LockExclusive)?;
         let grant = self.read_grant(ip);
-        add(grant.map_or(0, |grant| grant.lifetime()))
+        add(grant.and_then(|grant| grant.lifetime(boot_time())))
     }
 
     fn lock(&self, argument: FlockArg) -> io::Result<Option<Flock<File>>> {
@@ -182,18 +268,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lifetime_ends_before_the_grant() {
-        let lifetime = |seconds: f64| {
-            let grant = Grant {
-                address: "10.0.0.50/24".parse().unwrap(),
-                start_first: false,
-                until: boot_time() + Duration::from_secs_f64(seconds),
-            };
-            grant.lifetime()
+    fn lifetime_ends_before_the_grant_even_if_the_kernel_is_late() {
+        let grant = Grant {
+            address: "10.0.0.50/24".parse().unwrap(),
+            start_first: false,
+            until: Duration::from_secs(100),
         };
-        assert_eq!(lifetime(8.7), 7);
-        assert_eq!(lifetime(1.7), 0);
-        assert_eq!(lifetime(0.0), 0);
+        let at = Duration::from_millis;
+        let lifetime = |now| grant.lifetime(at(now)).map(|it| (it.seconds, it.renew_at));
+        assert_eq!(lifetime(70_000), Some((26, at(85_100))));
+        assert_eq!(lifetime(85_100), Some((13, at(92_100))));
+        assert_eq!(lifetime(92_100), Some((7, Duration::MAX)));
+        assert_eq!(lifetime(98_300), None);
+        assert!(grant.is_valid(at(99_100)) && !grant.is_valid(at(99_200)));
+    }
+
+    #[test]
+    fn service_of_release_1_1_is_outdated() {
+        let earlier: Report = serde_json::from_str(r#"{"added":true,"problem":""}"#).unwrap();
+        assert!(earlier.is_outdated());
+        assert!(!Report::new(true, "").is_outdated() && !Report::default().is_outdated());
     }
 
     #[test]
@@ -212,9 +306,9 @@ mod tests {
             assert!(!files.revoke(ip).unwrap(), "revoked while it was added");
             Ok(lifetime)
         });
-        assert!((55..60).contains(&adding.unwrap()));
+        assert!(adding.unwrap().is_some());
         assert!(files.revoke(ip).unwrap());
-        assert_eq!(files.with_lifetime(ip, Ok).unwrap(), 0);
+        assert_eq!(files.with_lifetime(ip, Ok).unwrap(), None);
         assert!(files.read_grant(ip).is_none() && files.is_gone(ip));
     }
 }

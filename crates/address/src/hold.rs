@@ -4,31 +4,25 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use fleet::address::UnitAddress;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{Instant, sleep_until};
 
+use crate::alarm::Alarm;
+use crate::announcements::Announcements;
 use crate::grant_watch::GrantWatch;
-use crate::interfaces::{self, Interface};
-use crate::neighbours::{self, format_mac};
+use crate::interfaces::{Interface, Interfaces};
+use crate::neighbours::{Mac, Neighbours, format_mac};
 use crate::netlink::{self, Monitor};
-use crate::{AddressFiles, Grant, Report};
+use crate::plan::{self, Change, Placement};
+use crate::{AddressFiles, Grant, Report, boot_time};
 
 /// Pause before another attempt to add the address.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long the service waits for fleetd to ask for the address, such as after a manual start.
 const UNWANTED_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pauses between announcements: switches and routers may miss some, or forget them. The last one is
-/// repeated.
-const ANNOUNCEMENT_PAUSES: [Duration; 6] = [
-    Duration::from_millis(100),
-    Duration::from_millis(400),
-    Duration::from_millis(1500),
-    Duration::from_secs(5),
-    Duration::from_secs(15),
-    Duration::from_secs(30),
-];
+/// An address that is back within this time is added without a search for other users, as when a network
+/// manager configures the interface again.
+const BRIEF_ABSENCE: Duration = Duration::from_secs(1);
 
 /// Gives this machine an address while fleetd grants it, until the process gets SIGTERM.
 ///
@@ -36,15 +30,24 @@ const ANNOUNCEMENT_PAUSES: [Duration; 6] = [
 /// The kernel refuses a socket, or fleetd does not ask for the address.
 pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
-    let (grants, addresses) = (GrantWatch::start(files.directory())?, Monitor::start()?);
-    let mut holder = Holder::new(files, ip);
+    let (grants, interfaces) = (GrantWatch::start(files.directory())?, Monitor::start()?);
+    let alarm = Alarm::new()?;
+    let mut holder = Holder {
+        files,
+        ip,
+        held: None,
+        interrupted: None,
+        is_ready: false,
+        started_at: boot_time(),
+    };
     let work = async {
         loop {
             let next_step = holder.step().await?;
             tokio::select! {
                 changed = grants.changed(ip) => changed?,
-                changed = addresses.changed() => changed?,
-                () = sleep_until(next_step) => {}
+                changed = interfaces.changed() => changed?,
+                elapsed = alarm.wait_until(next_step) => elapsed?,
+                () = holder.other_user_noticed() => {}
             }
         }
     };
@@ -52,187 +55,242 @@ pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
         ended = work => ended,
         _ = terminated.recv() => Ok(()),
     };
-    holder.remove()?;
+    holder.remove("")?;
     ended
 }
 
 struct Holder {
     files: AddressFiles,
     ip: IpAddr,
-    added: Option<Added>,
-    report: Report,
+    held: Option<Held>,
+    /// From which interface and when the address was last removed, although it was granted.
+    interrupted: Option<(u32, Duration)>,
     is_ready: bool,
-    started_at: Instant,
+    started_at: Duration,
 }
 
-/// The address as it was added.
-#[derive(Clone)]
-struct Added {
-    address: UnitAddress,
-    interface: Interface,
-    /// The end of the grant that the lifetime is derived from.
-    until: Duration,
-    announcements: usize,
-    next_announcement: Instant,
+/// The address while the machine has it.
+struct Held {
+    placement: Placement,
+    /// The grant that the lifetime is derived from.
+    grant: Grant,
+    /// When the lifetime must be set again, although the grant is the same.
+    renew_at: Duration,
+    neighbours: Neighbours,
+    announcements: Announcements,
 }
 
 impl Holder {
-    fn new(files: AddressFiles, ip: IpAddr) -> Holder {
-        Holder {
-            report: files.report(ip),
-            files,
-            ip,
-            added: None,
-            is_ready: false,
-            started_at: Instant::now(),
+    /// Does what is due, and returns when the next step is if nothing changes before.
+    async fn step(&mut self) -> io::Result<Duration> {
+        let grant = self.files.read_grant(self.ip);
+        if grant.as_ref().is_some_and(|grant| grant.start_first) {
+            self.ready();
         }
+        let is_unwanted =
+            grant.is_none() && !self.is_ready && boot_time() > self.started_at + UNWANTED_TIMEOUT;
+        if is_unwanted {
+            return Err(io::Error::other(
+                "fleetd does not run a unit with this address; use \"fleetctl start\"",
+            ));
+        }
+        let Some(grant) = grant.filter(|grant| grant.is_valid(boot_time())) else {
+            self.remove("")?;
+            return Ok(boot_time() + RETRY_PAUSE);
+        };
+        let followed = self.follow(&grant).await;
+        if let Err(error) = &followed {
+            let problem = format!("cannot add {}: {error}", self.ip);
+            self.report(self.files.report(self.ip).added, &problem)?;
+        }
+        let next = match &self.held {
+            Some(held) if followed.is_ok() => held.renew_at.min(held.announcements.next()),
+            _ => boot_time() + RETRY_PAUSE,
+        };
+        Ok(next.min(grant.removal_time()))
     }
 
-    /// Does what is due, and returns when the next step is if nothing changes before.
-    async fn step(&mut self) -> io::Result<Instant> {
-        if self.added.is_some() {
-            self.keep()?;
+    /// Gives the machine the address, or removes it and reports why the machine cannot have it.
+    async fn follow(&mut self, grant: &Grant) -> io::Result<()> {
+        let ip = self.ip;
+        let interfaces = Interfaces::read(&self.files)?;
+        if interfaces.is_own(ip) {
+            return self.remove(&format!(
+                "{ip} is this machine's own address; choose an unused one"
+            ));
         }
-        if self.added.is_none() {
-            match self.files.read_grant(self.ip) {
-                Some(grant) => self.follow(&grant).await?,
-                None if self.is_ready => {}
-                None if self.started_at.elapsed() < UNWANTED_TIMEOUT => {}
-                None => {
-                    return Err(io::Error::other(
-                        "fleetd does not run a unit with this address; use \"fleetctl start\"",
-                    ));
+        let interface = match interfaces.select(&grant.address) {
+            Ok(interface) => interface,
+            Err(refusal) => {
+                if let Some(held) = &self.held {
+                    self.interrupted = Some((held.placement.interface, boot_time()));
                 }
+                return self.remove(&format!("this machine {refusal}"));
             }
+        };
+        let placement = Placement::new(&grant.address, interface);
+        let previous = self.held.as_ref().map(|held| held.placement);
+        if previous.is_some_and(|previous| previous.interface != placement.interface) {
+            self.remove("")?;
         }
-        Ok(match &self.added {
-            Some(added) => added.next_announcement,
-            None => Instant::now() + RETRY_PAUSE,
+        if self.held.is_none() {
+            return self.add(grant, interface, &interfaces).await;
+        }
+        self.renew(grant, placement, &interfaces)?;
+        self.announce();
+        Ok(())
+    }
+
+    /// Adds the address, unless another machine has it. Takes it over if an earlier process of this
+    /// service has left it.
+    async fn add(
+        &mut self,
+        grant: &Grant,
+        interface: &Interface,
+        interfaces: &Interfaces,
+    ) -> io::Result<()> {
+        let ip = self.ip;
+        let neighbours = Neighbours::open(ip, interface, interfaces.macs())?;
+        let is_left = interfaces
+            .of_unit(ip)
+            .any(|it| it.interface == interface.index);
+        let is_back = self.interrupted.take().is_some_and(|(index, removed_at)| {
+            index == interface.index && boot_time() < removed_at + BRIEF_ABSENCE
+        });
+        if !is_left
+            && !is_back
+            && let Some(mac) = neighbours.find_user().await?
+        {
+            return self.remove(&in_use(ip, mac));
+        }
+        let placement = Placement::new(&grant.address, interface);
+        let Some(renew_at) = self.apply(&plan::changes(ip, Some(placement), true, interfaces))?
+        else {
+            return Ok(());
+        };
+        println!("added {ip} to {}", interface.name);
+        self.held = Some(Held {
+            placement,
+            grant: grant.clone(),
+            renew_at,
+            neighbours,
+            announcements: Announcements::default(),
+        });
+        self.announce();
+        self.ready();
+        Ok(())
+    }
+
+    /// Renews the lifetime of the address, and undoes what other programs have done to it.
+    fn renew(
+        &mut self,
+        grant: &Grant,
+        placement: Placement,
+        interfaces: &Interfaces,
+    ) -> io::Result<()> {
+        let is_current = self.held.as_ref().is_some_and(|held| {
+            held.grant == *grant && held.placement == placement && boot_time() < held.renew_at
+        });
+        let changes = plan::changes(self.ip, Some(placement), !is_current, interfaces);
+        if changes.is_empty() {
+            return self.report(true, "");
+        }
+        let renew_at = self.apply(&changes)?;
+        let Some(held) = &mut self.held else {
+            return Ok(());
+        };
+        held.renew_at = renew_at.unwrap_or(Duration::MAX);
+        if renew_at.is_none() {
+            return Ok(());
+        }
+        if held.placement != placement {
+            netlink::delete_route(&held.placement)?;
+        }
+        (held.placement, held.grant) = (placement, grant.clone());
+        if interfaces.of_unit(self.ip).next().is_none() {
+            println!("added {} again, which was deleted", self.ip);
+            held.announcements = Announcements::default();
+        }
+        Ok(())
+    }
+
+    /// Makes changes that add the address. Returns when its lifetime must be set again; none if the grant
+    /// is too short for a lifetime by now, and nothing was changed.
+    fn apply(&self, changes: &[Change]) -> io::Result<Option<Duration>> {
+        self.files.with_lifetime(self.ip, |lifetime| {
+            let Some(lifetime) = lifetime else {
+                return Ok(None);
+            };
+            self.report(true, "")?;
+            for change in changes {
+                netlink::apply(change, lifetime.seconds)?;
+            }
+            Ok(Some(lifetime.renew_at))
         })
     }
 
-    async fn follow(&mut self, grant: &Grant) -> io::Result<()> {
-        if grant.start_first {
-            self.ready();
-        }
-        if grant.lifetime() == 0 {
-            return Ok(());
-        }
-        if let Err(error) = self.add(grant).await {
-            return self.set_problem(error.to_string());
-        }
-        if self.added.is_some() {
-            self.ready();
-        }
-        Ok(())
-    }
-
-    /// Adds the address, unless another machine has it.
-    async fn add(&mut self, grant: &Grant) -> io::Result<()> {
-        let (ip, address) = (self.ip, &grant.address);
-        let interface = interfaces::select(address)?;
-        if interfaces::have(ip) && !self.report.added {
-            let problem = format!("{ip} is this machine's own address; choose an unused one");
-            return Err(io::Error::other(problem));
-        }
-        if let Some(mac) = neighbours::find_user(ip, &interface).await? {
-            let mac = format_mac(mac);
-            let problem = format!("{ip} is in use by the machine with the MAC address {mac}");
-            return Err(io::Error::other(problem));
-        }
-        let report = Report {
-            added: true,
-            problem: String::new(),
+    /// Sends the announcement that is due.
+    fn announce(&mut self) {
+        let now = boot_time();
+        let Some(held) = self
+            .held
+            .as_mut()
+            .filter(|it| it.announcements.next() <= now)
+        else {
+            return;
         };
-        // the grant may have ended during the search
-        let added = self.files.with_lifetime(ip, |lifetime| {
-            if lifetime > 0 {
-                self.files.write_report(ip, &report)?;
-                netlink::add(address.network, interface.index(), lifetime)?;
-            }
-            Ok(lifetime > 0)
-        });
-        if !added? {
-            return Ok(());
+        // After a pause of this process, another machine may have the address. Its packets would come here.
+        let grant = self.files.read_grant(self.ip);
+        if grant.is_some_and(|grant| grant.is_valid(boot_time())) {
+            // the next step notices an interface that has lost its carrier
+            let _ = held.neighbours.announce();
         }
-        self.report = report;
-        println!("added {address}");
-        self.added = Some(Added {
-            address: address.clone(),
-            interface,
-            until: grant.until,
-            announcements: 0,
-            next_announcement: Instant::now(),
-        });
-        self.keep()
+        held.announcements.sent(now);
     }
 
-    /// Renews the lifetime of the address, and adds the address again if another program has deleted
-    /// it.
-    fn keep(&mut self) -> io::Result<()> {
-        let Some(mut added) = self.added.clone() else {
-            return Ok(());
+    /// Waits until another machine uses the address, and plans the defence.
+    async fn other_user_noticed(&mut self) {
+        let Some(held) = &mut self.held else {
+            return std::future::pending().await;
         };
-        let until = self.files.read_grant(self.ip).map(|grant| grant.until);
-        let is_deleted = !interfaces::have(self.ip);
-        if is_deleted || until != Some(added.until) {
-            let renewed = self.files.with_lifetime(self.ip, |lifetime| {
-                if lifetime > 0 {
-                    netlink::add(added.address.network, added.interface.index(), lifetime)?;
+        loop {
+            match held.neighbours.other_user().await {
+                Ok(mac) if held.announcements.defend(boot_time()) => {
+                    return eprintln!("{}: announcing it again", in_use(self.ip, mac));
                 }
-                Ok(lifetime > 0)
-            });
-            match renewed {
-                Ok(true) => added.until = until.unwrap_or_default(),
-                Ok(false) => {
-                    self.remove()?;
-                    println!(
-                        "removed {}: the machine has no right to it any more",
-                        self.ip
-                    );
-                    return Ok(());
-                }
-                // the interface is gone
-                Err(error) => {
-                    self.added = None;
-                    return self.set_problem(error.to_string());
-                }
-            }
-            if is_deleted {
-                println!("added {} again, which was deleted", added.address);
-                (added.announcements, added.next_announcement) = (0, Instant::now());
+                Ok(_) => {}
+                // the interface went down, and the next step listens again
+                Err(_) => return std::future::pending().await,
             }
         }
-        if added.next_announcement <= Instant::now() {
-            // the interface may have no connection for the time being
-            let _ = neighbours::announce(self.ip, &added.interface);
-            let last = ANNOUNCEMENT_PAUSES.len() - 1;
-            let pause = ANNOUNCEMENT_PAUSES[added.announcements.min(last)];
-            added.next_announcement = Instant::now() + pause;
-            added.announcements += 1;
-        }
-        self.added = Some(added);
-        Ok(())
     }
 
-    /// Removes the address, if this service or an earlier one has added it.
-    fn remove(&mut self) -> io::Result<()> {
-        if let Some(added) = self.added.take() {
-            netlink::delete(added.address.network, added.interface.index())?;
-            self.report = Report::default();
-            self.files.write_report(self.ip, &self.report)?;
+    /// Removes the address, if this process or an earlier one has added it. `problem` is the reason; it is
+    /// empty if the machine has no right to the address.
+    fn remove(&mut self, problem: &str) -> io::Result<()> {
+        if self.files.report(self.ip).added {
+            let interfaces = Interfaces::read(&self.files)?;
+            for change in plan::changes(self.ip, None, false, &interfaces) {
+                netlink::apply(&change, 0)?;
+            }
+            println!("removed {}", self.ip);
         }
-        Ok(())
+        self.held = None;
+        self.report(false, problem)
     }
 
-    fn set_problem(&mut self, problem: String) -> io::Result<()> {
-        if self.report.problem != problem {
-            eprintln!("{problem}");
-            notify(&NotifyState::Status(&problem));
-            self.report.problem = problem;
-            self.files.write_report(self.ip, &self.report)?;
+    fn report(&self, added: bool, problem: &str) -> io::Result<()> {
+        let (previous, report) = (self.files.report(self.ip), Report::new(added, problem));
+        if previous.problem != problem {
+            notify(&NotifyState::Status(problem));
+            if !problem.is_empty() {
+                eprintln!("{problem}");
+            }
         }
-        Ok(())
+        if previous == report {
+            return Ok(());
+        }
+        self.files.write_report(self.ip, &report)
     }
 
     fn ready(&mut self) {
@@ -241,6 +299,11 @@ impl Holder {
             notify(&NotifyState::Ready);
         }
     }
+}
+
+fn in_use(ip: IpAddr, mac: Mac) -> String {
+    let mac = format_mac(mac);
+    format!("{ip} is in use by the machine with the MAC address {mac}")
 }
 
 fn notify(state: &NotifyState<'_>) {

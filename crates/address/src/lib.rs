@@ -4,20 +4,24 @@
 //! it has stopped. The service executes [`hold`]. It has an address only while fleetd grants that, in a
 //! [file](AddressFiles) that fleetd renews together with the machine's lease.
 //!
-//! The kernel deletes an address whose lifetime is over. The lifetime ends before the lease does, so no
-//! process has to run for the machine to lose the address in time: neither fleetd, nor this one, nor
-//! systemd. [`fleet::address`] describes when another machine may have it.
+//! The service removes the address before the lease ends. The kernel also deletes an address whose
+//! lifetime is over, so no process has to run for the machine to lose the address in time: neither
+//! fleetd, nor this one, nor systemd. [`fleet::address`] describes when another machine may have it.
 //!
 //! | module | |
 //! |---|---|
 //! | `files` | what fleetd and the service tell each other |
-//! | `grant_watch` | notices when fleetd changes a grant |
 //! | `hold` | the service |
-//! | `interfaces` | the machine's interfaces and networks |
-//! | `netlink` | adds and deletes addresses |
-//! | `readable` | waits until sockets can be read |
+//! | `plan` | in which form the machine has an address, and which changes lead there |
+//! | `announcements` | when the service announces and defends the address |
 //! | `neighbours`, `arp`, `ndp` | find other users of an address, and announce it |
+//! | `interfaces` | the machine's interfaces, with its own addresses and those of units |
+//! | `network_watch` | tells fleetd for which addresses the machine has lost the network |
+//! | `netlink` | reads and changes addresses and routes |
+//! | `grant_watch`, `alarm`, `readable` | wait for a grant, a time or a socket |
 
+mod alarm;
+mod announcements;
 mod arp;
 mod files;
 mod grant_watch;
@@ -26,8 +30,11 @@ mod interfaces;
 mod ndp;
 mod neighbours;
 mod netlink;
+mod network_watch;
+mod plan;
 mod readable;
 
 pub use files::{AddressFiles, Grant, Report, boot_time};
 pub use hold::hold;
-pub use interfaces::networks;
+pub use interfaces::Interfaces;
+pub use network_watch::NetworkWatch;

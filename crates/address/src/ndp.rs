@@ -2,13 +2,13 @@
 
 use std::io::{self, Read};
 use std::net::{Ipv6Addr, SocketAddrV6};
+use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::time::{Instant, sleep};
 
-use crate::interfaces::Interface;
+use crate::neighbours::Mac;
 use crate::readable::Readable;
-
-type Mac = [u8; 6];
 
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
@@ -19,6 +19,9 @@ const SOURCE_LINK_ADDRESS: u8 = 1;
 const TARGET_LINK_ADDRESS: u8 = 2;
 /// Receivers ignore messages that a router may have forwarded.
 const HOP_LIMIT: u32 = 255;
+/// The kernel verifies a new address within two seconds.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
+const SOURCE_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// A socket for these messages on one interface.
 pub(crate) struct NdpSocket {
@@ -29,27 +32,36 @@ pub(crate) struct NdpSocket {
 }
 
 impl NdpSocket {
-    pub(crate) fn open(interface: &Interface, mac: Mac) -> io::Result<NdpSocket> {
+    pub(crate) fn open(interface: u32, mac: Mac) -> io::Result<NdpSocket> {
         let socket = Socket::new(Domain::IPV6, Type::RAW, Some(Protocol::ICMPV6))?;
         socket.set_nonblocking(true)?;
         socket.set_multicast_hops_v6(HOP_LIMIT)?;
         socket.set_multicast_loop_v6(false)?;
-        socket.set_multicast_if_v6(interface.index())?;
+        socket.set_multicast_if_v6(interface)?;
         Ok(NdpSocket {
             readable: Readable::new(&socket)?,
             socket,
-            interface: interface.index(),
+            interface,
             mac,
         })
     }
 
-    /// Asks who has an address.
-    pub(crate) fn ask(&self, ip: Ipv6Addr) -> io::Result<()> {
+    /// Asks who has an address. Waits for an interface that has just come up to verify its own address,
+    /// from which the question is sent.
+    pub(crate) async fn ask(&self, ip: Ipv6Addr) -> io::Result<()> {
         let [.., a, b, c] = ip.octets();
         let [high, low] = [0xff00 | u16::from(a), u16::from_be_bytes([b, c])];
         let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, high, low);
         let message = message(SOLICITATION, 0, ip, SOURCE_LINK_ADDRESS, self.mac);
-        self.send(&message, group)
+        let deadline = Instant::now() + SOURCE_TIMEOUT;
+        loop {
+            match self.send(&message, group) {
+                Err(error) if error.kind() != io::ErrorKind::AddrNotAvailable => return Err(error),
+                Err(_) if Instant::now() < deadline => sleep(SOURCE_CHECK_PAUSE).await,
+                Err(_) => return Err(io::Error::other("the interface has no IPv6 address")),
+                Ok(()) => return Ok(()),
+            }
+        }
     }
 
     /// Announces that this machine has the address.
@@ -58,15 +70,13 @@ impl NdpSocket {
         self.send(&message, ALL_NODES)
     }
 
-    /// Waits for the advertisement of another machine that has the address, and returns its MAC
-    /// address.
-    pub(crate) async fn other_user(&self, ip: Ipv6Addr) -> io::Result<Mac> {
+    /// Waits for the advertisement of a machine that has the address, and returns its MAC address.
+    pub(crate) async fn user(&self, ip: Ipv6Addr) -> io::Result<Mac> {
         loop {
             let mut buffer = [0; 1500];
             let length = self.readable.read(|| (&self.socket).read(&mut buffer));
             let length = length.await?;
-            let user = advertised_by(&buffer[..length], ip);
-            if let Some(mac) = user.filter(|mac| *mac != self.mac) {
+            if let Some(mac) = advertised_by(&buffer[..length], ip) {
                 return Ok(mac);
             }
         }

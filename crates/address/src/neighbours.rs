@@ -1,7 +1,7 @@
 //! The other machines in the network of an address.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -15,53 +15,79 @@ const QUESTIONS: u32 = 3;
 /// How long to wait for the answer to each question.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Returns the MAC address of another machine that has the address.
-pub(crate) async fn find_user(ip: IpAddr, interface: &Interface) -> io::Result<Option<[u8; 6]>> {
-    let Some(mac) = interface.mac() else {
-        return Ok(None);
-    };
-    match ip {
-        IpAddr::V4(ip) => {
-            let socket = ArpSocket::open(interface, mac)?;
-            first_answer(|| socket.ask(ip), socket.other_user(ip)).await
-        }
-        IpAddr::V6(ip) => {
-            let socket = NdpSocket::open(interface, mac)?;
-            first_answer(|| socket.ask(ip), socket.other_user(ip)).await
-        }
-    }
+pub(crate) type Mac = [u8; 6];
+
+/// Asks and tells the machines on one interface about one address.
+pub(crate) struct Neighbours {
+    protocol: Protocol,
+    /// Another interface of this machine may be in the same network.
+    own_macs: Vec<Mac>,
 }
 
-async fn first_answer(
-    ask: impl Fn() -> io::Result<()>,
-    answer: impl Future<Output = io::Result<[u8; 6]>>,
-) -> io::Result<Option<[u8; 6]>> {
-    let questions = async {
-        for _ in 0..QUESTIONS {
-            ask()?;
-            sleep(ANSWER_TIMEOUT).await;
-        }
-        io::Result::Ok(None)
-    };
-    tokio::select! {
-        biased;
-        mac = answer => mac.map(Some),
-        asked = questions => asked,
-    }
+enum Protocol {
+    Arp(ArpSocket, Ipv4Addr),
+    Ndp(NdpSocket, Ipv6Addr),
+    /// A tunnel has no neighbours.
+    None,
 }
 
-/// Tells the other machines that this one has the address now.
-pub(crate) fn announce(ip: IpAddr, interface: &Interface) -> io::Result<()> {
-    let Some(mac) = interface.mac() else {
-        return Ok(());
-    };
-    match ip {
-        IpAddr::V4(ip) => ArpSocket::open(interface, mac)?.announce(ip),
-        IpAddr::V6(ip) => NdpSocket::open(interface, mac)?.announce(ip),
+impl Neighbours {
+    pub(crate) fn open(ip: IpAddr, interface: &Interface, own_macs: Vec<Mac>) -> io::Result<Self> {
+        let protocol = match (interface.link.zip(interface.mac()), ip) {
+            (Some((link, mac)), IpAddr::V4(ip)) => Protocol::Arp(ArpSocket::open(&link, mac)?, ip),
+            (Some((_, mac)), IpAddr::V6(ip)) => {
+                Protocol::Ndp(NdpSocket::open(interface.index, mac)?, ip)
+            }
+            (None, _) => Protocol::None,
+        };
+        Ok(Neighbours { protocol, own_macs })
+    }
+
+    /// Asks for the address, and returns the MAC address of another machine that has it.
+    pub(crate) async fn find_user(&self) -> io::Result<Option<Mac>> {
+        let questions = async {
+            for _ in 0..QUESTIONS {
+                match &self.protocol {
+                    Protocol::Arp(socket, ip) => socket.ask(*ip)?,
+                    Protocol::Ndp(socket, ip) => socket.ask(*ip).await?,
+                    Protocol::None => break,
+                }
+                sleep(ANSWER_TIMEOUT).await;
+            }
+            io::Result::Ok(None)
+        };
+        tokio::select! {
+            biased;
+            mac = self.other_user() => mac.map(Some),
+            asked = questions => asked,
+        }
+    }
+
+    /// Waits for a packet of another machine that has the address, and returns its MAC address.
+    pub(crate) async fn other_user(&self) -> io::Result<Mac> {
+        loop {
+            let mac = match &self.protocol {
+                Protocol::Arp(socket, ip) => socket.user(*ip).await?,
+                Protocol::Ndp(socket, ip) => socket.user(*ip).await?,
+                Protocol::None => std::future::pending().await,
+            };
+            if !self.own_macs.contains(&mac) {
+                return Ok(mac);
+            }
+        }
+    }
+
+    /// Tells the other machines that this one has the address now.
+    pub(crate) fn announce(&self) -> io::Result<()> {
+        match &self.protocol {
+            Protocol::Arp(socket, ip) => socket.announce(*ip),
+            Protocol::Ndp(socket, ip) => socket.announce(*ip),
+            Protocol::None => Ok(()),
+        }
     }
 }
 
 /// Formats a MAC address as `ip link` does.
-pub(crate) fn format_mac(mac: [u8; 6]) -> String {
+pub(crate) fn format_mac(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }

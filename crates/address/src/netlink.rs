@@ -1,147 +1,184 @@
-//! Adds and deletes addresses with rtnetlink(7).
-//!
-//! Three messages are needed. The crates for netlink would add ten packages for them.
+//! Reads and changes addresses and routes with rtnetlink(7).
+
+mod socket;
 
 use std::io;
 use std::net::IpAddr;
-use std::os::fd::{AsRawFd, OwnedFd};
 
 use fleet::address::IpNetwork;
-use nix::errno::Errno;
-use nix::libc;
-use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, send,
-    socket,
+use netlink_packet_core::{
+    DefaultNla, Emitable, NLA_F_NESTED, NLM_F_APPEND, NLM_F_CREATE, NLM_F_REPLACE,
 };
+use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, CacheInfo};
+use netlink_packet_route::link::{AfSpecInet, AfSpecUnspec, LinkAttribute, LinkMessage};
+use netlink_packet_route::route::{
+    RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use nix::errno::Errno;
 
-use crate::readable::Readable;
+use crate::interfaces::InterfaceAddress;
+use crate::plan::{Change, Placement};
 
-/// The length of `struct nlmsghdr`.
-const HEADER_LENGTH: usize = 16;
-/// The groups for changes of addresses and links.
-const GROUPS: i32 = libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
+pub(crate) use socket::Monitor;
 
-/// Adds an address to an interface, or renews its lifetime. The kernel deletes the address after
-/// `lifetime` seconds.
-pub(crate) fn add(address: IpNetwork, interface: u32, lifetime: u32) -> io::Result<()> {
-    let flags = libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
-    let mut message = message(libc::RTM_NEWADDR, flags, address, interface);
-    let preferred = match address.ip {
-        IpAddr::V4(_) => lifetime,
-        // connections from this machine do not use the address
-        IpAddr::V6(_) => 0,
-    };
-    let times = [preferred, lifetime, 0, 0].map(u32::to_ne_bytes);
-    attribute(&mut message, libc::IFA_CACHEINFO, &times.concat());
-    // the service has looked for other users
-    attribute(
-        &mut message,
-        libc::IFA_FLAGS,
-        &libc::IFA_F_NODAD.to_ne_bytes(),
-    );
-    if let (IpAddr::V4(last), true) = (address.last_address(), address.prefix < 31) {
-        attribute(&mut message, libc::IFA_BROADCAST, &last.octets());
-    }
-    request(message)
+/// The metric of the route to a unit's network. The machine's own routes have lower ones, and win.
+const ROUTE_METRIC: u32 = 1 << 20;
+/// From `linux/if_link.h` and `linux/ip.h`.
+const IFLA_INET_CONF: u16 = 1;
+const IPV4_DEVCONF_PROMOTE_SECONDARIES: u16 = 20;
+
+/// Returns the addresses of all interfaces. None is marked as that of a unit.
+pub(crate) fn addresses() -> io::Result<Vec<InterfaceAddress>> {
+    Ok(address_messages()?
+        .iter()
+        .filter_map(parse_address)
+        .collect())
 }
 
-/// Deletes an address from an interface, if it is there.
-pub(crate) fn delete(address: IpNetwork, interface: u32) -> io::Result<()> {
-    match request(message(libc::RTM_DELADDR, 0, address, interface)) {
-        Err(error)
-            if [Errno::EADDRNOTAVAIL, Errno::ENODEV]
-                .iter()
-                .any(|gone| error.raw_os_error() == Some(*gone as i32)) =>
-        {
-            Ok(())
+/// Carries out a change. The kernel deletes what is added after `lifetime` seconds.
+pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
+    match change {
+        Change::Put(placement) => {
+            put_address(placement, lifetime)?;
+            put_route(placement, lifetime)
         }
-        deleted => deleted,
+        Change::Delete(address) => {
+            let message = address_message(address.network, address.interface);
+            let gone = [Errno::EADDRNOTAVAIL, Errno::ENODEV];
+            socket::change(RouteNetlinkMessage::DelAddress(message), 0, &gone)
+        }
+        Change::PromoteSecondaries(interface) => promote_secondaries(*interface),
+        Change::Restore(address) => {
+            // the kernel derives the route from an address whenever that is set
+            let mut messages = address_messages()?.into_iter();
+            let same = messages.find(|it| parse_address(it).as_ref() == Some(address));
+            same.map_or(Ok(()), |message| {
+                socket::change(RouteNetlinkMessage::NewAddress(message), NLM_F_REPLACE, &[])
+            })
+        }
     }
 }
 
-/// Begins a message about an address. [`request`] completes it.
-fn message(kind: u16, flags: i32, address: IpNetwork, interface: u32) -> Vec<u8> {
-    let flags = u16::try_from(libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags).unwrap_or(0);
-    let (family, octets) = match address.ip {
-        IpAddr::V4(ip) => (libc::AF_INET, ip.octets().to_vec()),
-        IpAddr::V6(ip) => (libc::AF_INET6, ip.octets().to_vec()),
+/// Deletes the route of an address that stays. An IPv6 route may serve other addresses, and expires.
+pub(crate) fn delete_route(placement: &Placement) -> io::Result<()> {
+    match route_message(placement).filter(|_| placement.ip.is_ipv4()) {
+        Some(route) => socket::change(RouteNetlinkMessage::DelRoute(route), 0, &[Errno::ESRCH]),
+        None => Ok(()),
+    }
+}
+
+fn put_address(placement: &Placement, lifetime: u32) -> io::Result<()> {
+    let mut message = address_message(IpNetwork::host(placement.ip), placement.interface);
+    let mut times = CacheInfo::default();
+    times.ifa_valid = lifetime;
+    // connections from this machine do not use a deprecated IPv6 address
+    times.ifa_preferred = if placement.ip.is_ipv4() { lifetime } else { 0 };
+    message.attributes.extend([
+        AddressAttribute::CacheInfo(times),
+        // the service has looked for other users
+        AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
+    ]);
+    let message = RouteNetlinkMessage::NewAddress(message);
+    socket::change(message, NLM_F_CREATE | NLM_F_REPLACE, &[])
+}
+
+fn put_route(placement: &Placement, lifetime: u32) -> io::Result<()> {
+    let Some(mut route) = route_message(placement) else {
+        return Ok(());
     };
-    let mut message = vec![0; 4];
-    message.extend(kind.to_ne_bytes());
-    message.extend(flags.to_ne_bytes());
-    message.extend([0; 8]);
-    // `struct ifaddrmsg`
-    message.extend([u8::try_from(family).unwrap_or(0), address.prefix, 0, 0]);
-    message.extend(interface.to_ne_bytes());
-    attribute(&mut message, libc::IFA_LOCAL, &octets);
-    attribute(&mut message, libc::IFA_ADDRESS, &octets);
+    if placement.ip.is_ipv6() {
+        route.attributes.push(RouteAttribute::Expires(lifetime));
+    }
+    // the kernel renews the lifetime of a route that exists
+    let route = RouteNetlinkMessage::NewRoute(route);
+    socket::change(route, NLM_F_CREATE | NLM_F_APPEND, &[Errno::EEXIST])
+}
+
+fn promote_secondaries(interface: u32) -> io::Result<()> {
+    let option = DefaultNla::new(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1_u32.to_ne_bytes().into());
+    let mut options = vec![0; option.buffer_len()];
+    option.emit(&mut options);
+    let options = AfSpecInet::Other(DefaultNla::new(IFLA_INET_CONF | NLA_F_NESTED, options));
+    let mut link = LinkMessage::default();
+    link.header.index = interface;
+    let families = vec![AfSpecUnspec::Inet(vec![options])];
+    link.attributes.push(LinkAttribute::AfSpecUnspec(families));
+    socket::change(RouteNetlinkMessage::SetLink(link), 0, &[])
+}
+
+fn address_messages() -> io::Result<Vec<AddressMessage>> {
+    let answers = socket::dump(&RouteNetlinkMessage::GetAddress(AddressMessage::default()))?;
+    let addresses = answers.into_iter().filter_map(|answer| match answer {
+        RouteNetlinkMessage::NewAddress(address) => Some(address),
+        _ => None,
+    });
+    Ok(addresses.collect())
+}
+
+fn parse_address(message: &AddressMessage) -> Option<InterfaceAddress> {
+    let (mut local, mut peer, mut flags) = (None, None, AddressFlags::empty());
+    for attribute in &message.attributes {
+        match attribute {
+            AddressAttribute::Local(ip) => local = Some(*ip),
+            AddressAttribute::Address(ip) => peer = Some(*ip),
+            AddressAttribute::Flags(all) => flags = *all,
+            _ => {}
+        }
+    }
+    Some(InterfaceAddress {
+        network: IpNetwork {
+            // an IPv6 address without a peer has only one of the two
+            ip: local.or(peer)?,
+            prefix: message.header.prefix_len,
+        },
+        interface: message.header.index,
+        of_unit: false,
+        is_permanent: flags.contains(AddressFlags::Permanent),
+        is_secondary: flags.contains(AddressFlags::Secondary),
+        has_prefix_route: !flags.contains(AddressFlags::Noprefixroute),
+    })
+}
+
+fn address_message(address: IpNetwork, interface: u32) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.family = family(address.ip);
+    message.header.prefix_len = address.prefix;
+    message.header.index = interface;
+    message.attributes = vec![
+        AddressAttribute::Local(address.ip),
+        AddressAttribute::Address(address.ip),
+    ];
     message
 }
 
-fn attribute(message: &mut Vec<u8>, kind: u16, value: &[u8]) {
-    let length = u16::try_from(value.len() + 4).unwrap_or(0);
-    message.extend(length.to_ne_bytes());
-    message.extend(kind.to_ne_bytes());
-    message.extend(value);
-    message.resize(message.len().next_multiple_of(4), 0);
-}
-
-/// Sends a message and waits for the kernel's answer, which is there when the call returns.
-fn request(mut message: Vec<u8>) -> io::Result<()> {
-    let length = u32::try_from(message.len()).unwrap_or(0);
-    message[..4].copy_from_slice(&length.to_ne_bytes());
-    let socket = open(SockFlag::SOCK_CLOEXEC, 0)?;
-    send(socket.as_raw_fd(), &message, MsgFlags::empty())?;
-    let mut answer = [0; 4096];
-    let length = recv(socket.as_raw_fd(), &mut answer, MsgFlags::empty())?;
-    let code = answer
-        .get(HEADER_LENGTH..HEADER_LENGTH + 4)
-        .filter(|_| length >= HEADER_LENGTH + 4);
-    match code.and_then(|code| code.try_into().ok()) {
-        Some(code) if i32::from_ne_bytes(code) == 0 => Ok(()),
-        Some(code) => Err(io::Error::from_raw_os_error(-i32::from_ne_bytes(code))),
-        None => Err(io::Error::other("the kernel's answer is incomplete")),
+fn route_message(placement: &Placement) -> Option<RouteMessage> {
+    let network = placement.route?;
+    let mut route = RouteMessage::default();
+    route.header.address_family = family(network.ip);
+    route.header.destination_prefix_length = network.prefix;
+    route.header.table = RouteHeader::RT_TABLE_MAIN;
+    // network managers leave the routes alone that the kernel derives from addresses
+    route.header.protocol = RouteProtocol::Kernel;
+    route.header.scope = RouteScope::Link;
+    route.header.kind = RouteType::Unicast;
+    route.attributes = vec![
+        RouteAttribute::Destination(network.ip.into()),
+        RouteAttribute::Oif(placement.interface),
+        RouteAttribute::Priority(ROUTE_METRIC),
+    ];
+    if placement.ip.is_ipv4() {
+        // the kernel deletes the route together with this address
+        route
+            .attributes
+            .push(RouteAttribute::PrefSource(placement.ip.into()));
     }
+    Some(route)
 }
 
-fn open(flags: SockFlag, groups: u32) -> io::Result<OwnedFd> {
-    let socket = socket(
-        AddressFamily::Netlink,
-        SockType::Raw,
-        flags,
-        SockProtocol::NetlinkRoute,
-    )?;
-    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-    Ok(socket)
-}
-
-/// Notices changes of addresses and links.
-pub(crate) struct Monitor {
-    socket: OwnedFd,
-    readable: Readable,
-}
-
-impl Monitor {
-    pub(crate) fn start() -> io::Result<Monitor> {
-        let groups = u32::try_from(GROUPS).unwrap_or(0);
-        let socket = open(SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, groups)?;
-        Ok(Monitor {
-            readable: Readable::new(&socket)?,
-            socket,
-        })
-    }
-
-    /// Waits for the next change. Several changes at a time count as one.
-    pub(crate) async fn changed(&self) -> io::Result<()> {
-        let mut buffer = [0; 8192];
-        let mut receive = || recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty());
-        let first = self.readable.read(|| match receive() {
-            // changes were lost because there were too many
-            Err(Errno::ENOBUFS) => Ok(()),
-            received => Ok(received.map(drop)?),
-        });
-        first.await?;
-        while receive().is_ok() {}
-        Ok(())
+fn family(ip: IpAddr) -> AddressFamily {
+    match ip {
+        IpAddr::V4(_) => AddressFamily::Inet,
+        IpAddr::V6(_) => AddressFamily::Inet6,
     }
 }

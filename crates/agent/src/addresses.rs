@@ -15,7 +15,7 @@ use fleet::address::{UnitAddress, address_of_service, address_service, gone_afte
 use fleet::{Assignment, MachineId};
 use machine::{Failure, Wait};
 use registry::{ClaimOutcome, Membership, Registry};
-use systemd::{Status, Systemd};
+use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -28,9 +28,11 @@ use crate::task_result::TaskResult;
 
 mod granted;
 mod problems;
+mod service;
 
 use granted::GrantedAddress;
 use problems::Problems;
+use service::AddressService;
 
 /// Pause between attempts to read the claims of an earlier agent.
 const READ_PAUSE: Duration = Duration::from_secs(5);
@@ -85,7 +87,7 @@ impl<S: Systemd> Addresses<S> {
             files: AddressFiles::new(directory),
             needed: watch::Sender::default(),
             granted: Mutex::default(),
-            problems: Problems::default(),
+            problems: Problems::new(AddressFiles::new(directory)),
         }
     }
 
@@ -302,6 +304,7 @@ impl<S: Systemd> Addresses<S> {
         results: &mpsc::UnboundedSender<TaskResult>,
     ) {
         let mut renewals = membership.renewals();
+        let mut service = AddressService::new(&*self.systemd, &self.files, ip);
         loop {
             renewals.borrow_and_update();
             let Some(granted) = self.granted().get(&ip).cloned() else {
@@ -311,15 +314,18 @@ impl<S: Systemd> Addresses<S> {
                 return;
             }
             if self.files.has_expired(ip) {
-                self.report(ip, false);
+                self.report(ip, Some("the machine's lease was not renewed in time"));
             }
             let problem = match self.write_grant(ip) {
-                Ok(()) => self.check_address_service(ip).await,
+                Ok(()) => service.check(|| self.granted().contains_key(&ip)).await,
                 Err(failure) => failure.problem,
             };
-            let is_added = problem.is_empty() && self.files.report(ip).added;
+            let report = self.files.report(ip);
+            let is_added = problem.is_empty() && report.added;
             if is_added {
-                self.report(ip, true);
+                self.report(ip, None);
+            } else if !report.added && !report.problem.is_empty() {
+                self.report(ip, Some(&report.problem));
             }
             if problem.is_empty() {
                 self.problems.clear(ip, results);
@@ -334,36 +340,13 @@ impl<S: Systemd> Addresses<S> {
         }
     }
 
-    /// Records an event if the machine has got or lost an address since the previous one.
-    fn report(&self, ip: IpAddr, is_added: bool) {
-        let event = self
-            .granted()
-            .get_mut(&ip)
-            .and_then(|it| it.event(is_added));
+    /// Records an event if the machine has got or lost an address since the previous one. `loss` is the
+    /// reason for which it does not have the address.
+    fn report(&self, ip: IpAddr, loss: Option<&str>) {
+        let event = self.granted().get_mut(&ip).and_then(|it| it.event(loss));
         if let Some(event) = event {
             self.publisher.push_event(event);
         }
-    }
-
-    /// Starts the service of an address if it is down. Returns why the machine does not have the
-    /// address; empty if it does or will.
-    async fn check_address_service(&self, ip: IpAddr) -> String {
-        let Some(service) = address_service(ip) else {
-            return String::new();
-        };
-        let status = self.systemd.status(std::slice::from_ref(&service)).await;
-        let is_down = status.is_ok_and(|mut status| {
-            let status = status.remove(&service);
-            !status.as_ref().is_some_and(Status::is_up)
-        });
-        let is_needed = self.granted().contains_key(&ip);
-        if is_down
-            && is_needed
-            && let Err(error) = self.systemd.start(&service).await
-        {
-            return format!("cannot add {ip}: {}", with_causes(&error));
-        }
-        self.files.report(ip).problem
     }
 
     /// Renews the grants of all addresses, for a machine that leaves the cluster. Never returns.

@@ -76,7 +76,9 @@ impl<S: Systemd> Agent<S> {
         let in_unit_path = !own_directory.is_empty();
         let systemd = Arc::new(systemd);
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
-        if files.write_drop_ins()? {
+        // before fleetd is ready: needrestart runs as soon as the package manager has restarted it
+        let has_new_service = files.update_address_service()?;
+        if files.write_drop_ins()? || has_new_service {
             systemd.reload().await?;
         }
         revision_file.load(&registry);

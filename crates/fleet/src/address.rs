@@ -14,6 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
+use crate::Refusal;
 use crate::fence::MAX_CLOCK_DRIFT;
 
 /// How late the kernel may notice the end of an address's lifetime.
@@ -57,6 +58,22 @@ pub const EXPECTED: &str =
     "an address of a machine with the prefix of its network, such as 10.0.0.50/24";
 
 impl IpNetwork {
+    /// The network that has only this address.
+    pub fn host(ip: IpAddr) -> IpNetwork {
+        let prefix = if ip.is_ipv4() { 32 } else { 128 };
+        IpNetwork { ip, prefix }
+    }
+
+    /// Whether the network has only one address.
+    pub fn is_host(&self) -> bool {
+        *self == IpNetwork::host(self.ip)
+    }
+
+    /// Whether the networks have an address in common.
+    pub fn overlaps(&self, other: &IpNetwork) -> bool {
+        self.contains(other.ip) || other.contains(self.ip)
+    }
+
     /// Whether an address is in the network.
     pub fn contains(&self, ip: IpAddr) -> bool {
         ip.is_ipv4() == self.ip.is_ipv4() && first_address(ip, self.prefix) == self.first_address()
@@ -105,8 +122,7 @@ impl FromStr for IpNetwork {
         let ip: IpAddr = ip.parse().map_err(|_| AddressError)?;
         let is_number = !prefix.is_empty() && prefix.bytes().all(|byte| byte.is_ascii_digit());
         let prefix = prefix.parse().map_err(|_| AddressError)?;
-        let longest = if ip.is_ipv4() { 32 } else { 128 };
-        if is_number && prefix <= longest {
+        if is_number && prefix <= IpNetwork::host(ip).prefix {
             Ok(IpNetwork { ip, prefix })
         } else {
             Err(AddressError)
@@ -127,10 +143,31 @@ impl UnitAddress {
     }
 
     /// Returns the interface of a machine that gets the address: the named one, or the one with the
-    /// smallest network that contains the address.
-    pub fn interface_in<'a>(&self, networks: &'a Networks) -> Option<&'a str> {
+    /// smallest network that contains the address. `connected` has the machine's interfaces with a
+    /// carrier, `disconnected` the others.
+    ///
+    /// # Errors
+    /// The machine has no such interface, or the interface has no carrier.
+    pub fn interface_in<'a>(
+        &self,
+        connected: &'a Networks,
+        disconnected: &Networks,
+    ) -> Result<&'a str, Refusal> {
+        match (self.best_in(connected), self.best_in(disconnected)) {
+            (Some((prefix, name)), other) if other.is_none_or(|other| other.0 <= prefix) => {
+                Ok(name)
+            }
+            (_, Some((_, name))) => Err(Refusal::NoCarrier(name.to_owned())),
+            (_, None) => Err(Refusal::NoInterface(self.clone())),
+        }
+    }
+
+    /// Returns the best of these interfaces, after the prefix of its network.
+    fn best_in<'a>(&self, networks: &'a Networks) -> Option<(u8, &'a str)> {
         if let Some(name) = &self.interface {
-            return networks.get_key_value(name).map(|(name, _)| name.as_str());
+            return networks
+                .get_key_value(name)
+                .map(|(name, _)| (0, name.as_str()));
         }
         let candidates = networks.iter().flat_map(|(name, networks)| {
             let containing = networks
@@ -139,8 +176,7 @@ impl UnitAddress {
             containing.map(move |network| (network.prefix, name.as_str()))
         });
         // the first interface wins a tie
-        let smallest = candidates.reduce(|best, next| if next.0 > best.0 { next } else { best });
-        smallest.map(|(_, name)| name)
+        candidates.reduce(|best, next| if next.0 > best.0 { next } else { best })
     }
 }
 
@@ -281,7 +317,8 @@ mod tests {
             ("fd00::50/64", Some("eth3")),
             ("fd01::50/64", None),
         ] {
-            assert_eq!(address(text).interface_in(&networks), expected, "{text}");
+            let interface = address(text).interface_in(&networks, &Networks::new());
+            assert_eq!(interface.ok(), expected, "{text}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! Machines: the members of the cluster.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,10 +124,21 @@ pub struct Machine {
     #[serde(deserialize_with = "valid_units")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub own_units: BTreeMap<UnitName, String>,
-    /// The networks of the machine; none in earlier releases, which do not know `Address=`.
+    /// The networks of the machine's interfaces that have a carrier; none in earlier releases, which
+    /// do not know `Address=`.
     #[serde(deserialize_with = "valid_networks")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Option<Networks>,
+    /// The networks of the other interfaces.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disconnected_networks: Networks,
+    /// The addresses of the machine's interfaces, without those of units.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub own_addresses: BTreeSet<IpAddr>,
+    /// Addresses that the machine's units need, and for which the machine has had no interface with a
+    /// carrier for some seconds. These units move.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unusable_addresses: BTreeSet<IpAddr>,
     /// Whether other members may end the lease early if the machine answers none of their probes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub early_expiry: bool,
@@ -149,6 +161,9 @@ impl Machine {
             protocols: Protocols::SUPPORTED,
             own_units: BTreeMap::new(),
             networks: None,
+            disconnected_networks: Networks::new(),
+            own_addresses: BTreeSet::new(),
+            unusable_addresses: BTreeSet::new(),
             early_expiry: false,
         }
     }

@@ -37,6 +37,8 @@ pub enum Refusal {
     UnsupportedOption(&'static str),
     /// The machine has no interface for an address of the unit (`Address=`).
     NoInterface(UnitAddress),
+    /// This interface would get an address of the unit, but is down or has no carrier.
+    NoCarrier(String),
     /// The machine has a unit of its own with this name, from the given file.
     OwnUnit(UnitName, String),
     /// The machine is about to leave the cluster.
@@ -134,6 +136,12 @@ impl Refusal {
             Refusal::NoInterface(address) => {
                 format!(
                     "{} no interface in {address} (Address=)",
+                    verb("has", "have")
+                )
+            }
+            Refusal::NoCarrier(interface) => {
+                format!(
+                    "{} no carrier on {interface} (Address=)",
                     verb("has", "have")
                 )
             }

@@ -23,6 +23,9 @@ impl Refusal {
             }
             Refusal::UnsupportedOption(_) => "upgrade fleetd on this machine".to_owned(),
             Refusal::NoInterface(address) => format!("connect this machine to {address}"),
+            Refusal::NoCarrier(interface) => {
+                format!("connect {interface} of this machine, or set it up")
+            }
             Refusal::OwnUnit(..) => "choose another name for the unit".to_owned(),
             Refusal::MachineLeaving => "cancel the shutdown of this machine".to_owned(),
             Refusal::MachineUnresponsive => {
@@ -61,6 +64,7 @@ impl Refusal {
             | Refusal::MachineUnresponsive
             | Refusal::UnitFilesUnwritable
             | Refusal::NoInterface(_)
+            | Refusal::NoCarrier(_)
             | Refusal::UnsupportedOption(_)
             | Refusal::IncompatibleRelease(_) => 4,
             Refusal::MachineIdMismatch(_)

@@ -12,6 +12,7 @@ pub mod lock;
 pub mod log;
 pub mod machine;
 mod metrics;
+mod network_changes;
 pub mod notify;
 pub mod paths;
 pub mod process;

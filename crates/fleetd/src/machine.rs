@@ -1,16 +1,19 @@
 //! The facts of this machine that it registers: ID, boot ID, address, capacity.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 
+use address::{AddressFiles, Interfaces};
 use fleet::machine::MachineIdError;
 use fleet::{Machine, MachineId, Resources};
-use nix::ifaddrs::getifaddrs;
 
 /// The version of fleetd.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Maximum number of own addresses in the registration.
+const MAX_ADDRESSES: usize = 64;
 
 /// The files with the facts of a machine. Tests use their own.
 #[derive(Debug, Clone)]
@@ -27,6 +30,8 @@ pub struct MachineFacts {
     pub routes: PathBuf,
     /// The memory statistics, see proc_meminfo(5).
     pub meminfo: PathBuf,
+    /// Tell which addresses of the machine belong to units.
+    pub unit_addresses: AddressFiles,
 }
 
 impl Default for MachineFacts {
@@ -38,6 +43,7 @@ impl Default for MachineFacts {
             init_stat: "/proc/1/stat".into(),
             routes: "/proc/net/route".into(),
             meminfo: "/proc/meminfo".into(),
+            unit_addresses: AddressFiles::default(),
         }
     }
 }
@@ -76,20 +82,22 @@ impl MachineFacts {
         public_ip: &str,
         metadata: BTreeMap<String, String>,
     ) -> Result<Machine, IdentityError> {
+        let interfaces = Interfaces::read(&self.unit_addresses).unwrap_or_default();
         let address = match public_ip {
-            "" => self.detect_address().unwrap_or_default(),
+            "" => self.detect_address(&interfaces).unwrap_or_default(),
             configured => configured.to_owned(),
         };
-        Ok(Machine {
+        let mut machine = Machine {
             address,
             hostname: read(&self.hostname).unwrap_or_default(),
             metadata,
             version: VERSION.into(),
             boot_id: self.boot_id()?,
-            networks: Some(address::networks()),
             capacity: self.capacity(),
             ..Machine::new(self.machine_id()?)
-        })
+        };
+        set_networks(&mut machine, &interfaces);
+        Ok(machine)
     }
 
     /// Returns an ID that changes with every boot. Containers share their kernel's boot ID, so that
@@ -126,17 +134,22 @@ impl MachineFacts {
         MachineId::parse(&id).map_err(|source| IdentityError::BadMachineId { path, source })
     }
 
-    /// Returns the first global unicast IPv4 address of the interface with the default route.
-    fn detect_address(&self) -> Option<String> {
+    /// Returns the machine's first own global unicast IPv4 address on the interface with the default
+    /// route.
+    fn detect_address(&self, interfaces: &Interfaces) -> Option<String> {
         let routes = read(&self.routes).ok()?;
-        let interface = default_interface(&routes)?;
-        let address = getifaddrs()
-            .ok()?
-            .filter(|entry| entry.interface_name == interface)
-            .filter_map(|entry| Some(entry.address?.as_sockaddr_in()?.ip()))
-            .find(is_global_unicast)?;
+        let mut addresses = interfaces.own_addresses_on(default_interface(&routes)?);
+        let address = addresses.find(|ip| matches!(ip, IpAddr::V4(ip) if is_global_unicast(ip)))?;
         Some(address.to_string())
     }
+}
+
+/// Sets what a machine registers about its interfaces.
+pub(crate) fn set_networks(machine: &mut Machine, interfaces: &Interfaces) {
+    machine.networks = Some(interfaces.connected_networks());
+    machine.disconnected_networks = interfaces.disconnected_networks();
+    let addresses = interfaces.own_addresses().into_iter();
+    machine.own_addresses = addresses.take(MAX_ADDRESSES).collect();
 }
 
 /// Returns the start time of a process, the 22nd field of its status. The second field is a name in
@@ -207,6 +220,7 @@ eth2\t00000000\t0100000A\t0003\t0\t0\t200\t00000000\t0\t0\t0
             init_stat: dir.path().join("stat"),
             routes: dir.path().join("route"),
             meminfo: dir.path().join("meminfo"),
+            unit_addresses: AddressFiles::new(dir.path().join("addresses")),
         };
         std::fs::write(&facts.machine_id, machine_id).unwrap();
         std::fs::write(&facts.boot_id, "b0\n").unwrap();

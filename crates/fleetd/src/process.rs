@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use address::AddressFiles;
 use agent::Directories;
 use anyhow::Context;
 use fleet::{Machine, MachineId};
 use identity::MachineIdentity;
-use members::{
-    ClusterHandle, OwnAddress, StoreServices, ThisMember, first_address, is_local, memory,
-    repair_identity,
-};
+use members::{ClusterHandle, StoreServices, ThisMember, memory, repair_identity};
 use registry::Registry;
 use systemd::{Bus, DbusSystemd, OwnJob, ShutdownInhibitor, Tools};
 use tokio::sync::watch;
@@ -24,15 +22,13 @@ use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
 use crate::machine::{IdentityError, MachineFacts};
+use crate::network_changes::{NetworkChanges, set_member_address};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
 use crate::{notify, registry_connection, sockets};
 
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Interval between checks whether the machine's address has changed.
-const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum time for other members to tell whether the cluster was recovered without this machine,
 /// before it votes. After a power failure, they boot at the same time. When fleetd restarts, its
@@ -65,7 +61,11 @@ impl Process {
         // the start of the store or the first membership may have to wait for other machines
         let _ready = AbortOnDropHandle::new(tokio::spawn(notify::ready_after_timeout()));
         let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
-        let machine = describe_machine(&config).context("unable to determine local machine ID")?;
+        let mut network =
+            NetworkChanges::start(self.facts()).context("following the interfaces")?;
+        let machine = self
+            .describe_machine(&config)
+            .context("unable to determine local machine ID")?;
         let machine_id = machine.id.clone();
         let (identity, store_dir) = (&self.paths.identity, &config.store_dir);
         repair_identity(identity, store_dir, &machine_id)
@@ -79,8 +79,7 @@ impl Process {
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
         if let Some(member) = &member {
-            let address = own_address(&config, &machine, member);
-            member.own_address.send_replace(address);
+            set_member_address(member, &config, &machine, &self.facts());
         }
         // the store of a new member starts when it has found another one
         let _search = match member.as_ref().filter(|_| embedded_store) {
@@ -98,7 +97,7 @@ impl Process {
         let servers = Servers { store, member };
         liveness.send_replace(Some(daemon.liveness_check()));
         tokio::select! {
-            () = self.handle_changes(&mut signals, &mut config, machine, &daemon, servers.member.as_ref()) => {
+            () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
                 notify::stopping();
                 let shutdown = requested_shutdown(daemon.systemd()).await;
                 stop(daemon, servers, shutdown).await?;
@@ -199,6 +198,7 @@ impl Process {
     async fn handle_changes(
         &self,
         signals: &mut Signals,
+        network: &mut NetworkChanges,
         config: &mut Config,
         mut machine: Machine,
         daemon: &Daemon<DbusSystemd>,
@@ -207,12 +207,12 @@ impl Process {
         loop {
             let signal = tokio::select! {
                 signal = signals.next() => signal,
-                moved = address_changed(config, &machine, member) => {
+                moved = network.next(config, &machine, member) => {
                     if moved.address != machine.address {
                         tracing::info!(address = moved.address, "this machine has another address");
                     }
                     machine = moved;
-                    register(daemon, config, &machine, member);
+                    daemon.reload(machine.clone(), config.agent_ttl);
                     continue;
                 }
             };
@@ -221,7 +221,10 @@ impl Process {
                 Signal::Reload => {
                     if let Some(reloaded) = self.reload(config) {
                         machine = reloaded;
-                        register(daemon, config, &machine, member);
+                        daemon.reload(machine.clone(), config.agent_ttl);
+                        if let Some(member) = member {
+                            set_member_address(member, config, &machine, &self.facts());
+                        }
                     }
                 }
                 Signal::DumpState => {
@@ -255,7 +258,19 @@ impl Process {
     fn read_config(&self) -> anyhow::Result<(Machine, LoadedConfig)> {
         let mut loaded = config::load(self.config_file.as_deref(), std::env::vars())?;
         Paths::resolve(&mut loaded.config, paths::from_environment)?;
-        Ok((describe_machine(&loaded.config)?, loaded))
+        Ok((self.describe_machine(&loaded.config)?, loaded))
+    }
+
+    fn describe_machine(&self, config: &Config) -> Result<Machine, IdentityError> {
+        self.facts()
+            .describe(&config.public_ip, config.metadata.clone())
+    }
+
+    fn facts(&self) -> MachineFacts {
+        MachineFacts {
+            unit_addresses: AddressFiles::new(&self.paths.addresses),
+            ..MachineFacts::default()
+        }
     }
 }
 
@@ -285,65 +300,6 @@ fn cluster_parts(
         directory: member.directory.clone(),
         address: member.own_address.subscribe(),
     }
-}
-
-/// Registers what has changed of this machine.
-fn register(
-    daemon: &Daemon<DbusSystemd>,
-    config: &Config,
-    machine: &Machine,
-    member: Option<&ThisMember>,
-) {
-    daemon.reload(machine.clone(), config.agent_ttl);
-    if let Some(member) = member {
-        let address = own_address(config, machine, member);
-        member.own_address.send_replace(address);
-    }
-}
-
-/// Waits until this machine has another address or network than in `registered`, or has reached other
-/// members from another one. Returns the machine as it is now.
-async fn address_changed(
-    config: &Config,
-    registered: &Machine,
-    member: Option<&ThisMember>,
-) -> Machine {
-    loop {
-        sleep(ADDRESS_CHECK_INTERVAL).await;
-        let mut machine = registered.clone();
-        // without a network, the machine has no address for a while
-        if let Ok(found) = describe_machine(config)
-            && !found.address.is_empty()
-        {
-            machine.address = found.address;
-            machine.networks = found.networks;
-        }
-        let is_member_at_other_address = member.is_some_and(|member| {
-            own_address(config, &machine, member) != *member.own_address.borrow()
-        });
-        if machine != *registered || is_member_at_other_address {
-            return machine;
-        }
-    }
-}
-
-fn own_address(config: &Config, machine: &Machine, member: &ThisMember) -> OwnAddress {
-    let towards_members = member.connector.addresses().own().map(|it| it.to_string());
-    let detected = towards_members.filter(|address| is_local(address));
-    let detected = detected.or_else(|| match machine.address.as_str() {
-        "" => first_address().map(|it| it.to_string()),
-        address => Some(address.to_owned()),
-    });
-    OwnAddress {
-        configured: config.public_ip.clone(),
-        detected: detected.unwrap_or_default(),
-        port: member.port.number(),
-        hostname: machine.hostname.clone(),
-    }
-}
-
-fn describe_machine(config: &Config) -> Result<Machine, IdentityError> {
-    MachineFacts::default().describe(&config.public_ip, config.metadata.clone())
 }
 
 /// Waits until the machine-id is no longer `id`. Operators change it when two machines have the

@@ -68,7 +68,7 @@ pub use connection::{ConnectionAddresses, StoreServices};
 pub use connector::MemberConnector;
 pub use failure_detector::detect_failures;
 pub use local_network::first_address;
-pub use own_address::{OwnAddress, is_local};
+pub use own_address::OwnAddress;
 pub use port::{ClusterPort, listen};
 pub use publish::{PublishError, follow_identity_records};
 pub use repair::repair_identity;

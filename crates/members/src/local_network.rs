@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
+use address::{AddressFiles, Interfaces};
 use identity::{Fingerprint, MachineIdentity, Signer};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
@@ -52,10 +53,15 @@ impl LocalNetwork {
         })
     }
 
-    /// Announces each address of this machine to its neighbors, on these ports.
-    pub(super) async fn announce(&self, is_searching: bool, ports: &BTreeSet<u16>) {
+    /// Announces each of this machine's own addresses to its neighbors, on these ports.
+    pub(super) async fn announce(
+        &self,
+        is_searching: bool,
+        ports: &BTreeSet<u16>,
+        unit_addresses: &AddressFiles,
+    ) {
         let is_ipv6 = self.socket.local_addr().is_ok_and(|it| it.is_ipv6());
-        for (address, neighbors) in links().into_iter().take(MAX_ADDRESSES) {
+        for (address, neighbors) in links(unit_addresses).into_iter().take(MAX_ADDRESSES) {
             let announcement = Announcement {
                 address: (address, self.port).into(),
                 is_searching,
@@ -91,13 +97,13 @@ impl LocalNetwork {
 
 /// The first address of this machine at which its neighbors reach it: for machines without a default
 /// route for IPv4.
-pub fn first_address() -> Option<IpAddr> {
-    links().first().map(|(address, _)| *address)
+pub fn first_address(unit_addresses: &AddressFiles) -> Option<IpAddr> {
+    links(unit_addresses).first().map(|(address, _)| *address)
 }
 
-/// The addresses of this machine, and where the neighbors of each receive packets.
-fn links() -> Vec<(IpAddr, SocketAddr)> {
-    let Ok(interfaces) = getifaddrs() else {
+/// This machine's own addresses, and where the neighbors of each receive packets.
+fn links(unit_addresses: &AddressFiles) -> Vec<(IpAddr, SocketAddr)> {
+    let (Ok(interfaces), Ok(own)) = (getifaddrs(), Interfaces::read(unit_addresses)) else {
         return Vec::new();
     };
     let is_connected = |flags: InterfaceFlags| {
@@ -105,7 +111,8 @@ fn links() -> Vec<(IpAddr, SocketAddr)> {
         flags.contains(needed) && !flags.contains(InterfaceFlags::IFF_LOOPBACK)
     };
     let connected = interfaces.filter(|interface| is_connected(interface.flags));
-    connected.filter_map(|interface| link(&interface)).collect()
+    let links = connected.filter_map(|interface| link(&interface));
+    links.filter(|(ip, _)| own.is_own(*ip)).collect()
 }
 
 fn link(interface: &InterfaceAddress) -> Option<(IpAddr, SocketAddr)> {

@@ -1,6 +1,6 @@
 //! The address at which other machines reach this one. It may change while fleetd runs.
 
-use std::net::{IpAddr, UdpSocket};
+use address::{AddressFiles, Interfaces};
 
 use super::access_list::join_port;
 
@@ -16,6 +16,8 @@ pub struct OwnAddress {
     pub port: u16,
     /// The name of this machine; empty if unknown.
     pub hostname: String,
+    /// Tell which addresses of this machine belong to units, and move with them.
+    pub unit_addresses: AddressFiles,
 }
 
 impl OwnAddress {
@@ -30,18 +32,21 @@ impl OwnAddress {
     pub fn choose(&self, published: &str) -> String {
         if !self.configured.is_empty() {
             self.configured.clone()
-        } else if is_local(published) || self.detected.is_empty() {
+        } else if self.is_own(published) || self.detected.is_empty() {
             published.to_owned()
         } else {
             self.detected.clone()
         }
     }
-}
 
-/// Whether this machine has an address. Only then can a socket be bound to it.
-pub fn is_local(address: &str) -> bool {
-    let address = address.parse::<IpAddr>();
-    address.is_ok_and(|address| UdpSocket::bind((address, 0)).is_ok())
+    /// Whether this machine has an address, and not for a unit. If the kernel does not tell, nothing
+    /// is taken to have changed.
+    pub fn is_own(&self, address: &str) -> bool {
+        address.parse().is_ok_and(|ip| {
+            let interfaces = Interfaces::read(&self.unit_addresses).ok();
+            interfaces.is_none_or(|interfaces| interfaces.is_own(ip))
+        })
+    }
 }
 
 #[cfg(test)]
@@ -53,7 +58,7 @@ mod tests {
             configured: configured.to_owned(),
             detected: detected.to_owned(),
             port: 7443,
-            hostname: String::new(),
+            ..OwnAddress::default()
         };
         address.choose(published)
     }

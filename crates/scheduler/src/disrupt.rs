@@ -1,12 +1,13 @@
 //! The stage `disrupt`: moves running units that could stay where they are.
 //!
-//! There is one mechanism and five causes, in this order:
+//! There is one mechanism and six causes, in this order:
 //!
 //! 1. an operator requests it (`fleetctl move`, `fleetctl rebalance --apply`);
 //! 2. the machine cannot write the unit's file;
-//! 3. the unit keeps failing on the machine (`RescheduleAfter=`);
-//! 4. the machine does not meet a condition of the unit, and has never run it;
-//! 5. the machine is being drained.
+//! 3. the machine has lost the network of the unit's address (`Address=`);
+//! 4. the unit keeps failing on the machine (`RescheduleAfter=`);
+//! 5. the machine does not meet a condition of the unit, and has never run it;
+//! 6. the machine is being drained.
 //!
 //! Units tied by `MachineOf=` move together, to a machine that is feasible for all of them. A move
 //! never evicts other units: without such a machine the units stay.
@@ -21,7 +22,7 @@ use fleet::pending_reason;
 use fleet::{MachineId, Refusal};
 use unitfile::UnitName;
 
-use crate::feasible::View;
+use crate::feasible::{View, check_addresses};
 use crate::pass::Pass;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 
@@ -38,10 +39,11 @@ enum Destination {
 }
 
 impl Pass<'_> {
-    /// Moves units for each of the five causes.
+    /// Moves units for each of the six causes.
     pub(crate) fn disrupt(&mut self) {
         self.apply_move_requests();
         self.move_unwritable_units();
+        self.move_disconnected_units();
         self.move_failing_units();
         self.move_skipped_units();
         self.drain_machines();
@@ -109,6 +111,28 @@ impl Pass<'_> {
                 && !is_sticky
             {
                 self.reschedule(unit, from, &Refusal::UnitFilesUnwritable);
+            }
+        }
+    }
+
+    fn move_disconnected_units(&mut self) {
+        let snapshot = self.snapshot;
+        for machine in snapshot.machines.members() {
+            let member = snapshot.machines[machine].member.as_ref();
+            let Some(member) = member.filter(|it| !it.unusable_addresses.is_empty()) else {
+                continue;
+            };
+            let refusal = |&unit: &UnitKey| {
+                let requirements = snapshot.units[unit].requirements()?;
+                let mut addresses = requirements.addresses.iter();
+                addresses.find(|address| member.unusable_addresses.contains(&address.ip()))?;
+                check_addresses(requirements, Some(member)).err()
+            };
+            for group in self.view().affinity_groups(machine) {
+                let is_sticky = group.iter().any(|&unit| snapshot.units[unit].is_sticky());
+                if let Some(reason) = group.iter().find_map(refusal).filter(|_| !is_sticky) {
+                    self.relocate(&group, machine, Destination::Best, &reason);
+                }
             }
         }
     }

@@ -313,20 +313,21 @@ impl<'a> View<'a> {
     }
 }
 
-/// `Address=`: the machine has an interface for each address. It must have it at the start only: a unit
-/// does not move whenever its machine loses its network for a moment.
-fn check_addresses(requirements: &Requirements, member: Option<&Member>) -> Result<(), Refusal> {
+/// `Address=`: the machine has an interface with a carrier for each address. A placed unit does not
+/// lose its machine by this rule: `disrupt` moves it if the loss lasts and another machine is feasible.
+pub(crate) fn check_addresses(
+    requirements: &Requirements,
+    member: Option<&Member>,
+) -> Result<(), Refusal> {
     let Some(member) = member.filter(|_| !requirements.addresses.is_empty()) else {
         return Ok(());
     };
     let Some(networks) = &member.networks else {
         return Err(Refusal::UnsupportedOption(ADDRESS));
     };
+    let disconnected = &member.disconnected_networks;
     let mut addresses = requirements.addresses.iter();
-    match addresses.find(|address| address.interface_in(networks).is_none()) {
-        Some(address) => Err(Refusal::NoInterface(address.clone())),
-        None => Ok(()),
-    }
+    addresses.try_for_each(|address| address.interface_in(networks, disconnected).map(drop))
 }
 
 fn has_common(some: &[PatternKey], others: &[PatternKey]) -> bool {

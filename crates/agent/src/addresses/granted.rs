@@ -33,17 +33,18 @@ impl GrantedAddress {
         }
     }
 
-    /// Returns the event for an address that was added or has expired, once for each change.
-    pub(super) fn event(&mut self, is_added: bool) -> Option<Event> {
+    /// Returns the event for an address that was added, or lost for a reason, once for each change.
+    pub(super) fn event(&mut self, loss: Option<&str>) -> Option<Event> {
+        let is_added = loss.is_none();
         if std::mem::replace(&mut self.is_reported, is_added) == is_added {
             return None;
         }
         let NeededAddress { address, unit, .. } = &self.needed;
-        let event = if is_added {
-            Event::new(EventKind::AddressAdded).with_reason(address.to_string())
-        } else {
-            let reason = format!("{address}: the machine's lease was not renewed in time");
-            Event::new(EventKind::AddressLost).with_reason(reason)
+        let event = match loss {
+            None => Event::new(EventKind::AddressAdded).with_reason(address.to_string()),
+            Some(loss) => {
+                Event::new(EventKind::AddressLost).with_reason(format!("{address}: {loss}"))
+            }
         };
         Some(event.for_unit(unit).on_machine(&self.membership.machine.id))
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use address::AddressFiles;
 use fleet::{DesiredState, UnitState};
 use machine::Failure;
 use tokio::sync::mpsc::UnboundedSender;
@@ -13,8 +14,11 @@ use super::NeededAddress;
 use crate::task_result::TaskResult;
 
 /// The problem of each address that has one.
-#[derive(Debug, Default)]
-pub(crate) struct Problems(Mutex<BTreeMap<IpAddr, Problem>>);
+#[derive(Debug)]
+pub(crate) struct Problems {
+    files: AddressFiles,
+    known: Mutex<BTreeMap<IpAddr, Problem>>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Problem {
@@ -22,12 +26,25 @@ struct Problem {
     text: String,
     /// Whether the unit counts as starting, and not as failed.
     delays_start: bool,
+    /// Whether it is what the service of the address has reported.
+    is_from_service: bool,
 }
 
 impl Problems {
+    pub(super) fn new(files: AddressFiles) -> Self {
+        let known = Mutex::default();
+        Problems { files, known }
+    }
+
     /// Adds the problem of a unit's first address that has one to the unit's state.
     pub(crate) fn add_to(&self, unit: &UnitName, state: &mut UnitState) {
-        if let Some(problem) = self.lock().values().find(|it| it.unit == *unit) {
+        // systemd starts the unit as soon as the service has solved its problem, before the next check
+        let applies = |(ip, problem): &(&IpAddr, &Problem)| {
+            let is_solved =
+                || problem.is_from_service && self.files.report(**ip).problem.is_empty();
+            problem.unit == *unit && !is_solved()
+        };
+        if let Some((_, problem)) = self.lock().iter().find(applies) {
             state.problem.clone_from(&problem.text);
             state.starting |= problem.delays_start;
             if problem.delays_start && !state.active_state().is_up() {
@@ -46,6 +63,7 @@ impl Problems {
         let (unit, ip) = (&needed.unit, needed.address.ip());
         let problem = Problem {
             unit: unit.clone(),
+            is_from_service: self.files.report(ip).problem == failure.problem,
             // with start-first, the previous machine keeps the address while the unit is starting
             delays_start: failure.wait().is_some() && !needed.start_first,
             text: failure.problem,
@@ -62,7 +80,7 @@ impl Problems {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Problem>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

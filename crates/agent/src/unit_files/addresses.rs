@@ -28,7 +28,7 @@ impl UnitFiles {
         if addresses.is_empty() || name.is_template() {
             return self.remove_addresses(name);
         }
-        self.write_address_service()?;
+        write_if_changed(&self.address_service_path(), &self.address_service())?;
         let services: Vec<String> = addresses
             .iter()
             .filter_map(|address| Some(address_service(address.ip())?.to_string()))
@@ -59,23 +59,34 @@ impl UnitFiles {
         remove_empty_directory(&directory).map(|()| true)
     }
 
-    /// Writes the template of the services that add addresses. systemd reads it when the first one
-    /// starts.
-    fn write_address_service(&self) -> Result<(), FileError> {
-        let path = self.directories.runtime_units.join(ADDRESS_SERVICE);
+    /// Replaces the template of the services if another release has written it. Returns whether systemd
+    /// must reload its files.
+    pub(crate) fn update_address_service(&self) -> Result<bool, FileError> {
+        let path = self.address_service_path();
+        Ok(path.exists() && write_if_changed(&path, &self.address_service())?)
+    }
+
+    fn address_service_path(&self) -> PathBuf {
+        self.directories.runtime_units.join(ADDRESS_SERVICE)
+    }
+
+    /// The template of the services that add addresses. systemd reads it when the first one starts.
+    ///
+    /// A restart of a service would restart the units that require it. With `RefuseManualStop=`, systemd
+    /// refuses that, and needrestart does not try it after an upgrade of fleetd or a library.
+    fn address_service(&self) -> String {
         let program = escape_specifiers(&program());
         let addresses = escape_specifiers(&self.directories.addresses);
-        let service = format!(
+        format!(
             "# written by fleetd; gives this machine an address while a unit with Address= needs it\n\
              [Unit]\nDescription=Address %i of a fleet unit\nAfter=network.target\n\
-             StopWhenUnneeded=yes\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
+             StopWhenUnneeded=yes\nRefuseManualStop=yes\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
              [Service]\nType=notify\nExecStart={program} hold-address {addresses} %i\n\
              TimeoutStartSec=infinity\nTimeoutStopSec=5\nOOMScoreAdjust=-900\n\
              CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n\
              ProtectSystem=full\nProtectHome=yes\nPrivateTmp=yes\n\
              RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET\n"
-        );
-        write_if_changed(&path, &service).map(drop)
+        )
     }
 }
 

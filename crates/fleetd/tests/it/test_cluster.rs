@@ -220,9 +220,9 @@ fn cluster_parts(id: &MachineId, member: &ThisMember, registry: &Registry) -> Cl
         directory: member.directory.clone(),
         address: watch::Sender::new(OwnAddress {
             configured: "127.0.0.1".to_owned(),
-            detected: String::new(),
             port: member.port.number(),
             hostname: format!("host-{id}"),
+            ..OwnAddress::default()
         })
         .subscribe(),
     }

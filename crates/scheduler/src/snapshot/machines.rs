@@ -1,6 +1,7 @@
 //! The machines of a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::ops::Bound;
 
 use fleet::address::Networks;
@@ -44,6 +45,9 @@ pub(crate) struct Member {
     pub(crate) incompatible_release: Option<String>,
     /// None if the machine's release does not know `Address=`.
     pub(crate) networks: Option<Networks>,
+    pub(crate) disconnected_networks: Networks,
+    /// Addresses of its units for which the machine has lost the interface or its carrier.
+    pub(crate) unusable_addresses: BTreeSet<IpAddr>,
 }
 
 impl Machine {

@@ -46,6 +46,8 @@ impl Snapshot {
             incompatible_release: (!machine.protocols.overlap(Protocols::SUPPORTED))
                 .then(|| machine.version.clone()),
             networks: machine.networks.clone(),
+            disconnected_networks: machine.disconnected_networks.clone(),
+            unusable_addresses: machine.unusable_addresses.clone(),
         });
         let machine = self.machines.get_mut(key);
         let mut changed = machine.member != member;

@@ -44,6 +44,8 @@ impl TestCluster {
             ["machine", id, metadata @ ..] => self.machine(id, metadata),
             ["own-unit", id, name] => self.own_unit(id, name),
             ["network", id, interface, network] => self.network(id, interface, network),
+            ["disconnect", id, interface] => self.disconnect(id, interface),
+            ["unusable", id, ip] => self.unusable(id, ip),
             ["refuses-templates", id] => {
                 if let Some(mut machine) = self.cluster.machines.get(*id).cloned() {
                     machine.protocols = fleet::Protocols::FIRST;
@@ -255,10 +257,26 @@ impl TestCluster {
     /// A machine connects an interface to a network.
     fn network(&mut self, id: &str, interface: &str, network: &str) {
         if let Some(mut machine) = self.cluster.machines.get(id).cloned() {
+            machine.disconnected_networks.remove(interface);
             let networks = machine.networks.get_or_insert_default();
             networks.insert(interface.to_owned(), vec![network.parse().unwrap()]);
             self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
         }
+    }
+
+    /// An interface loses its carrier.
+    fn disconnect(&mut self, id: &str, interface: &str) {
+        let mut machine = self.cluster.machines[id].clone();
+        let networks = machine.networks.as_mut().unwrap().remove_entry(interface);
+        machine.disconnected_networks.extend(networks);
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+    }
+
+    /// A machine has had no interface for an address for some seconds.
+    fn unusable(&mut self, id: &str, ip: &str) {
+        let mut machine = self.cluster.machines[id].clone();
+        machine.unusable_addresses.insert(ip.parse().unwrap());
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
     }
 
     /// A machine refuses a unit, because it has one of its own with this name.

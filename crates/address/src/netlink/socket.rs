@@ -1,0 +1,128 @@
+//! Requests to the kernel, and its notifications.
+
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+
+use netlink_packet_core::{
+    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkBuffer, NetlinkMessage,
+    NetlinkPayload,
+};
+use netlink_packet_route::RouteNetlinkMessage;
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, send,
+    socket,
+};
+
+use crate::readable::Readable;
+
+/// The groups for changes of addresses and links.
+const GROUPS: i32 = libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
+/// The kernel sends no more at a time.
+const MAX_DATAGRAM: usize = 32 * 1024;
+/// How often a list is read while it keeps changing.
+const DUMP_ATTEMPTS: usize = 10;
+
+/// Changes something. The errors in `harmless` count as success.
+pub(super) fn change(
+    message: RouteNetlinkMessage,
+    flags: u16,
+    harmless: &[Errno],
+) -> io::Result<()> {
+    match request(message, NLM_F_ACK | flags) {
+        Err(error)
+            if harmless
+                .iter()
+                .any(|it| error.raw_os_error() == Some(*it as i32)) =>
+        {
+            Ok(())
+        }
+        answer => answer.map(drop),
+    }
+}
+
+/// Reads a list that has not changed meanwhile.
+pub(super) fn dump(message: &RouteNetlinkMessage) -> io::Result<Vec<RouteNetlinkMessage>> {
+    for _ in 1..DUMP_ATTEMPTS {
+        match request(message.clone(), NLM_F_DUMP) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            answer => return answer,
+        }
+    }
+    request(message.clone(), NLM_F_DUMP)
+}
+
+/// Sends a message and reads the kernel's answer, which is there at once.
+fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
+    let mut message = NetlinkMessage::from(message);
+    message.header.flags = NLM_F_REQUEST | flags;
+    message.finalize();
+    let mut buffer = vec![0; MAX_DATAGRAM];
+    let bytes = &mut buffer[..message.buffer_len()];
+    message.serialize(bytes);
+    let socket = open(SockFlag::SOCK_CLOEXEC, 0)?;
+    send(socket.as_raw_fd(), bytes, MsgFlags::empty())?;
+    let mut answers = Vec::new();
+    loop {
+        let length = recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
+        let mut rest = &buffer[..length];
+        while !rest.is_empty() {
+            let header = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
+            if header.flags() & NLM_F_DUMP_INTR != 0 {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            let answer = NetlinkMessage::deserialize(rest).map_err(io::Error::other)?;
+            match answer.payload {
+                NetlinkPayload::InnerMessage(answer) => answers.push(answer),
+                NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
+                // an acknowledgement, or the end of a list
+                _ => return Ok(answers),
+            }
+            let length = (header.length() as usize).next_multiple_of(4);
+            rest = rest.get(length..).unwrap_or_default();
+        }
+    }
+}
+
+fn open(flags: SockFlag, groups: u32) -> io::Result<OwnedFd> {
+    let socket = socket(
+        AddressFamily::Netlink,
+        SockType::Raw,
+        flags,
+        SockProtocol::NetlinkRoute,
+    )?;
+    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
+    Ok(socket)
+}
+
+/// Notices changes of addresses and links.
+pub(crate) struct Monitor {
+    socket: OwnedFd,
+    readable: Readable,
+}
+
+impl Monitor {
+    pub(crate) fn start() -> io::Result<Monitor> {
+        let groups = u32::try_from(GROUPS).unwrap_or(0);
+        let socket = open(SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, groups)?;
+        Ok(Monitor {
+            readable: Readable::new(&socket)?,
+            socket,
+        })
+    }
+
+    /// Waits for the next change. Several changes at a time count as one.
+    pub(crate) async fn changed(&self) -> io::Result<()> {
+        let mut buffer = [0; 8192];
+        let mut receive = || recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty());
+        let first = self.readable.read(|| match receive() {
+            // changes were lost because there were too many
+            Err(Errno::ENOBUFS) => Ok(()),
+            received => Ok(received.map(drop)?),
+        });
+        first.await?;
+        while receive().is_ok() {}
+        Ok(())
+    }
+}

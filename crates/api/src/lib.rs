@@ -14,6 +14,7 @@ mod health;
 mod jobs;
 mod journal;
 mod json;
+mod machine_addresses;
 pub mod metrics;
 mod mirror;
 mod page_cache;

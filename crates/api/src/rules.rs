@@ -7,8 +7,10 @@
 //! |---|---|
 //! | `unit_request` | whether a request is valid, and what it changes |
 //! | `unit_write` | whether the state of the cluster permits the change, and which record to write |
+//! | `addresses` | whether a unit may have its addresses |
 //! | `rollout` | which changes become a rollout, and what the rollout updates |
 
+mod addresses;
 mod rollout;
 mod unit_request;
 mod unit_write;
@@ -16,11 +18,11 @@ mod unit_write;
 use std::fmt::Display;
 use std::sync::Arc;
 
+pub(crate) use addresses::{ChangedUnit, check_addresses};
 pub(crate) use rollout::{RolloutChange, RolloutRequest, split_updates};
 pub(crate) use unit_request::{UnitChange, UnitRequest};
 pub(crate) use unit_write::{
-    check_addresses, check_credentials, check_machine, check_start, has_addresses,
-    leaves_job_unchanged, unit_write,
+    check_credentials, check_machine, check_start, leaves_job_unchanged, unit_write,
 };
 
 /// How the units of a request are written.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use fleet::protocol::{ADDRESSES, START_AGAIN};
+use fleet::protocol::START_AGAIN;
 use fleet::{Machine, MachineId, Rollout};
 use registry::{RecordKind, StoredRollout, UnitSnapshot, WriteOutcome};
 use unitfile::{Hash, UnitName};
@@ -15,8 +15,8 @@ use unitfile::{Hash, UnitName};
 use super::Api;
 use super::error::ApiError;
 use super::rules::{
-    IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange, UnitRequest, WriteMode,
-    check_addresses, check_credentials, check_machine, check_start, has_addresses,
+    ChangedUnit, IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange,
+    UnitRequest, WriteMode, check_addresses, check_credentials, check_machine, check_start,
     leaves_job_unchanged, split_updates, unit_write,
 };
 use super::worker;
@@ -105,16 +105,15 @@ impl Api {
                 Err(error) => results[i] = Some(Err(error.into())),
             }
         }
-        if writes.iter().any(|(_, change)| has_addresses(change)) {
-            let cluster = self.read_records(&[RecordKind::Machines]).await?;
-            if let Some(machine) = cluster.machine_without(ADDRESSES) {
-                writes.retain(|(i, change)| {
-                    let checked = check_addresses(change, machine);
-                    results[*i] = checked.err().map(|error| Err(error.into()));
-                    results[*i].is_none()
-                });
-            }
-        }
+        let changed = writes
+            .iter()
+            .map(|(i, change)| ChangedUnit::new(&requests[*i].name, change, &snapshot.cluster));
+        let mut checked = self.check_addresses(changed.collect()).await?.into_iter();
+        writes.retain(|(i, _)| {
+            let refusal = checked.next().and_then(Result::err);
+            results[*i] = refusal.map(|error| Err(error.into()));
+            results[*i].is_none()
+        });
         let files = writes.iter().filter_map(|(_, change)| change.file());
         let sizes = self.sizes_for(files).await?;
         writes.retain(|(i, change)| {
@@ -142,6 +141,20 @@ impl Api {
             }));
         }
         Ok(())
+    }
+
+    /// Returns for each change whether the unit may have its addresses; nothing if no unit asks for one.
+    async fn check_addresses(
+        &self,
+        changes: Vec<ChangedUnit<'_>>,
+    ) -> Result<Vec<Result<(), RequestError>>, ApiError> {
+        if !changes.iter().any(ChangedUnit::needs_check) {
+            return Ok(Vec::new());
+        }
+        let kinds = [RecordKind::Machines, RecordKind::Units, RecordKind::Files];
+        let cluster = self.read_records(&kinds).await?;
+        let machines = self.machine_addresses(&cluster);
+        Ok(check_addresses(&changes, &cluster, &machines))
     }
 
     /// Adds the units of these updates to the sets that their requests name: a rollout only replaces

@@ -17,6 +17,10 @@ use unitfile::UnitName;
 use crate::Refusal;
 use crate::fence::MAX_CLOCK_DRIFT;
 
+mod conflicts;
+
+pub use conflicts::{AddressConflict, MachineAddresses, conflict_with_machine, conflict_with_unit};
+
 /// How late the kernel may notice the end of an address's lifetime.
 const DELETION_DELAY: Duration = Duration::from_millis(500);
 

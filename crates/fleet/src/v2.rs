@@ -21,7 +21,7 @@ mod sticky;
 mod unit;
 mod usage;
 
-pub use check::{CheckRequest, CheckResult, CheckedFile, FileProblem};
+pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,
     RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,

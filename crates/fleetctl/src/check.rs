@@ -3,12 +3,14 @@
 //! | file | content |
 //! |---|---|
 //! | `requirements` | what the cluster would refuse |
+//! | `addresses` | addresses that two units have, or that belong to a machine |
 //! | `instances` | the instances as which systemd checks templates |
 //! | `names` | misspelt sections, and options in the wrong section |
 //!
 //! A member of the cluster adds what its systemd says. All problems have the same form:
 //! `shop/web.service:12: warning: Unknown key 'Exec' in section [Service], ignoring.`
 
+mod addresses;
 mod instances;
 mod names;
 mod requirements;
@@ -55,6 +57,7 @@ impl Check {
 pub(crate) async fn check(client: &Client, directory: &Path, files: &[SourceFile]) -> Check {
     let mut problems = requirements::problems(files);
     problems.extend(files.iter().flat_map(names::problems));
+    problems.extend(addresses::problems(client, files).await);
     let (paths, mut request) = request(files);
     request.instances = instances::to_check(client, files).await;
     let mut unchecked = None;

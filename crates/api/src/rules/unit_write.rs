@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use fleet::credentials::used_credentials;
 use fleet::limits;
-use fleet::requirements::{ADDRESS, SECTION};
 use fleet::{
     Activity, Cluster, DesiredState, Machine, MachineId, Unit, UnitRecord, UnknownFields, Version,
 };
@@ -45,28 +44,6 @@ pub(crate) fn check_credentials(
         (credential.name.as_str(), size.unwrap_or(0))
     });
     limits::check_credentials(name.as_str(), used).map_err(RequestError::too_large)
-}
-
-/// Whether a change gives a unit addresses (`Address=`).
-pub(crate) fn has_addresses(change: &UnitChange) -> bool {
-    let mut lines = change
-        .file()
-        .into_iter()
-        .flat_map(|file| file.section(SECTION));
-    lines.any(|option| option.name == ADDRESS)
-}
-
-/// Refuses a unit with addresses while the cluster has a machine of an earlier release, which would run
-/// the unit without them.
-pub(crate) fn check_addresses(change: &UnitChange, machine: &Machine) -> Result<(), RequestError> {
-    if !has_addresses(change) {
-        return Ok(());
-    }
-    Err(RequestError::conflict(format!(
-        "Address= cannot be used before all machines are upgraded: machine {} runs fleetd {}",
-        machine.id.short(),
-        machine.version
-    )))
 }
 
 /// Refuses to start a launched unit again while the cluster has a machine of an earlier release.

@@ -40,8 +40,9 @@ const IGNORED: [&str; 3] = [
 pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
     let request: CheckRequest = read_json(body).await?;
     let units = Units::new(&request).map_err(ApiError::bad_request)?;
+    let mut problems = api.address_problems(&request.addresses).await?;
     if units.files.is_empty() {
-        return Ok(json::response(&CheckResult::default()));
+        return Ok(json::response(&CheckResult { problems }));
     }
     let (_, tools) = api.this_machine()?;
     // fails only if the semaphore is closed, which never happens
@@ -56,7 +57,8 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         let message = format!("this machine cannot run systemd-analyze: {error}");
         ApiError::new(StatusCode::NOT_IMPLEMENTED, message)
     })?;
-    let problems = parse(&output, &units);
+    problems.extend(parse(&output, &units));
+    problems.sort();
     Ok(json::response(&CheckResult { problems }))
 }
 
@@ -203,6 +205,7 @@ mod tests {
                 .map(file)
                 .into(),
             instances: instances.iter().map(ToString::to_string).collect(),
+            addresses: Vec::new(),
         })
     }
 

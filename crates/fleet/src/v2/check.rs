@@ -1,5 +1,6 @@
 //! What systemd says about unit files: `fleetctl check`.
 
+use std::net::IpAddr;
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,22 @@ pub struct CheckRequest {
     /// its instances; without any, as one with an invented name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<String>,
+    /// The addresses of the units (`Address=`), which must not belong to a machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<CheckedAddress>,
+}
+
+/// An address of a unit, with specifiers expanded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckedAddress {
+    /// The address, without a prefix.
+    pub ip: IpAddr,
+    /// The file with the option, for the problem in the result.
+    #[serde(default)]
+    pub path: String,
+    /// The line of the option.
+    #[serde(default)]
+    pub line: usize,
 }
 
 /// A unit file or drop-in.

@@ -66,7 +66,7 @@ fn unit_problem(error: &DesiredUnitError, files: &[SourceFile]) -> FileProblem {
 
 /// Finds the `[X-Fleet]` option of a unit that a message is about: it contains the option's value or
 /// name.
-fn find_line(unit: &UnitName, message: &str, files: &[SourceFile]) -> (String, usize) {
+pub(super) fn find_line(unit: &UnitName, message: &str, files: &[SourceFile]) -> (String, usize) {
     let mut best = (0, unit.to_string(), 0);
     for file in files.iter().filter(|file| belongs_to(file, unit)) {
         for line in parse_source(&file.content).unwrap_or_default() {

@@ -161,8 +161,14 @@ pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full:
         machine_id,
         other_unit,
     } = address;
+    if !other_unit.is_empty() && *machine_id == status.machine_id {
+        return format!("It shares its address {address} with {other_unit} on this machine.\n");
+    }
     if !other_unit.is_empty() {
-        return format!("{other_unit} also has Address={address}; stop one of the two units.\n");
+        return format!(
+            "{other_unit} also has Address={address}; stop one of the two units, or add \
+             MachineOf={other_unit} to share the address.\n"
+        );
     }
     if machine_id.is_empty() {
         return format!("No machine has its address {address}.\n");

@@ -1,0 +1,143 @@
+//! Addresses that a unit cannot have, because a machine or another unit has them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+
+use unitfile::UnitName;
+
+use crate::{MachineId, Requirements, glob};
+
+/// The machines by their own addresses.
+pub type MachineAddresses = BTreeMap<IpAddr, MachineId>;
+
+/// Why a unit cannot have an address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AddressConflict {
+    /// It is the own address of a machine. The unit would take it while that machine is off.
+    Machine(IpAddr, MachineId),
+    /// Another unit has it, and may run on another machine. One of them would wait for ever.
+    Unit(IpAddr, UnitName),
+}
+
+impl AddressConflict {
+    /// The address.
+    pub fn ip(&self) -> IpAddr {
+        match self {
+            AddressConflict::Machine(ip, _) | AddressConflict::Unit(ip, _) => *ip,
+        }
+    }
+}
+
+impl fmt::Display for AddressConflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AddressConflict::Machine(ip, machine) => write!(
+                f,
+                "Address={ip} is the own address of machine {}; choose an unused address",
+                machine.short()
+            ),
+            AddressConflict::Unit(ip, unit) => write!(
+                f,
+                "{unit} also has Address={ip}; add MachineOf={unit} to share the address on one \
+                 machine, or choose an unused address"
+            ),
+        }
+    }
+}
+
+/// Returns the conflict if an address belongs to a machine.
+pub fn conflict_with_machine(ip: IpAddr, machines: &MachineAddresses) -> Option<AddressConflict> {
+    let machine = machines.get(&ip)?;
+    Some(AddressConflict::Machine(ip, machine.clone()))
+}
+
+/// Returns the first conflict of a unit with one of the `launched` units. `units` has all units that
+/// `MachineOf=` may name, including these.
+///
+/// Units that always run on the same machine share an address. Jobs take turns with it.
+pub fn conflict_with_unit<'a>(
+    name: &UnitName,
+    launched: impl IntoIterator<Item = &'a UnitName>,
+    units: &BTreeMap<&UnitName, &Requirements>,
+) -> Option<AddressConflict> {
+    let keeps_addresses = |name: &UnitName| {
+        let requirements = units
+            .get(name)
+            .filter(|it| !it.is_job && !name.is_template());
+        requirements.map_or(&[][..], |requirements| &requirements.addresses)
+    };
+    let own = keeps_addresses(name);
+    let mut tied = None;
+    launched.into_iter().find_map(|other| {
+        let mut addresses = keeps_addresses(other).iter().map(|address| address.ip());
+        let ip = addresses.find(|ip| other != name && own.iter().any(|own| own.ip() == *ip))?;
+        let tied = tied.get_or_insert_with(|| tied_units(name, units));
+        (!tied.contains(other)).then(|| AddressConflict::Unit(ip, other.clone()))
+    })
+}
+
+/// The units that `MachineOf=` or `MachineID=` keep on the machine of a unit, also through others.
+fn tied_units<'a>(
+    name: &'a UnitName,
+    units: &BTreeMap<&'a UnitName, &Requirements>,
+) -> BTreeSet<&'a UnitName> {
+    let follows = |follower: &Requirements, peer: &UnitName| {
+        let mut patterns = follower.peers.iter().map(|it| it.pattern());
+        patterns.any(|pattern| glob::matches(&pattern, peer.as_str()))
+    };
+    let (mut tied, mut unvisited) = (BTreeSet::from([name]), vec![name]);
+    while let Some((name, unit)) = unvisited.pop().and_then(|name| units.get_key_value(name)) {
+        // a global unit is on many machines
+        for (&other_name, other) in units.iter().filter(|(_, other)| !other.global) {
+            let ids = unit.machine_id.as_ref().zip(other.machine_id.as_ref());
+            let is_tied = follows(unit, other_name)
+                || follows(other, name)
+                || ids.is_some_and(|(one, other)| one.starts_with(other) || other.starts_with(one));
+            if is_tied && tied.insert(other_name) {
+                unvisited.push(other_name);
+            }
+        }
+    }
+    tied
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use unitfile::UnitFile;
+
+    use super::*;
+
+    /// Whether `b.service` conflicts with `a.service`. Both have one address, and these further lines.
+    fn conflicts(a: &str, b: &str, third: &str) -> bool {
+        let address = "Address=10.0.0.53/24";
+        let units = [
+            ("a.service", format!("{address}\n{a}")),
+            ("b.service", format!("{address}\n{b}")),
+            ("c.service", third.to_owned()),
+        ];
+        let units = units.map(|(name, lines)| {
+            let name = UnitName::parse(name).unwrap();
+            let file = UnitFile::parse(format!("[X-Fleet]\n{lines}\n").as_bytes()).unwrap();
+            (Requirements::from_unit_file(&name, &file), name)
+        });
+        let by_name = units.iter().map(|(unit, name)| (name, unit)).collect();
+        conflict_with_unit(&units[1].1, units.iter().map(|it| &it.1), &by_name).is_some()
+    }
+
+    #[test]
+    fn units_share_an_address_only_if_they_share_a_machine() {
+        let of_third = "MachineOf=c.service";
+        assert!(conflicts("", "", ""));
+        assert!(conflicts("", of_third, ""));
+        assert!(conflicts(of_third, of_third, "Global=yes"));
+        assert!(conflicts("MachineID=aaaaaaaa", "MachineID=bbbbbbbb", ""));
+        assert!(!conflicts("", "MachineOf=a.service", ""));
+        assert!(!conflicts("MachineOf=b.*", "", ""));
+        assert!(!conflicts(of_third, of_third, ""));
+        assert!(!conflicts("", of_third, "MachineOf=a.service"));
+        assert!(!conflicts("MachineID=aaaaaaaa", "MachineID=aaaaaaaa0", ""));
+        assert!(!conflicts("[Service]\nType=oneshot", "", ""));
+    }
+}

@@ -1,0 +1,65 @@
+//! Addresses (`Address=`) that two units have, or that belong to a machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use client::Client;
+use fleet::address::conflict_with_unit;
+use fleet::v2::{CheckRequest, CheckedAddress, FileProblem};
+use fleet::{DesiredState, Requirements};
+use unitfile::UnitName;
+
+use super::requirements::find_line;
+use crate::apply::desired_units;
+use crate::unit_directory::{SourceFile, UnitDirectory};
+
+/// The addresses that the cluster would refuse. Invalid files have none: other checks report them.
+pub(super) async fn problems(client: &Client, files: &[SourceFile]) -> BTreeSet<FileProblem> {
+    let directory = UnitDirectory::new(files).ok();
+    let desired = directory.and_then(|directory| desired_units(&directory).ok());
+    let desired = desired.unwrap_or_default();
+    let requirements: Vec<Requirements> = desired
+        .values()
+        .map(|unit| Requirements::from_unit_file(&unit.name, &unit.file))
+        .collect();
+    let units: BTreeMap<&UnitName, &Requirements> = desired.keys().zip(&requirements).collect();
+    let (mut problems, mut launched) = (BTreeSet::new(), Vec::new());
+    let mut request = CheckRequest::default();
+    for (&name, unit) in units.iter().filter(|(_, it)| !it.addresses.is_empty()) {
+        let place = |ip: IpAddr| {
+            let mut addresses = unit.addresses.iter().filter(|it| it.ip() == ip);
+            let value = addresses.next().map(ToString::to_string);
+            find_line(
+                name,
+                &format!("Address={}", value.unwrap_or_default()),
+                files,
+            )
+        };
+        for ip in unit.addresses.iter().map(|address| address.ip()) {
+            let (path, line) = place(ip);
+            request.addresses.push(CheckedAddress { ip, path, line });
+        }
+        if desired[name].state != DesiredState::Launched {
+            continue;
+        }
+        let Some(conflict) = conflict_with_unit(name, launched.iter().copied(), &units) else {
+            launched.push(name);
+            continue;
+        };
+        let (path, line) = place(conflict.ip());
+        problems.insert(FileProblem {
+            path,
+            line,
+            // units that the cluster has, but not these files, may tie the two together
+            error: false,
+            message: conflict.to_string(),
+        });
+    }
+    // the request for systemd's check reports a cluster that does not answer
+    if !request.addresses.is_empty()
+        && let Ok(result) = client.check(&request).await
+    {
+        problems.extend(result.problems);
+    }
+    problems
+}

@@ -8,7 +8,11 @@ use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{TTL, active_since, run_story, stderr_of, stories, wait_until_moved};
+use crate::support::{
+    TTL, active_since, ensure_failed_with, run_story, stderr_of, stories, wait_until_moved,
+};
+
+mod networks;
 
 const ADDRESS: &str = "10.99.200.50";
 
@@ -109,7 +113,7 @@ stories! {
         let active_on = cluster.wait_active("web.service")?;
         witness.wait_for_owner(&active_on)?;
         let machine = cluster.machine(&active_on)?;
-        let delete = ["ip", "address", "delete", "10.99.200.50/16", "dev", "host0"];
+        let delete = ["ip", "address", "delete", "10.99.200.50/32", "dev", "host0"];
         wait_for("the address to be deleted", TTL * 4, || machine.read(delete))?;
         witness.wait_for_owner(&active_on)?;
 
@@ -241,8 +245,8 @@ fn an_address_in_use_is_left_alone() -> Result<()> {
             Ok(stderr_of(&cluster.try_fleetctl("status v4.service")?))
         })?;
         cluster.write_unit("twin.service", &format!("{unit}10.99.200.50/16\n"))?;
-        cluster.fleetctl("start --no-block twin.service")?;
-        why("twin.service", "v4.service also has Address=")
+        let refused = cluster.try_fleetctl("start twin.service")?;
+        ensure_failed_with(&refused, "v4.service also has Address=")
     })
 }
 

@@ -268,7 +268,6 @@ fn a_unit_gets_its_address_when_systemd_starts_it() -> Result<()> {
     })
 }
 
-#[test]
 fn an_interrupted_address_is_an_event() -> Result<()> {
     run_story("address-lost-s", 1, Backing::EmbeddedStore, |cluster| {
         let m1 = cluster.machine("m1")?;
@@ -315,6 +314,7 @@ fn redis_is_reached_at_one_address_wherever_it_runs() -> Result<()> {
 mod long {
     crate::support::tests! {
         an_address_is_handed_over_when_the_new_copy_is_ready,
+        an_interrupted_address_is_an_event,
         redis_is_reached_at_one_address_wherever_it_runs,
     }
 }

@@ -152,6 +152,7 @@ fn upgrade_with_needrestart_repairs_addresses_and_disturbs_no_unit() -> Result<(
         let needrestart = "needrestart -l -r a 2>&1";
         shell(m2, needrestart)?;
         wait_until_own_address_leads(m2)?;
+        wait_for_text(&["10.99.0.12"], || cluster.fleetctl("list-machines"))?;
         wait_for_text(&["noprefixroute"], || {
             shell(m2, "ip address show to fd99::50")
         })?;

@@ -18,8 +18,6 @@ use tokio::time::timeout;
 
 use crate::parameters::Parameters;
 
-/// Maximum time to switch a machine off.
-const OFF_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time to read the state of the power. Members wait 30 s for each other's answers.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(25);
 /// The exit code with which `action=status` reports that the power is off.
@@ -34,6 +32,8 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 pub struct FenceAgent {
     program: PathBuf,
     directory: PathBuf,
+    /// Maximum time to switch a machine off.
+    off_timeout: Duration,
     pub(crate) cluster: Option<ClusterHandle>,
     /// Clients cause one process at a time.
     status_turn: Mutex<()>,
@@ -65,9 +65,14 @@ pub enum FenceError {
     /// The agent has failed, with this as its last message.
     #[error("the fence agent failed ({0}): {1}")]
     Failed(ExitStatus, String),
-    /// The agent was killed after this time.
+    /// The agent was killed after this time, while it read the state of the power.
     #[error("the fence agent did not end within {0:?}")]
     TimedOut(Duration),
+    /// The agent was killed after `fence_timeout`.
+    #[error(
+        "the fence agent did not end within {0:?}; if it needs longer, raise fence_timeout in fleet.conf"
+    )]
+    OffTimedOut(Duration),
     /// The agent was killed, because this machine may lose its right to run it.
     #[error("the fence agent was stopped: the cluster's store does not answer")]
     LockLost,
@@ -79,10 +84,16 @@ pub enum FenceError {
 impl FenceAgent {
     /// Describes an agent whose parameters are in `directory`. Without a `cluster`, the hostnames of
     /// lost machines are unknown.
-    pub fn new(program: PathBuf, directory: PathBuf, cluster: Option<ClusterHandle>) -> Self {
+    pub fn new(
+        program: PathBuf,
+        directory: PathBuf,
+        off_timeout: Duration,
+        cluster: Option<ClusterHandle>,
+    ) -> Self {
         FenceAgent {
             program,
             directory,
+            off_timeout,
             cluster,
             status_turn: Mutex::default(),
         }
@@ -104,7 +115,10 @@ impl FenceAgent {
 
     /// Switches a machine off. Dropping the future kills the agent.
     pub(crate) async fn power_off(&self, machine: &MachineId) -> Result<(), FenceError> {
-        self.run(machine, "off", OFF_TIMEOUT).await
+        match self.run(machine, "off", self.off_timeout).await {
+            Err(FenceError::TimedOut(limit)) => Err(FenceError::OffTimedOut(limit)),
+            result => result,
+        }
     }
 
     async fn run(
@@ -196,5 +210,28 @@ fn tail(output: &str) -> String {
         Some((start, _)) => format!("...{}", &line[start..]),
         None if line.is_empty() => "no message".to_owned(),
         None => line,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn an_agent_is_killed_after_the_configured_time() {
+        let directory = tempfile::tempdir().unwrap();
+        // the shell runs its standard input: two assignments, the second one for a command
+        let file = tempfile::NamedTempFile::new_in(&directory).unwrap();
+        std::fs::write(&file, "plug=1 sleep 60").unwrap();
+        file.persist(directory.path().join("m2.conf")).unwrap();
+        let limit = Duration::from_millis(50);
+        let agent = FenceAgent::new("/bin/sh".into(), directory.path().into(), limit, None);
+        let error = agent.power_off(&MachineId::parse("m2").unwrap()).await;
+        let message = error.unwrap_err().to_string();
+        assert!(
+            message.contains("within 50ms") && message.contains("fence_timeout"),
+            "{message}"
+        );
     }
 }

@@ -411,7 +411,12 @@ impl<S: Systemd> Daemon<S> {
         let program = config.fence_command.clone()?;
         let directory = config.fence_directory.clone();
         let cluster = cluster.map(|parts| parts.cluster.clone());
-        let agent = Arc::new(FenceAgent::new(program, directory, cluster));
+        let agent = Arc::new(FenceAgent::new(
+            program,
+            directory,
+            config.fence_timeout,
+            cluster,
+        ));
         let fencer = Fencer {
             registry: self.registry.clone(),
             memberships: self.memberships.clone(),

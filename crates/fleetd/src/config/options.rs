@@ -135,6 +135,10 @@ options! {
     /// MACHINE-ID.conf.
     fence_directory: PathBuf = directory("/etc/fleet/fence"), RESTART;
 
+    /// Time after which a fence agent that switches a machine off is killed. It must be longer
+    /// than the agent's own power_timeout.
+    fence_timeout: Duration = time_limit("5m"), RESTART;
+
     /// Never make this machine the leader.
     disable_engine: bool = boolean("false"), RESTART;
 

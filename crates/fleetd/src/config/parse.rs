@@ -54,6 +54,12 @@ pub(super) fn ttl(text: &str) -> Result<Option<Duration>, String> {
     Ok(Some(ttl))
 }
 
+/// A time limit of a second or more.
+pub(super) fn time_limit(text: &str) -> Result<Duration, String> {
+    let limit = duration(text).filter(|limit| *limit >= Duration::from_secs(1));
+    limit.ok_or_else(|| "expected a duration of at least 1s, such as 90s or 5m".to_owned())
+}
+
 /// How long a history is kept; 0 for no limit.
 pub(super) fn retention(text: &str) -> Result<Duration, String> {
     const MIN: Duration = Duration::from_secs(60);

@@ -70,6 +70,7 @@ mod tests {
         let claim = Claim {
             machine: id('a'),
             boot_id: String::new(),
+            hardware_id: String::new(),
             stopped_after: Duration::MAX,
             revision: 1,
         };

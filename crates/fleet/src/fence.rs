@@ -7,7 +7,8 @@
 //! A machine whose lease expires stops its claimed units by a timer in systemd, which works without
 //! fleetd and without a network. The leader deletes the claim of a lost machine once the timer must
 //! have stopped the unit, or when the machine has booted again; see
-//! [`ClaimExpiry`](crate::ClaimExpiry).
+//! [`ClaimExpiry`](crate::ClaimExpiry). A copy of the machine has another boot ID, too: it does not
+//! register before the units of the original must have stopped.
 //!
 //! This is safe while no clock runs more than [`MAX_CLOCK_DRIFT`] percent faster than another: the
 //! machine counts the lease from before it sends a renewal, etcd from after it receives it. Only
@@ -18,7 +19,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
-use crate::encoding::seconds;
+use crate::encoding::{is_default, seconds};
 use crate::time_span::parse_time_span;
 use crate::{Machine, MachineId};
 
@@ -42,6 +43,9 @@ pub struct Claim {
     pub machine: MachineId,
     /// The boot in which the machine claimed the unit. The unit has not survived a later boot.
     pub boot_id: String,
+    /// The machine's [`hardware_id`](Machine::hardware_id); empty in earlier releases.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hardware_id: String,
     /// How long after the machine's lease has expired the unit must have stopped.
     #[serde(with = "seconds")]
     pub stopped_after: Duration,
@@ -58,9 +62,19 @@ impl Claim {
         Claim {
             machine: machine.id.clone(),
             boot_id: machine.boot_id.clone(),
+            hardware_id: machine.hardware_id.clone(),
             stopped_after: Duration::from_secs(stopped_after.as_secs().saturating_add(fraction)),
             revision: 0,
         }
+    }
+
+    /// Whether another computer with the ID of `machine` has made the claim. The boot of `machine` does
+    /// not prove then that the unit has stopped.
+    pub fn is_of_twin(&self, machine: &Machine) -> bool {
+        self.machine == machine.id
+            && self.boot_id != machine.boot_id
+            && !self.hardware_id.is_empty()
+            && self.hardware_id != machine.hardware_id
     }
 }
 

@@ -101,6 +101,9 @@ pub struct Machine {
     pub version: String,
     /// The boot in which the machine registered.
     pub boot_id: String,
+    /// What tells the machine from a copy of its disk; empty if unknown. Only its claims record it.
+    #[serde(skip)]
+    pub hardware_id: String,
     /// The create-revision of the record. It tells one registration of the machine from the next.
     #[serde(skip)]
     pub generation: i64,
@@ -154,6 +157,7 @@ impl Machine {
             metadata: BTreeMap::new(),
             version: String::new(),
             boot_id: String::new(),
+            hardware_id: String::new(),
             generation: 0,
             leaving: false,
             capacity: Resources::default(),

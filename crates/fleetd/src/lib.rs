@@ -8,6 +8,8 @@ pub mod config;
 pub mod daemon;
 pub mod embedded_store;
 mod external_etcd;
+mod hardware;
+mod kept_out;
 pub mod lock;
 pub mod log;
 pub mod machine;

@@ -9,6 +9,8 @@ use address::{AddressFiles, Interfaces};
 use fleet::machine::MachineIdError;
 use fleet::{Machine, MachineId, Resources};
 
+use crate::hardware::hardware_id;
+
 /// The version of fleetd.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -93,6 +95,7 @@ impl MachineFacts {
             metadata,
             version: VERSION.into(),
             boot_id: self.boot_id()?,
+hardware_id: hardware_id(),
             capacity: self.capacity(),
             ..Machine::new(self.machine_id()?)
         };

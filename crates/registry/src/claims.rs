@@ -90,6 +90,8 @@ impl Membership {
             .as_ref()
             .map(records::encode);
         let wanted = Claim::new(&self.machine, stop_timeout);
+        let is_wanted =
+            |claim: &Claim| self.holds(claim) && claim.stopped_after == wanted.stopped_after;
         let mut replaced_revision = 0;
         loop {
             let names = (claimed, unit);
@@ -111,7 +113,7 @@ impl Membership {
             let record = find(&claim_key);
             let claim = record.and_then(|record| keyspace.decode::<Claim>(record));
             match (claim, record) {
-                (Some(claim), _) if claim.value == wanted && is_assigned => {
+                (Some(claim), _) if is_wanted(&claim.value) && is_assigned => {
                     return Ok(ClaimOutcome::Held(claim.mod_revision));
                 }
                 (Some(claim), _) if claim.value.machine != self.machine.id => {

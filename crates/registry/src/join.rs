@@ -17,6 +17,10 @@
 //!   owner is alive: joining fails without having written anything. (Two renewals must be seen,
 //!   because etcd itself extends leases once when its leader changes.)
 //!
+//! The registration of another boot ends the machine's claims. If another computer has made them, such
+//! as the original of a cloned machine, its units may still run. The machine then waits until the
+//! claims are gone, or the registration has been absent for as long as they last.
+//!
 //! A registration that moves to another lease keeps its create-revision, the machine's generation:
 //! the schedule stays valid.
 
@@ -26,7 +30,7 @@ use std::time::Duration;
 
 use etcd::{Error, LeaseInfo, txn_records};
 use etcd_client::{Compare, Txn, TxnResponse};
-use fleet::{Machine, MachineId};
+use fleet::{Cluster, Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -37,6 +41,9 @@ const JOINING: &str = "registering the machine";
 
 /// How often a lease is read during its time: often enough to see each renewal.
 const READS_PER_LEASE: u32 = 8;
+
+/// Interval at which a machine reads the records while it waits for the claims of its twin.
+const TWIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The registration that already exists under the machine's id.
 struct Owner {
@@ -65,24 +72,46 @@ impl Registry {
     /// extend a very short one. The `generation` of `machine` is ignored.
     ///
     /// After a quick reboot this takes up to `ttl`, until it is certain that the registration
-    /// belongs to no other machine.
+    /// belongs to no other machine. On other hardware it takes until the earlier claims have expired.
     ///
     /// # Errors
     /// [`JoinError::Taken`] if another live machine has the same id, [`JoinError::Incompatible`] if
     /// another machine runs a release that this one cannot work with.
     pub async fn join(&self, machine: &Machine, ttl: Duration) -> Result<Membership, JoinError> {
         let ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
+        let mut absent_for = Duration::ZERO;
         loop {
+            let read_at = Instant::now();
             // first, because it notices within the usual timeout that etcd does not answer
             let owner = self.registration_owner(&machine.id).await?;
-            self.check_releases(machine).await?;
+            let kinds = [RecordKind::Claims, RecordKind::Machines];
+            let cluster = self.snapshot(&kinds).await?;
+            check_releases(machine, &cluster)?;
+            let of_twin = cluster.claims.values().filter(|it| it.is_of_twin(machine));
+            let twin_stops_after = of_twin.map(|claim| claim.stopped_after).max();
+            let no_new_claim = self.no_claim_since(cluster.revision);
             // the answer has shown whether etcd was rolled back
             let machine = &Machine {
                 min_epoch: self.epoch(),
                 ..machine.clone()
             };
+            let was_absent_for = std::mem::take(&mut absent_for);
             let joined = match owner {
-                None => self.register(machine, ttl_seconds).await?,
+                None if twin_stops_after.is_some_and(|time| was_absent_for < time) => {
+                    if was_absent_for.is_zero() {
+                        tracing::warn!(
+                            seconds = twin_stops_after.unwrap_or_default().as_secs(),
+                            "another computer with this machine's ID may still run fenced units: waiting"
+                        );
+                    }
+                    sleep(TWIN_INTERVAL).await;
+                    // in a longer gap, the twin may have registered and lost its lease again
+                    if read_at.elapsed() < ttl.max(TWIN_INTERVAL * 2) {
+                        absent_for = was_absent_for + TWIN_INTERVAL;
+                    }
+                    None
+                }
+                None => self.register(machine, ttl_seconds, no_new_claim).await?,
                 Some(owner) if owner.machine.boot_id == machine.boot_id => {
                     self.adopt_lease(machine, ttl_seconds, &owner).await?
                 }
@@ -92,7 +121,14 @@ impl Registry {
                             record: Box::new(owner.machine),
                         });
                     }
-                    OwnerStatus::Down => self.take_over(machine, ttl_seconds, &owner, None).await?,
+                    OwnerStatus::Down if twin_stops_after.is_some() => {
+                        sleep(TWIN_INTERVAL).await;
+                        None
+                    }
+                    OwnerStatus::Down => {
+                        self.take_over(machine, ttl_seconds, &owner, Some(no_new_claim))
+                            .await?
+                    }
                     OwnerStatus::Changed => None,
                 },
             };
@@ -100,22 +136,6 @@ impl Registry {
                 return Ok(membership);
             }
         }
-    }
-
-    /// Refuses to join machines that write records which this one misunderstands, or the other way
-    /// round.
-    async fn check_releases(&self, machine: &Machine) -> Result<(), JoinError> {
-        let cluster = self.snapshot(&[RecordKind::Machines]).await?;
-        let mut others = cluster.machines.into_values();
-        let other = others
-            .find(|other| other.id != machine.id && !other.protocols.overlap(machine.protocols));
-        other.map_or(Ok(()), |other| {
-            Err(JoinError::Incompatible {
-                release: machine.version.clone(),
-                is_older: machine.protocols.latest < other.protocols.earliest,
-                other: Box::new(other),
-            })
-        })
     }
 
     async fn registration_owner(&self, id: &MachineId) -> Result<Option<Owner>, Error> {
@@ -131,16 +151,17 @@ impl Registry {
         }))
     }
 
-    /// Creates the registration. Returns `None` if another process was faster, or after another
-    /// machine has tried to switch this one off.
+    /// Creates the registration. Returns `None` if `guard` fails, if another process was faster,
+    /// or after another machine has tried to switch this one off.
     async fn register(
         &self,
         machine: &Machine,
         ttl_seconds: i64,
+        guard: Compare,
     ) -> Result<Option<Membership>, Error> {
         let is_absent = self.is_unregistered(&machine.id);
         let membership = self
-            .write_on_new_lease(machine, ttl_seconds, vec![is_absent])
+            .write_on_new_lease(machine, ttl_seconds, vec![is_absent, guard])
             .await?;
         if membership.is_none() {
             self.wait_until_unlocked(&machine.id).await;
@@ -328,6 +349,20 @@ impl Registry {
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {
         self.keyspace.key::<Machine>(id)
     }
+}
+
+/// Refuses to join machines that write records which this one misunderstands, or the other way round.
+fn check_releases(machine: &Machine, cluster: &Cluster) -> Result<(), JoinError> {
+    let mut others = cluster.machines.values();
+    let other =
+        others.find(|other| other.id != machine.id && !other.protocols.overlap(machine.protocols));
+    other.map_or(Ok(()), |other| {
+        Err(JoinError::Incompatible {
+            release: machine.version.clone(),
+            is_older: machine.protocols.latest < other.protocols.earliest,
+            other: Box::new(other.clone()),
+        })
+    })
 }
 
 fn seconds(seconds: i64) -> Duration {

@@ -105,6 +105,9 @@ impl SimCluster {
             if self.trace.violation().is_none() && self.rng.percent(50) {
                 self.lose_most_machines().await?;
             }
+            if self.trace.violation().is_none() && self.rng.percent(33) {
+                self.clone_a_machine().await?;
+            }
         }
         match self.trace.violation() {
             None => self.lose_records().await,

@@ -22,7 +22,8 @@
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
 //! 2. end all faults, and wait until the cluster has converged ([`convergence`]);
-//! 3. sometimes, disconnect most machines at once ([`mass_failure`]).
+//! 3. sometimes, disconnect most machines at once ([`mass_failure`]);
+//! 4. sometimes, boot a copy of a machine beside it ([`clones`]).
 //!
 //! Finally the store loses its records or is restored from a backup ([`data_loss`]). The invariants
 //! are checked after every step.
@@ -44,6 +45,7 @@
 //! keep running; their effects are held back until it continues. A machine of the earlier protocol
 //! registers it, but runs the present code; the story `upgrades` has real programs of both.
 
+mod clones;
 mod cluster;
 mod convergence;
 mod data_loss;

@@ -35,6 +35,7 @@ pub(crate) struct SimMachine {
     ttl: Duration,
     /// The length of a second by the machine's own clock.
     clock_scale: f64,
+    hardware_id: String,
     boot_count: u32,
     disk: PathBuf,
     systemd: FreezableSystemd,
@@ -65,6 +66,7 @@ impl SimMachine {
         let disk = disks.join(id.as_str());
         let systemd = FakeSystemd::boot(&disk.join("units")).with_clock_scale(clock_scale);
         SimMachine {
+            hardware_id: id.to_string(),
             id,
             link,
             address: String::new(),
@@ -80,6 +82,16 @@ impl SimMachine {
             fleetd_enabled: false,
             fleetd: None,
             frozen: false,
+        }
+    }
+
+    /// Boots a computer with this machine's ID and configuration, without fleetd and without unit files.
+    pub(crate) fn copy(&self, name: &MachineId, link: Link) -> SimMachine {
+        let disks = self.disk.parent().unwrap_or(&self.disk);
+        SimMachine {
+            id: self.id.clone(),
+            metadata: self.metadata.clone(),
+            ..SimMachine::boot(name.clone(), link, self.ttl, self.clock_scale, disks)
         }
     }
 
@@ -221,7 +233,8 @@ impl SimMachine {
             protocols: self.protocols,
             metadata: self.metadata.clone(),
             version: "1.0.0".to_owned(),
-            boot_id: format!("boot-{}", self.boot_count),
+            hardware_id: self.hardware_id.clone(),
+            boot_id: format!("{}-boot-{}", self.hardware_id, self.boot_count),
             ..Machine::new(self.id.clone())
         }
     }

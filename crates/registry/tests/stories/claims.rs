@@ -20,6 +20,7 @@ on_both!(
     assignment_of_another_release_can_be_claimed,
     claim_ends_with_the_assignment,
     claim_of_an_earlier_boot_is_replaced,
+    a_copy_of_a_machine_joins_only_after_its_claims_have_expired,
     claim_expires_after_the_stop_timeout_of_a_lost_machine,
     claim_without_a_stop_timeout_never_expires,
     machine_that_returns_keeps_its_claim,
@@ -225,6 +226,29 @@ async fn claim_of_an_earlier_boot_is_replaced(server: Server) {
         panic!("the machine holds both claims");
     };
     assert!(after > before);
+}
+
+async fn a_copy_of_a_machine_joins_only_after_its_claims_have_expired(server: Server) {
+    let registry = server.registry().await;
+    let on = |hardware: &str, boot| fleet::Machine {
+        hardware_id: hardware.to_owned(),
+        ..machine("m1", boot)
+    };
+    let claim_and_vanish = async |member: Membership, stop_timeout| {
+        let db = unit("db.service");
+        let claimed = member.claim(&db, None, stop_timeout, false).await;
+        assert!(matches!(claimed, Ok(ClaimOutcome::Held(_))), "{claimed:?}");
+        member.leave().await.unwrap();
+    };
+    let original = registry.join(&on("a", "boot-1"), TTL).await.unwrap();
+    claim_and_vanish(original, Duration::from_secs(86_400)).await;
+    // a reboot does not wait for a day
+    let rebooted = registry.join(&on("a", "boot-2"), TTL).await.unwrap();
+    let stop_timeout = Duration::from_secs(1);
+    claim_and_vanish(rebooted, stop_timeout).await;
+    let lost = tokio::time::Instant::now();
+    registry.join(&on("b", "boot-3"), TTL).await.unwrap();
+    assert!(lost.elapsed() >= stop_timeout);
 }
 
 async fn claim_expires_after_the_stop_timeout_of_a_lost_machine(server: Server) {

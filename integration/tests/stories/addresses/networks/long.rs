@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::{Cluster, Fleet, Machine};
+use integration::{Cluster, Fleet, Machine, Version};
 
 use super::{
     SERVICE, ensure_ipv6_route_lasts, ensure_m2_is_intact, run, set_option, shell, start_on_m2,
@@ -132,7 +132,7 @@ fn with_network_manager() -> Result<()> {
 /// Release 1.1.0 has made the unit's address the primary one, and has published it as the machine's.
 #[test]
 fn upgrade_with_needrestart_repairs_addresses_and_disturbs_no_unit() -> Result<()> {
-    let previous = Fleet::previous_release()?.conf("agent_ttl=30s");
+    let previous = Fleet::released(Version::V1_1)?.conf("agent_ttl=30s");
     run("address-upgrade", previous, |cluster| {
         let m2 = start_on_m2(cluster, &["10.99.200.50/16", "fd99::50/64"])?;
         unpack(m2, "needrestart")?;

@@ -47,6 +47,10 @@ pub(crate) fn log_change(change: &Change) {
         Change::ClearLost { machine } => {
             tracing::debug!(%machine, "deleted record of lost machine")
         }
+        Change::CountLosses { machine, losses } => {
+            let count = losses.map_or(0, |losses| losses.count);
+            tracing::debug!(%machine, count, "counted recent losses of machine");
+        }
         Change::DeleteFile { hash, .. } => tracing::debug!(%hash, "deleted unused unit file"),
         Change::ConfirmSchedule {
             machine,

@@ -5,7 +5,9 @@ use std::fmt;
 use unitfile::{Hash, UnitName};
 
 use crate::refusal::Refusal;
-use crate::{Assignment, LostMachine, MachineId, RanOn, RecordChange, Reschedule, ScheduleHeader};
+use crate::{
+    Assignment, Losses, LostMachine, MachineId, RanOn, RecordChange, Reschedule, ScheduleHeader,
+};
 
 /// One step of a plan. The records that it changes are written in one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,6 +114,13 @@ pub enum Change {
         /// The machine.
         machine: MachineId,
     },
+    /// Records how often a machine was lost lately.
+    CountLosses {
+        /// The machine.
+        machine: MachineId,
+        /// Its losses; none if they no longer count.
+        losses: Option<Losses>,
+    },
     /// Deletes an unused unit file, unless it was written again after `revision`.
     DeleteFile {
         /// The hash of the unit file.
@@ -175,6 +184,7 @@ impl Change {
             Change::DeleteSchedule { .. }
             | Change::MarkLost { .. }
             | Change::ClearLost { .. }
+            | Change::CountLosses { .. }
             | Change::DeleteFile { .. }
             | Change::ConfirmSchedule { .. } => None,
         }
@@ -261,6 +271,9 @@ impl Change {
                 RecordChange::Lost(machine.clone(), None),
                 RecordChange::Forgotten(machine.clone(), false),
             ],
+            Change::CountLosses { machine, losses } => {
+                vec![RecordChange::Losses(machine.clone(), *losses)]
+            }
             Change::DeleteFile { hash, .. } => vec![RecordChange::File(*hash, None)],
             Change::ConfirmSchedule {
                 machine,

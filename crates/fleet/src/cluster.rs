@@ -8,8 +8,9 @@ use unitfile::{Hash, UnitName};
 
 use crate::fence::Claim;
 use crate::{
-    Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, LostMachine, Machine,
-    MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord, UnitState,
+    Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
+    Machine, MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord,
+    UnitState,
 };
 
 /// All records of the cluster at one revision.
@@ -31,6 +32,8 @@ pub struct Cluster {
     pub cordons: BTreeMap<MachineId, Cordon>,
     /// Machines whose lease expired recently, or that still have units assigned.
     pub lost_machines: BTreeMap<MachineId, LostMachine>,
+    /// How often machines were lost lately.
+    pub losses: BTreeMap<MachineId, Losses>,
     /// Lost machines that an operator has given up with `fleetctl forget`.
     pub forgotten_machines: BTreeSet<MachineId>,
     /// Units that an operator has asked to move, with the machine to move them to.
@@ -113,6 +116,7 @@ impl Cluster {
             RecordChange::Cordon(id, cordon) => set(&mut self.cordons, id, cordon),
             RecordChange::MoveRequest(unit, machine) => set(&mut self.move_requests, unit, machine),
             RecordChange::Lost(id, record) => set(&mut self.lost_machines, id, record),
+            RecordChange::Losses(id, record) => set(&mut self.losses, id, record),
             RecordChange::Forgotten(id, true) => drop(self.forgotten_machines.insert(id)),
             RecordChange::Forgotten(id, false) => drop(self.forgotten_machines.remove(&id)),
             RecordChange::Assignment(id, unit, assignment) => {

@@ -9,8 +9,8 @@ use crate::change_set::ChangedItem;
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::{
-    Assignment, Cordon, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout, UnitRecord,
-    UnitState,
+    Assignment, Cordon, Losses, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout,
+    UnitRecord, UnitState,
 };
 
 /// A record that was written or deleted. `None` stands for a deleted record.
@@ -28,6 +28,8 @@ pub enum RecordChange {
     Cordon(MachineId, Option<Cordon>),
     /// `lost/<machine>`
     Lost(MachineId, Option<LostMachine>),
+    /// `losses/<machine>`
+    Losses(MachineId, Option<Losses>),
     /// `forgotten/<machine>`, and whether the record exists.
     Forgotten(MachineId, bool),
     /// `move/<unit>`
@@ -96,6 +98,7 @@ impl RecordChange {
             | RecordChange::Metadata(machine, ..)
             | RecordChange::Cordon(machine, _)
             | RecordChange::Lost(machine, _)
+            | RecordChange::Losses(machine, _)
             | RecordChange::Forgotten(machine, _)
             | RecordChange::ScheduleHeader(machine, _) => ChangedItem::Machine(machine.clone()),
             RecordChange::Assignment(machine, unit, _) | RecordChange::Removal(machine, unit) => {

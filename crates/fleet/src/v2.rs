@@ -33,7 +33,8 @@ pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use extensible::Extensible;
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{
-    Cordon, FenceOutcome, FenceTest, LostMachine, MachineStatus, MachineSummary, PoweredOff,
+    Cordon, FenceOutcome, FenceTest, Instability, LostMachine, MachineStatus, MachineSummary,
+    PoweredOff,
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};

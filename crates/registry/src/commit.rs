@@ -239,6 +239,7 @@ impl Leadership {
                 self.write_record(&unit, target)
             }
             RecordChange::Lost(machine, lost) => self.write_record(&machine, lost),
+            RecordChange::Losses(machine, losses) => self.write_record(&machine, losses),
             RecordChange::Reschedule(unit, reschedule) => self.write_record(&unit, reschedule),
             RecordChange::RanOn(unit, ran_on) => self.write_record(&unit, ran_on),
             RecordChange::Destroyed(unit, None) => {

@@ -29,6 +29,8 @@ pub enum RecordKind {
     ForgottenMachines,
     /// The machine that leads.
     Leader,
+    /// How often machines were lost lately.
+    Losses,
     /// Registrations of live machines.
     Machines,
     /// Metadata that was set through the API.
@@ -196,6 +198,7 @@ impl Registry {
             RecordKind::Files => keyspace.range::<records::File>(),
             RecordKind::ForgottenMachines => keyspace.range::<records::Forgotten>(),
             RecordKind::Leader => keyspace.range::<records::Leader>(),
+            RecordKind::Losses => keyspace.range::<records::Losses>(),
             RecordKind::Machines => keyspace.range::<records::Machine>(),
             RecordKind::Metadata => keyspace.range::<records::Metadata>(),
             RecordKind::Rollouts => keyspace.range::<records::Rollout>(),

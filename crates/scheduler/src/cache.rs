@@ -65,6 +65,7 @@ impl Cache {
             self.snapshot.update_replacement();
         }
         self.snapshot.departures = Departures::new(cluster, &self.departed_machines, context);
+        self.snapshot.update_unstable(cluster);
         let responsive_again = self.snapshot.update_unresponsive(&context.unresponsive);
         self.work.reopened_machines.extend(responsive_again);
         // a pause after a failed attempt may have ended

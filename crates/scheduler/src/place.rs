@@ -165,8 +165,9 @@ impl View<'_> {
         let mut best: Option<(Score, MachineKey)> = None;
         for (penalty, group) in groups {
             for (rank, &machine) in &group.machines {
-                let is_beaten =
-                    |(best, _): &(Score, MachineKey)| (best.penalty, &best.rank) <= (penalty, rank);
+                let is_beaten = |(best, _): &(Score, MachineKey)| {
+                    !best.is_unstable && (best.penalty, &best.rank) <= (penalty, rank)
+                };
                 if best.as_ref().is_some_and(is_beaten) {
                     break;
                 }
@@ -174,6 +175,7 @@ impl View<'_> {
                     continue;
                 }
                 let score = Score {
+                    is_unstable: self.snapshot.is_unstable(machine),
                     penalty: penalty + self.avoided_units_penalty(unit, machine),
                     rank: rank.clone(),
                 };

@@ -7,6 +7,8 @@ use crate::snapshot::{MachineKey, PatternKey, UnitKey};
 /// The rank of a machine for a unit; the lowest wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Score {
+    /// A machine that was lost several times within minutes comes after all others.
+    pub(crate) is_unstable: bool,
     /// What the unit's preferences say against the machine: `Prefer=`, `Avoid=`, `Spread=`,
     /// `AvoidUnits=`.
     pub(crate) penalty: i64,
@@ -18,6 +20,7 @@ impl View<'_> {
     pub(crate) fn score(self, unit: UnitKey, machine: MachineKey) -> Score {
         let id = &self.snapshot.machines[machine].id;
         Score {
+            is_unstable: self.snapshot.is_unstable(machine),
             penalty: self.penalty(unit, machine),
             rank: LoadRank::new(self.placements.load(machine), id),
         }

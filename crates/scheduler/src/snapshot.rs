@@ -64,6 +64,8 @@ pub(crate) struct Snapshot {
     pub(crate) rollout_versions: BTreeMap<UnitKey, BTreeMap<MachineId, Hash>>,
     /// Members that have not renewed their lease lately.
     pub(crate) unresponsive_machines: BTreeSet<MachineId>,
+    /// Machines that were lost several times within minutes.
+    pub(crate) unstable_machines: BTreeSet<MachineId>,
     /// Units that machines have refused because of their own units of these names, with the origin of
     /// those.
     pub(crate) own_units: BTreeMap<MachineKey, BTreeMap<UnitName, String>>,
@@ -86,6 +88,11 @@ impl Snapshot {
         let departure = self.departures.get(&self.machines[machine].id)?;
         let spec = self.units[unit].spec.as_ref()?;
         departure.retention(spec.requirements.as_deref(), self.departures.now)
+    }
+
+    /// Whether a machine gets only the units that no stable one may run.
+    pub(crate) fn is_unstable(&self, machine: MachineKey) -> bool {
+        self.unstable_machines.contains(&self.machines[machine].id)
     }
 
     /// Units whose `MachineOf=all:` concerns a unit.

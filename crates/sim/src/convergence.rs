@@ -131,8 +131,12 @@ fn find_pending_change(cluster: &Cluster) -> Option<String> {
         ..PlanContext::default()
     };
     let new_plan = plan(cluster, &context);
-    let moves_units =
-        |change: &&Change| !matches!(change, Change::MarkLost { .. } | Change::ClearLost { .. });
+    let moves_units = |change: &&Change| {
+        !matches!(
+            change,
+            Change::MarkLost { .. } | Change::ClearLost { .. } | Change::CountLosses { .. }
+        )
+    };
     if let Some(change) = new_plan.changes.iter().find(moves_units) {
         return Some(format!("the leader has not committed {change:?}"));
     }

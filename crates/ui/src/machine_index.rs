@@ -96,6 +96,7 @@ impl MachineRow {
         let is_announced = self.lost.as_ref().is_some_and(|lost| lost.announced);
         match (self.summary.live, &self.summary.cordon) {
             (true, _) if is_announced => (Health::Busy, "leaving"),
+            (true, None) if self.summary.unstable.is_some() => (Health::Warning, "unstable"),
             (true, None) => (Health::Good, "online"),
             (true, Some(cordon)) if cordon.drain.is_some() => (Health::Idle, "draining"),
             (true, Some(_)) => (Health::Idle, "cordoned"),

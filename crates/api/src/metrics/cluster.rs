@@ -9,6 +9,7 @@ use unitfile::UnitName;
 
 use super::Page;
 use crate::Api;
+use crate::clock;
 use crate::error::ApiError;
 use crate::jobs::{self, JobHistory};
 use crate::selection::Selection;
@@ -16,6 +17,7 @@ use crate::selection::Selection;
 /// What the records say about the cluster.
 pub(super) struct ClusterMetrics {
     machines: usize,
+    unstable_machines: usize,
     down_units: Vec<UnitName>,
     /// All jobs, including those that have no history.
     job_names: BTreeSet<UnitName>,
@@ -30,9 +32,12 @@ impl ClusterMetrics {
             let down = cluster.units.values().filter(|unit| is_down(cluster, unit));
             let mut job_names = jobs::selected_jobs(cluster, &Selection::default());
             job_names.retain(|job| cluster.units.contains_key(job) && !job.is_template());
+            let is_unstable =
+                |id: &&MachineId| cluster.instability(id, clock::unix_time()).is_some();
             ClusterMetrics {
                 job_names,
                 machines: cluster.machines.len(),
+                unstable_machines: cluster.losses.keys().filter(is_unstable).count(),
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
             }
@@ -45,6 +50,11 @@ impl ClusterMetrics {
             "fleet_cluster_machines",
             "Machines that are online",
             self.machines as f64,
+        );
+        page.gauge(
+            "fleet_cluster_machines_unstable",
+            "Machines that were lost several times within minutes",
+            self.unstable_machines as f64,
         );
         page.gauge(
             "fleet_cluster_units_down",

@@ -11,6 +11,7 @@ use fleet::{Cluster, MachineId, Resources};
 use registry::RecordKind;
 
 use crate::Api;
+use crate::clock;
 use crate::error::ApiError;
 use crate::json;
 use crate::snapshot::Snapshot;
@@ -20,6 +21,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
     let kinds = [
         RecordKind::Claims,
         RecordKind::Cordons,
+        RecordKind::Losses,
         RecordKind::Machines,
         RecordKind::Metadata,
     ];
@@ -59,6 +61,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
             version: machine.map_or_else(String::new, |machine| machine.version.clone()),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
+            unstable: v2::Instability::of(cluster, id, clock::unix_time()),
         }
     };
     ids.into_iter().map(summary).collect()

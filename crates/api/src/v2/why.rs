@@ -135,6 +135,7 @@ fn machine_fit(
         }),
         failed: reschedule
             .is_some_and(|reschedule| reschedule.hash == unit.hash && reschedule.has_failed_on(id)),
+        unstable: v2::Instability::of(cluster, id, clock::unix_time()),
         refusals: refusals
             .iter()
             .map(|refusal| v2::Refusal {

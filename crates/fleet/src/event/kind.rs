@@ -25,6 +25,10 @@ pub enum EventKind {
     MachineReturned,
     /// An operator gave up a lost machine.
     MachineForgotten,
+    /// A machine was lost several times within minutes: other machines get the new units.
+    MachineUnstable,
+    /// An unstable machine has not been lost for a while.
+    MachineStable,
     /// Too many machines were lost at once: their units stay assigned to them.
     MassFailure,
     /// The mass failure is over, and the units of lost machines are moved as usual.
@@ -82,7 +86,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 32] = [
+    pub const ALL: [EventKind; 34] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -92,6 +96,8 @@ impl EventKind {
         EventKind::MachineLeaving,
         EventKind::MachineReturned,
         EventKind::MachineForgotten,
+        EventKind::MachineUnstable,
+        EventKind::MachineStable,
         EventKind::MassFailure,
         EventKind::MassFailureOver,
         EventKind::Drained,
@@ -129,6 +135,8 @@ impl EventKind {
             EventKind::MachineLeaving => "machine-leaving",
             EventKind::MachineReturned => "machine-returned",
             EventKind::MachineForgotten => "machine-forgotten",
+            EventKind::MachineUnstable => "machine-unstable",
+            EventKind::MachineStable => "machine-stable",
             EventKind::MassFailure => "mass-failure",
             EventKind::MassFailureOver => "mass-failure-over",
             EventKind::Drained => "drained",

@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{StickyUnit, UnitStatus};
+use super::{Instability, StickyUnit, UnitStatus};
 
 /// Why a unit is on its machine, or on none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -77,6 +77,9 @@ pub struct MachineFit {
     /// Whether the unit was moved away because it failed repeatedly on this machine.
     #[serde(skip_serializing_if = "Not::not")]
     pub failed: bool,
+    /// Set if the machine gets the unit only when no stable machine may run it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unstable: Option<Instability>,
     /// Why the machine may not run the unit. Empty if it may.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Refusal>,
@@ -91,6 +94,8 @@ impl MachineFit {
         if self.refusals.is_empty() {
             return if self.failed {
                 "eligible, but the unit kept failing there".to_owned()
+            } else if let Some(unstable) = self.unstable {
+                format!("eligible only if no stable machine is ({unstable})")
             } else {
                 "eligible".to_owned()
             };

@@ -1,12 +1,14 @@
 //! Machines, cordons and lost machines.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Not;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::is_zero;
-use crate::Resources;
+use crate::{Cluster, Losses, MachineId, Resources, format_time_span};
 
 /// Keeps new units off a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -66,6 +68,45 @@ pub struct LostMachine {
     pub grace_left: u64,
 }
 
+/// Why a machine gets only the units that no stable machine may run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Instability {
+    /// How often the machine was lost within minutes.
+    pub losses: u32,
+    /// In how many seconds it is stable, unless it is lost again.
+    pub seconds_left: u64,
+}
+
+impl Instability {
+    /// Describes a machine; none if it is stable.
+    pub fn of(cluster: &Cluster, machine: &MachineId, now: Duration) -> Option<Self> {
+        let losses = cluster.instability(machine, now)?;
+        let left = Losses::PERIOD.saturating_sub(now.saturating_sub(losses.latest));
+        Some(Instability {
+            losses: losses.count,
+            seconds_left: left.as_secs().max(1),
+        })
+    }
+
+    /// What the state means for the machine with this name, in one sentence without a period.
+    pub fn describe(self, machine: &str) -> String {
+        let (losses, left) = (self.losses, format_time_span(self.seconds_left));
+        format!(
+            "Machine {machine} was lost {losses} times within minutes; for another {left} it gets only units \
+             that no stable machine may run"
+        )
+    }
+}
+
+/// The state for lists: `unstable, lost 3 times, 4min 2s left`.
+impl fmt::Display for Instability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let left = format_time_span(self.seconds_left);
+        write!(f, "unstable, lost {} times, {left} left", self.losses)
+    }
+}
+
 /// A machine in the list of all machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -90,6 +131,9 @@ pub struct MachineSummary {
     /// The cordon of the machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cordon: Option<Cordon>,
+    /// Set if the machine was lost several times within minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unstable: Option<Instability>,
 }
 
 /// A machine with its units, and what a drain of it would leave behind.

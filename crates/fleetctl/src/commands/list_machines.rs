@@ -14,7 +14,7 @@ use clap::Args;
 use client::{Client, ClientError};
 use fleet::format_time_span;
 use fleet::v1::Machine;
-use fleet::v2::{Cordon, LostMachine};
+use fleet::v2::{Cordon, Instability, LostMachine};
 
 use crate::args::{Ignored, OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
@@ -37,7 +37,8 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 Fields: machine, ip, metadata, state, version
-The field state shows cordons and drains. With it, lost machines that retain units are listed, too.";
+The field state shows cordons, drains and unstable machines. With it, lost machines that retain units
+are listed, too.";
 
 const DEFAULT_FIELDS: &str = "machine,ip,metadata";
 
@@ -45,6 +46,7 @@ const DEFAULT_FIELDS: &str = "machine,ip,metadata";
 struct Row {
     machine: Machine,
     lost: Option<LostMachine>,
+    unstable: Option<Instability>,
 }
 
 const COLUMNS: [Column<Row>; 5] = [
@@ -88,7 +90,22 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         full: options.table.full,
         ..Context::default()
     };
-    let mut rows: Vec<Row> = machines.into_iter().map(Row::live).collect();
+    let has_versions = columns::is_selected(&columns, "version");
+    let summaries = match client.machine_summaries().await {
+        Err(error) if has_versions => return Err(explain_failure(error)),
+        summaries => summaries.unwrap_or_default(),
+    };
+    let unstable: BTreeMap<&str, Instability> = summaries
+        .iter()
+        .filter(|machine| machine.live)
+        .filter_map(|machine| Some((machine.machine_id.as_str(), machine.unstable?)))
+        .collect();
+    let live = |machine: Machine| Row {
+        unstable: unstable.get(machine.id.as_str()).copied(),
+        machine,
+        lost: None,
+    };
+    let mut rows: Vec<Row> = machines.into_iter().map(live).collect();
     let mut notes = Vec::new();
     if columns::is_selected(&columns, "state") {
         let cordons = client.cordons().await;
@@ -100,10 +117,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             lost.iter()
                 .map(|machine| describe_lost(machine, context.full)),
         );
+        for (id, unstable) in &unstable {
+            notes.push(unstable.describe(&machine_id(id, context.full)));
+        }
     }
-    if columns::is_selected(&columns, "version") {
-        let machines = client.machine_summaries().await.map_err(explain_failure)?;
-        let versions = machines.into_iter();
+    if has_versions {
+        let versions = summaries.into_iter();
         context.versions = versions
             .map(|machine| (machine.machine_id, machine.version))
             .collect();
@@ -117,13 +136,6 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 impl Row {
-    fn live(machine: Machine) -> Self {
-        Row {
-            machine,
-            lost: None,
-        }
-    }
-
     /// The row of a lost machine, of which only the ID is known.
     fn lost(lost: LostMachine) -> Self {
         let machine = Machine {
@@ -133,6 +145,7 @@ impl Row {
         Row {
             machine,
             lost: Some(lost),
+            unstable: None,
         }
     }
 }
@@ -143,7 +156,7 @@ fn describe_duplicate(duplicate: &Machine, other_address: Option<&str>) -> Strin
     // the whole ID: the name would be that of the other machine
     let name = format::machine(&duplicate.id, &duplicate.primary_ip, true);
     format!(
-        "Machine {name} cannot join: {other_address} has the same machine-id. Run \"rm /etc/machine-id; systemd-machine-id-setup\" on it and reboot."
+        "Machine {name} cannot join: {other_address} has the same machine-id. Run \"rm /etc/machine-id; systemd-machine-id-setup\" on it and reboot. A copy of a member then needs \"fleetctl cluster join\"."
     )
 }
 
@@ -165,7 +178,9 @@ fn state(row: &Row, context: &Context) -> String {
     }
     match context.cordons.get(&row.machine.id) {
         Some(cordon) => cordon_state(cordon, None),
-        None => "-".to_owned(),
+        None => row
+            .unstable
+            .map_or_else(|| "-".to_owned(), |it| it.to_string()),
     }
 }
 

@@ -14,6 +14,7 @@
 //! | `metadata/<machine>/<key>` | metadata set through the API | API |
 //! | `cordon/<machine>` | how an operator keeps new units away | API |
 //! | `lost/<machine>` | when the lease ended; whether units are retained | leader; that machine |
+//! | `losses/<machine>` | how often the machine was lost lately | leader |
 //! | `forgotten/<machine>` | none: an operator gave the lost machine up | API |
 //! | `fencing/<machine>` | machine that is switching the lost one off | the one in the value |
 //! | `duplicate/<machine>` | registration that was refused: its id is taken | that machine |
@@ -48,6 +49,7 @@ mod file;
 mod forgotten;
 mod keyspace;
 mod leader;
+mod losses;
 mod lost;
 mod machine;
 mod metadata;
@@ -79,7 +81,7 @@ pub(crate) use fencing::Fencing;
 pub(crate) use file::File;
 pub(crate) use fleet::fence::Claim;
 pub(crate) use fleet::{
-    Cordon, LostMachine as Lost, Machine, Reschedule, Rollout, ScheduleHeader, UnitState,
+    Cordon, Losses, LostMachine as Lost, Machine, Reschedule, Rollout, ScheduleHeader, UnitState,
 };
 pub(crate) use forgotten::Forgotten;
 pub(crate) use keyspace::{Keyspace, Malformed};
@@ -105,6 +107,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<File>(),
     Kind::of::<Forgotten>(),
     Kind::of::<Leader>(),
+    Kind::of::<Losses>(),
     Kind::of::<Lost>(),
     Kind::of::<Machine>(),
     Kind::of::<Metadata>(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fleet::{Change, Cluster, LostMachine, MachineId};
+use fleet::{Change, Cluster, Losses, LostMachine, MachineId};
 
 use crate::pass::Pass;
 use crate::snapshot::{Departure, MachineKey};
@@ -15,6 +15,7 @@ impl Pass<'_> {
             ordered.chain(cluster.removals.keys()).collect();
         let mut changes = self.delete_schedules(cluster);
         changes.extend(self.loss_changes(cluster, &machines_with_orders));
+        changes.extend(self.count_losses(cluster));
         changes.extend(self.delete_stale_orders(cluster));
         changes
     }
@@ -81,6 +82,24 @@ impl Pass<'_> {
                 machine: id.clone(),
             }))
             .collect()
+    }
+
+    /// Counts new losses, and deletes the counts that are no longer recent.
+    fn count_losses(&self, cluster: &Cluster) -> Vec<Change> {
+        let now = self.snapshot.departures.now;
+        let mut counted = cluster.losses.clone();
+        for Departure { id, record, .. } in
+            self.lost_machines(cluster).filter(|it| it.is_recent(now))
+        {
+            let losses = Losses::after(counted.get(id).copied(), record.since);
+            counted.insert(id.clone(), losses);
+        }
+        let change = |(machine, losses): (MachineId, Losses)| {
+            let losses = losses.are_recent(now).then_some(losses);
+            let is_new = losses.as_ref() != cluster.losses.get(&machine);
+            is_new.then_some(Change::CountLosses { machine, losses })
+        };
+        counted.into_iter().filter_map(change).collect()
     }
 
     /// Deletes the orders to machines that will not return.

@@ -102,7 +102,8 @@ impl View<'_> {
         if group.iter().any(must_stay) {
             return None;
         }
-        let to = self.best_machine_for_group(group, None)?;
+        let best = self.best_machine_for_group(group, None);
+        let to = best.filter(|&machine| !self.snapshot.is_unstable(machine))?;
         let first = *group.first()?;
         let arriving = group
             .iter()

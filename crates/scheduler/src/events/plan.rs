@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet::event::{Event, EventKind};
-use fleet::{Assignment, Change, Cluster, LostMachine, MachineId, format_time_span};
+use fleet::{Assignment, Change, Cluster, Losses, LostMachine, MachineId, format_time_span};
 
 use crate::Plan;
 
@@ -132,6 +132,7 @@ fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
         ),
         Change::MarkLost { machine, record } => lost_event(cluster, machine, record),
         Change::ClearLost { machine } => returned_or_forgotten_event(cluster, machine),
+        Change::CountLosses { machine, losses } => stability_event(cluster, machine, *losses),
         Change::ConfirmSchedule { machine, .. } => joined_event(cluster, machine),
         Change::ClearTarget { .. }
         | Change::DeleteSchedule { .. }
@@ -212,6 +213,26 @@ fn returned_or_forgotten_event(cluster: &Cluster, machine: &MachineId) -> Option
             .on_machine(machine)
             .with_reason("forgotten by an operator")
     })
+}
+
+/// The event that a machine has become unstable, or is stable again.
+fn stability_event(
+    cluster: &Cluster,
+    machine: &MachineId,
+    losses: Option<Losses>,
+) -> Option<Event> {
+    let was_unstable = cluster.losses.get(machine).is_some_and(|it| it.are_many());
+    let period = format_time_span(Losses::PERIOD.as_secs());
+    let event = match losses.filter(|losses| losses.are_many()) {
+        Some(Losses { count, .. }) if !was_unstable => Event::new(EventKind::MachineUnstable).with_reason(format!(
+            "lost {count} times within minutes; other machines get the new units until it has not been lost for {period}"
+        )),
+        None if was_unstable && cluster.machines.contains_key(machine) => {
+            Event::new(EventKind::MachineStable).with_reason(format!("not lost for {period}"))
+        }
+        _ => return None,
+    };
+    Some(event.on_machine(machine))
 }
 
 /// The event that a machine has joined. None if it was lost: its return is a separate change.

@@ -168,6 +168,12 @@ impl Snapshot {
             .collect()
     }
 
+    /// Notes which machines are unstable. That makes no machine feasible or infeasible.
+    pub(crate) fn update_unstable(&mut self, cluster: &Cluster) {
+        let is_unstable = |id: &&MachineId| cluster.instability(id, self.departures.now).is_some();
+        self.unstable_machines = cluster.losses.keys().filter(is_unstable).cloned().collect();
+    }
+
     pub(super) fn update_recorded_units(&mut self, unit: UnitKey, machine: MachineKey) {
         let is_recorded = self.units[unit].is_recorded_on(machine);
         let units = &mut self.machines.get_mut(machine).recorded_units;

@@ -113,7 +113,9 @@ fn health(event: &Event) -> Health {
         Some(Kind::Failed | Kind::MachineLost | Kind::MassFailure | Kind::RolloutFailed) => {
             Health::Bad
         }
-        Some(Kind::Restarted | Kind::Pending | Kind::RolloutRestored) => Health::Warning,
+        Some(Kind::Restarted | Kind::Pending | Kind::MachineUnstable | Kind::RolloutRestored) => {
+            Health::Warning
+        }
         Some(Kind::Moved | Kind::Updated | Kind::RolloutStarted | Kind::Draining) => Health::Busy,
         Some(
             Kind::Started | Kind::MachineJoined | Kind::MachineReturned | Kind::RolloutFinished,

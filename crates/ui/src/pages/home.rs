@@ -88,13 +88,8 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         now: *now,
     };
     let mut problems = overview.problems();
-    add_cluster_problems(
-        &mut problems,
-        status.as_ref(),
-        &machines,
-        &orphans,
-        &duplicates,
-    );
+    add_cluster_problems(&mut problems, status.as_ref(), &machines, &orphans);
+    add_duplicates(&mut problems, &duplicates, &machines);
     let (health, title) = match problems.count {
         0 => (Health::Good, "No problems".to_owned()),
         number => (Health::Bad, count(number, "problem")),
@@ -140,6 +135,11 @@ impl Overview<'_> {
         let lost = self.machines.iter().filter(|machine| !machine.summary.live);
         problems.add(lost, Some("/machines"), |machine| {
             html! { (machine.badge()) " " b { (machine.link()) } " " (machines::absence(machine, self.now)) }
+        });
+        let live = self.machines.iter().filter(|machine| machine.summary.live);
+        let unstable = live.filter(|machine| machine.summary.unstable.is_some());
+        problems.add(unstable, Some("/machines"), |machine| {
+            html! { (machine.badge()) " " b { (machine.link()) } (machines::instability(machine)) }
         });
         let units = self.units.iter().filter(|unit| unit.health.is_problem());
         problems.add(units, Some("/units?state=problem"), |unit| self.unit(unit));
@@ -211,7 +211,6 @@ fn add_cluster_problems(
     status: Option<&ClusterStatus>,
     machines: &MachineIndex,
     orphans: &[Orphan],
-    duplicates: &[v1::Machine],
 ) {
     let etcd = status.iter().flat_map(|status| &status.etcd_problems);
     problems.add(
@@ -231,10 +230,14 @@ fn add_cluster_problems(
             p.reason { "The cluster's store has lost running units. " (command("import --from-machines", &[])) " writes them back." }
         }
     });
+}
+
+/// Adds the machines that are kept out because they have the ID of another one.
+fn add_duplicates(problems: &mut Findings, duplicates: &[v1::Machine], machines: &MachineIndex) {
     problems.add(duplicates.iter(), None, |machine| {
         html! {
             (Health::Bad.badge("duplicate")) " " (machine.primary_ip)
-            p.reason { "Another machine has the ID " (machine.id) ". Give this one a new /etc/machine-id." }
+            p.reason { "Machine " (machines.link(&machine.id)) " has the same ID, " (machine.id) ". Give this one a new /etc/machine-id." }
         }
     });
 }

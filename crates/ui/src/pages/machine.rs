@@ -55,6 +55,7 @@ pub(crate) async fn get(
             (actions::buttons(&visit, &machine.path(), &actions::machine::available(machine)))
         }
         @if !machine.summary.live { section { (machine.badge()) " " (machines::absence(machine, visit.now)) } }
+        @else if machine.summary.unstable.is_some() { section { (machine.badge()) (machines::instability(machine)) } }
         div.columns {
             section { h2 { "Machine" } (facts(machine)) }
             section #load {

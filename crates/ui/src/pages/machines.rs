@@ -156,6 +156,15 @@ fn squares(tiles: &[Tile<'_>]) -> Markup {
     }
 }
 
+/// Says why a machine that is online gets no new units.
+pub(crate) fn instability(machine: &MachineRow) -> Markup {
+    let unstable = machine
+        .summary
+        .unstable
+        .map(|it| it.describe(&machine.name));
+    html! { @if let Some(text) = unstable { p.reason { (text) ". Check its network and its power." } } }
+}
+
 /// Says since when a machine is missing, and whether units wait for it.
 pub(crate) fn absence(machine: &MachineRow, now: u64) -> Markup {
     html! {

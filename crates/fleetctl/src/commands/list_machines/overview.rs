@@ -34,6 +34,9 @@ pub(super) async fn print(client: &Client, full: bool) -> anyhow::Result<()> {
                 MachineSummary { live: false, .. } => Some(Color::Red),
                 MachineSummary {
                     cordon: Some(_), ..
+                }
+                | MachineSummary {
+                    unstable: Some(_), ..
                 } => Some(Color::Yellow),
                 _ => None,
             },
@@ -73,7 +76,9 @@ fn state(machine: &MachineSummary, lost: Option<&LostMachine>) -> String {
         (Some(lost), _) if lost.retained_units > 0 => format!("lost, {}", retained_units(lost)),
         (Some(_), _) if !machine.live => "lost".to_owned(),
         (_, Some(cordon)) => cordon_state(cordon, None),
-        _ if machine.live => "online".to_owned(),
+        _ if machine.live => machine
+            .unstable
+            .map_or_else(|| "online".to_owned(), |it| it.to_string()),
         _ => "off".to_owned(),
     }
 }

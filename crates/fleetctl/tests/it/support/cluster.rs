@@ -14,7 +14,7 @@ use fleet::{Machine, MachineId};
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts};
 use members::Caller;
-use registry::{Channel, Registry};
+use registry::{Channel, RecordKind, Registry};
 use store::Store;
 use systemd::{FakeSystemd, Tools};
 use tempfile::TempDir;
@@ -113,6 +113,21 @@ impl TestCluster {
         let daemon = Daemon::start(parts).await.unwrap();
         daemon.joined().await;
         self.daemons.lock().unwrap().push(daemon);
+    }
+
+    /// Registers a machine that has no daemon, and ends its lease.
+    pub(super) async fn register_and_lose(&self, id: &str) {
+        let machine = Machine {
+            early_expiry: true,
+            ..Machine::new(MachineId::parse(id).unwrap())
+        };
+        let registry = connect(&self.store).await;
+        let ttl = Duration::from_secs(60);
+        registry.join(&machine, ttl).await.unwrap();
+        sleep(SETTLE_TIME).await;
+        let records = registry.snapshot(&[RecordKind::Machines]).await.unwrap();
+        assert!(registry.expire_early(&machine.id, &records).await.unwrap());
+        sleep(SETTLE_TIME).await;
     }
 
     /// Makes a unit crash each second while it runs. systemd restarts it.

@@ -6,6 +6,7 @@
 //! machine 1f8dd964aaaa 10.99.0.11 region=us    adds a machine
 //! other-cluster machine 1f8d... 10.99.0.11     adds a machine to a second cluster: API v1 at other.sock
 //! lost-machine {"machineID":"...", ...}        adds a lost machine, as API v2 returns it
+//! outage aaaa                                  a machine registers and is lost
 //! cordon aaaa {"reason":"...", ...}            cordons a machine, which need not exist
 //! crashing web.service                         makes a unit crash each second
 //! event {"kind":"leader-elected", ...}         adds an event
@@ -155,6 +156,9 @@ impl TestEnvironment {
                 self.server.lost_machines.lock().unwrap().push(machine);
             }
             "cordon" => self.runtime.block_on(self.server.cluster.cordon(arguments)),
+            "outage" => self
+                .runtime
+                .block_on(self.server.cluster.register_and_lose(arguments)),
             "crashing" => self.server.cluster.keep_crashing(arguments, &self.runtime),
             "event" => {
                 let event = serde_json::from_str(arguments).unwrap();

@@ -611,6 +611,8 @@ fn print_change(change: &Change) -> String {
             )
         }
         Change::ClearLost { machine } => line("clear-lost", machine.to_string()),
+        // it comes with each `mark-lost`; the scenarios about events show its effect
+        Change::CountLosses { .. } => String::new(),
         Change::RecordReschedule { unit, reschedule } => line(
             "record-reschedule",
             format!("{unit:<16} from {}", reschedule.machine),

@@ -126,7 +126,7 @@ fn v2() -> Vec<Route> {
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 
-        /// all machines with their hostnames, versions and cordons, also members that are off
+        /// all machines with their hostnames, versions, cordons and instability, also members that are off
         GET "/machines" Viewer => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there
         GET "/machines/{id}" Viewer => v2::machines::get;
@@ -144,7 +144,7 @@ fn v2() -> Vec<Route> {
         POST "/machines/{id}/powered-off" Operator => v2::fencing::powered_off;
         /// the state of the machine's power, as the fence agent of each other machine reports it
         POST "/machines/{id}/fence-test" Operator => v2::fencing::test;
-        /// machines that are kept out because another has the same machine ID
+        /// machines that are kept out because another has the same machine ID, including copies of members
         GET "/duplicates" Viewer => duplicates::list;
 
         /// moves that would even out the load, up to `max=N`
@@ -152,7 +152,7 @@ fn v2() -> Vec<Route> {
         /// what the scheduler would do after a change; nothing is changed
         POST "/simulate" Viewer => simulate::post;
 
-        /// the members, their health, and whether writes succeed; also without a leader
+        /// the members, their health, their copies, and whether writes succeed; also without a leader
         GET "/cluster" Viewer => cluster::status::get;
         /// tests this machine's disk and its links to members: `{"members":["ID"]}`
         POST "/cluster/reports" Admin => cluster::reports::post;

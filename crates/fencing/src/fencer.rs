@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +22,10 @@ use crate::{FenceAgent, FenceError};
 /// Interval between two reads of the records while a lost machine has claims.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause before each check whether a lost machine answers.
-const PROBE_PAUSE: Duration = Duration::from_secs(1);
-/// How long a lost machine has to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
+/// The number of members that probe a lost machine for each fencer, again and again. Only the holder of
+/// the lock asks the others, once.
+const REGULAR_WITNESSES: usize = 16;
 /// Pause after the agent has failed for a machine.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// After a rollback of the records, live machines may need this time to register again.
@@ -79,7 +81,7 @@ impl Fencer {
 
     async fn fence(&self, machine: &MachineId) -> Result<(), Error> {
         self.registry.wait_until_unlocked(machine).await;
-        if self.may_be_alive(machine).await {
+        if self.may_be_alive(machine).await? {
             return Ok(());
         }
         let Some(membership) = self.memberships.borrow().clone() else {
@@ -93,20 +95,48 @@ impl Fencer {
         if !candidates(&cluster).contains(machine) {
             return lock.release().await;
         }
+        if self
+            .is_reached(machine, &cluster, REGULAR_WITNESSES..usize::MAX)
+            .await
+        {
+            // the lock keeps the machine from registering
+            let released = lock.release().await;
+            sleep(RETRY_PAUSE).await;
+            return released;
+        }
         self.power_off(&membership, machine, &cluster, lock).await
     }
 
-    async fn may_be_alive(&self, machine: &MachineId) -> bool {
+    async fn may_be_alive(&self, machine: &MachineId) -> Result<bool, Error> {
         sleep(PROBE_PAUSE).await;
-        let responds = match &self.agent.cluster {
-            Some(cluster) => cluster.is_powered_on(machine, CONNECT_TIMEOUT).await,
-            None => false,
+        let cluster = self.registry.snapshot(&RECORDS).await?;
+        let is_reached = self
+            .is_reached(machine, &cluster, 0..REGULAR_WITNESSES)
+            .await;
+        let last_rollback = self.registry.last_rollback();
+        Ok(is_reached || last_rollback.is_some_and(|it| it.elapsed() < ROLLBACK_PAUSE))
+    }
+
+    /// Whether one of the witnesses at these positions reaches a lost machine.
+    async fn is_reached(
+        &self,
+        machine: &MachineId,
+        cluster: &Cluster,
+        positions: Range<usize>,
+    ) -> bool {
+        let Some(handle) = &self.agent.cluster else {
+            return false;
         };
-        responds
-            || self
-                .registry
-                .last_rollback()
-                .is_some_and(|it| it.elapsed() < ROLLBACK_PAUSE)
+        let witnesses = handle.witnesses(machine, cluster).into_iter();
+        let witnesses: Vec<_> = witnesses
+            .take(positions.end)
+            .skip(positions.start)
+            .collect();
+        let witness = handle.reached_by(machine, &witnesses, cluster).await;
+        if let Some(witness) = witness {
+            tracing::debug!(%machine, %witness, "not switching a lost machine off: a member reaches it");
+        }
+        witness.is_some()
     }
 
     async fn power_off(
@@ -117,11 +147,14 @@ impl Fencer {
         lock: FenceLock,
     ) -> Result<(), Error> {
         tracing::warn!(%machine, "switching a lost machine off");
+        // without the records, the lock ends the attempt
+        let answers_again =
+            async { while !matches!(self.may_be_alive(machine).await, Ok(true)) {} };
         let result = tokio::select! {
             biased;
             () = lock.hold() => Err(FenceError::LockLost),
             result = self.agent.power_off(machine) => result,
-            () = async { while !self.may_be_alive(machine).await {} } => Err(FenceError::Alive),
+            () = answers_again => Err(FenceError::Alive),
         };
         let this_machine = membership.machine.id.short();
         match result {

@@ -348,13 +348,18 @@ impl<S: Systemd> Daemon<S> {
 
     /// Keeps the records of members and users in agreement with this machine.
     fn follow_identity_records(&self, parts: ClusterParts) {
-        let parts = Arc::new(parts);
+        let (parts, memberships) = (Arc::new(parts), self.memberships.clone());
         let run = move || {
-            let parts = parts.clone();
+            let (parts, memberships) = (parts.clone(), memberships.clone());
             async move {
-                follow_identity_records(&parts.cluster, &parts.directory, &parts.address)
-                    .await
-                    .map(|never| match never {})
+                follow_identity_records(
+                    &parts.cluster,
+                    &parts.directory,
+                    &parts.address,
+                    &memberships,
+                )
+                .await
+                .map(|never| match never {})
             }
         };
         self.components.membership.spawn_supervised("identity", run);

@@ -16,8 +16,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 /// The filter for `verbosity` above 0: debug messages of fleetd, but not of its libraries.
-const DEBUG_FILTER: &str =
-    "info,fleetd=debug,api=debug,members=debug,agent=debug,engine=debug,registry=debug,store=debug";
+const DEBUG_FILTER: &str = "info,fleetd=debug,api=debug,members=debug,fencing=debug,agent=debug,\
+     engine=debug,registry=debug,store=debug";
 
 /// Changes the level of the log while fleetd runs.
 pub struct LogLevel(reload::Handle<EnvFilter, Registry>);

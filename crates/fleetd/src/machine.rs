@@ -95,7 +95,7 @@ impl MachineFacts {
             metadata,
             version: VERSION.into(),
             boot_id: self.boot_id()?,
-hardware_id: hardware_id(),
+            hardware_id: hardware_id(),
             capacity: self.capacity(),
             ..Machine::new(self.machine_id()?)
         };

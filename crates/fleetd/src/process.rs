@@ -25,7 +25,7 @@ use crate::machine::{IdentityError, MachineFacts};
 use crate::network_changes::{NetworkChanges, set_member_address};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
-use crate::{notify, registry_connection, sockets};
+use crate::{kept_out, notify, registry_connection, sockets};
 
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,22 +72,32 @@ impl Process {
             .await
             .context("using the machine's identity")?;
         let member = ThisMember::open(&self.paths.identity, &machine_id, config.cluster_port)?;
+        if let Some(member) = &member {
+            set_member_address(member, &config, &machine, &self.facts());
+            if self.is_first_start() {
+                member.look_for_original(&machine_id).await;
+            }
+            if let Some(original) = member.connector.instances().original() {
+                let socket = &self.paths.api_socket;
+                return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
+            }
+        }
         if let Some(member) = member.as_ref().filter(|it| it.identity.is_new_member) {
             EmbeddedStore::discard_records(&config.store_dir)?;
             MachineIdentity::remove_new_member_mark(&member.directory)?;
         }
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
-        if let Some(member) = &member {
-            set_member_address(member, &config, &machine, &self.facts());
-        }
         // the store of a new member starts when it has found another one
         let _search = match member.as_ref().filter(|_| embedded_store) {
             Some(member) => Some(member.search_members().await),
             None => None,
         };
         let store = if embedded_store {
-            Some(self.start_store(&config, &machine, member.as_ref()).await?)
+            tokio::select! {
+                store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),
+                () = found_original(member.as_ref()) => return Ok(()),
+            }
         } else {
             None
         };
@@ -103,6 +113,10 @@ impl Process {
                 stop(daemon, servers, shutdown).await?;
             }
             error = store_end(servers.store.as_ref()) => {
+                if error.discards_records() {
+                    // the next start repairs it: "systemctl start" and "cluster join" have not failed
+                    notify::ready();
+                }
                 // systemd restarts fleetd
                 notify::stopping();
                 // the store reports its failure once more
@@ -111,6 +125,10 @@ impl Process {
                     EmbeddedStore::discard_records(&config.store_dir)?;
                 }
                 return Err(error.into());
+            }
+            () = found_original(servers.member.as_ref()) => {
+                notify::stopping();
+                stop(daemon, servers, Shutdown::HandOver).await?;
             }
             () = machine_id_changed(&machine_id) => {
                 tracing::info!("machine-id changed: restarting");
@@ -125,6 +143,12 @@ impl Process {
         Ok(())
     }
 
+    /// Whether fleetd has not run since the machine booted.
+    fn is_first_start(&self) -> bool {
+        // the agent creates the directory, and a reboot deletes it
+        !self.paths.launched_units.exists()
+    }
+
     /// Opens the store. With an identity, it replicates the records with the other members.
     async fn start_store(
         &self,
@@ -133,11 +157,10 @@ impl Process {
         member: Option<&ThisMember>,
     ) -> anyhow::Result<EmbeddedStore> {
         let cluster = member.map(|member| {
-            // the agent creates the directory, and a reboot deletes it
-            let patience = if self.paths.launched_units.exists() {
-                RESTART_PATIENCE
-            } else {
+            let patience = if self.is_first_start() {
                 BOOT_PATIENCE
+            } else {
+                RESTART_PATIENCE
             };
             cluster_options(member, &machine.id, config.store_voters, patience)
         });
@@ -309,6 +332,15 @@ async fn machine_id_changed(id: &MachineId) {
     while !facts.machine_id().is_ok_and(|current| current != *id) {
         sleep(MACHINE_ID_CHECK_INTERVAL).await;
     }
+}
+
+/// Waits until a member has told this machine that it is a copy. fleetd must restart then, to stay out.
+async fn found_original(member: Option<&ThisMember>) {
+    match member {
+        Some(member) => member.connector.instances().found_original().await,
+        None => std::future::pending().await,
+    }
+    tracing::error!("this machine is a copy of a member: stopping its units and restarting");
 }
 
 /// Waits until the embedded store cannot be used any more. Never returns without one.

@@ -26,6 +26,8 @@ const MEMBERS_FILE: &str = "members";
 
 /// Only after `fleetctl cluster join`: the machine needs a new copy of the records.
 const NEW_MEMBER_FILE: &str = "new-member";
+/// Only on a copy of a member: the address of that member.
+const COPY_FILE: &str = "copy-of";
 
 /// A machine's membership: its certificate and how to reach the other members.
 #[derive(Clone, PartialEq, Eq)]
@@ -193,6 +195,27 @@ impl MachineIdentity {
     /// If the file cannot be deleted.
     pub fn remove_new_member_mark(directory: &Path) -> Result<(), Error> {
         remove_file(directory, NEW_MEMBER_FILE)
+    }
+
+    /// Notes that this machine is a copy of the member at the address `original`.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn mark_as_copy(directory: &Path, original: &str) -> Result<(), Error> {
+        crate::write_private_file(&directory.join(COPY_FILE), original.as_bytes(), true)
+    }
+
+    /// The address of the member of which this machine is [marked](Self::mark_as_copy) as a copy.
+    pub fn copy_mark(directory: &Path) -> Option<String> {
+        std::fs::read_to_string(directory.join(COPY_FILE)).ok()
+    }
+
+    /// Lets a copy of a member try again to take that member's place.
+    ///
+    /// # Errors
+    /// If the file cannot be deleted.
+    pub fn remove_copy_mark(directory: &Path) -> Result<(), Error> {
+        remove_file(directory, COPY_FILE)
     }
 
     /// Deletes a saved identity. An interruption leaves either the identity or nothing.

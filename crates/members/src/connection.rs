@@ -25,11 +25,12 @@ use tower::ServiceExt;
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_grpc_access, is_etcd_method};
 use super::{
-    AddressBook, Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, link_test, probe,
+    Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, MemberConnector, greeting,
+    link_test, probe,
 };
 
-/// The HTTP versions that the port supports, as the TLS handshake names them.
-pub(super) const ALPN_PROTOCOLS: [&[u8]; 2] = [HTTP2, b"http/1.1"];
+/// The protocols that the port supports, as the TLS handshake names them.
+pub(super) const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
 const HTTP2: &[u8] = b"h2";
 
 /// Maximum time for the head of a request to arrive, and for the first request of a connection.
@@ -89,7 +90,7 @@ pub(super) struct Services {
 pub(super) struct Connection {
     pub(super) services: Arc<Services>,
     pub(super) access_list: Arc<CurrentAccessList>,
-    pub(super) known_addresses: Arc<AddressBook>,
+    pub(super) connector: MemberConnector,
     pub(super) owner: Option<CertificateOwner>,
     pub(super) addresses: ConnectionAddresses,
     /// `None` for another member.
@@ -102,7 +103,8 @@ impl Connection {
     /// Answers requests until the client closes the connection. When `closing` is cancelled, the
     /// connection ends after its current responses.
     pub(super) async fn serve(self, stream: TlsStream<TcpStream>, closing: CancellationToken) {
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
+        let protocol = stream.get_ref().1.alpn_protocol();
+        let is_http2 = matches!(protocol, Some(HTTP2 | greeting::PROTOCOL));
         let windows = match self.client {
             Some(_) => CLIENT_WINDOWS,
             None => MEMBER_WINDOWS,
@@ -162,7 +164,7 @@ impl Connection {
         }
         let caller = self.access_list.caller(self.owner.as_ref());
         if let Caller::Machine(machine) = &caller {
-            self.known_addresses.note_request(machine);
+            self.connector.addresses().note_request(machine);
             if request.uri().path() == link_test::PATH {
                 return link_test::answer(request).await;
             }
@@ -182,7 +184,7 @@ impl Connection {
         {
             let exchange = AddressExchange {
                 access_list: &self.access_list,
-                addresses: &self.known_addresses,
+                addresses: self.connector.addresses(),
                 port: self.addresses.local.port(),
             };
             return exchange
@@ -192,7 +194,8 @@ impl Connection {
         if let Caller::Machine(_) = &caller
             && let Some(machine) = request.uri().path().strip_prefix(probe::PATH)
         {
-            return probe::answer(machine, &self.access_list, &self.known_addresses).await;
+            let machine = machine.to_owned();
+            return probe::answer(&machine, request.into_body(), &self.connector).await;
         }
         let Some(api) = self.services.api.get() else {
             return (StatusCode::SERVICE_UNAVAILABLE, "fleetd is starting\n").into_response();

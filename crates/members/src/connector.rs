@@ -15,7 +15,8 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::CommonState;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::{AddressBook, CurrentAccessList};
+use super::dialer::Dialer;
+use super::{AddressBook, CurrentAccessList, Instances, greeting};
 
 /// Maximum time to connect, with the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +33,8 @@ pub struct MemberConnector {
     tls: TlsConnector,
     access_list: Arc<CurrentAccessList>,
     addresses: Arc<AddressBook>,
+    instances: Arc<Instances>,
+    pub(super) dialer: Arc<Dialer>,
 }
 
 impl MemberConnector {
@@ -39,22 +42,35 @@ impl MemberConnector {
     ///
     /// # Errors
     /// The certificate or its key is invalid.
-    pub fn new(
+    pub(super) fn new(
         identity: &MachineIdentity,
         access_list: Arc<CurrentAccessList>,
+        instances: Instances,
     ) -> Result<Self, identity::Error> {
         let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
-        let config = tls::client_config(&identity.ca, certificate_and_key, &[b"h2"])?;
+        let protocols = [greeting::PROTOCOL, b"h2"];
+        let config = tls::client_config(&identity.ca, certificate_and_key, &protocols)?;
         Ok(MemberConnector {
             tls: TlsConnector::from(Arc::new(config)),
             access_list,
             addresses: Arc::default(),
+            instances: Arc::new(instances),
+            dialer: Arc::default(),
         })
     }
 
     /// Where the members were found lately.
     pub fn addresses(&self) -> &Arc<AddressBook> {
         &self.addresses
+    }
+
+    /// The running instances of the members, and their copies.
+    pub fn instances(&self) -> &Instances {
+        &self.instances
+    }
+
+    pub(super) fn access_list(&self) -> &CurrentAccessList {
+        &self.access_list
     }
 
     /// Connects to a member at an address, `host:port`, or where it was found lately. With `None`,
@@ -130,19 +146,39 @@ impl MemberConnector {
         machine: Option<&MachineId>,
         address: &str,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let name = machine.map_or_else(|| MEMBER_NAME.to_owned(), machine_name);
-        let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let own_address = stream.local_addr()?.ip();
-        let stream = self.tls.connect(name, stream).await?;
+        let stream = self.dialer.connect_to_host(address).await?;
+        let (own_address, other_address) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
+        let mut stream = self.handshake(machine, stream).await?;
+        let owner = certificate_owner(stream.get_ref().1);
+        if greeting::is_expected(stream.get_ref().1) {
+            Box::pin(self.greet(&mut stream, owner.as_ref(), other_address)).await?;
+        }
         self.addresses.set_own(own_address);
-        if let Some(owner) = certificate_owner(stream.get_ref().1)
-            && let Subject::Machine(machine) = &owner.subject
-        {
-            self.addresses.saw(machine, address);
+        if let Some(Subject::Machine(machine)) = owner.map(|owner| owner.subject) {
+            self.addresses.saw(&machine, address);
         }
         Ok(stream)
+    }
+
+    /// Does the TLS handshake. With `None`, any member may answer; otherwise only that machine.
+    pub(super) async fn handshake(
+        &self,
+        machine: Option<&MachineId>,
+        stream: TcpStream,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let name = machine.map_or_else(|| MEMBER_NAME.to_owned(), machine_name);
+        let name = ServerName::try_from(name).map_err(io::Error::other)?;
+        stream.set_nodelay(true)?;
+        self.tls.connect(name, stream).await
+    }
+
+    /// Returns the machine whose certificate the other side of a new connection has.
+    pub(super) async fn identify(&self, stream: TcpStream) -> Option<MachineId> {
+        let stream = self.handshake(None, stream).await.ok()?;
+        match certificate_owner(stream.get_ref().1)?.subject {
+            Subject::Machine(machine) => Some(machine),
+            Subject::User(_) => None,
+        }
     }
 }
 

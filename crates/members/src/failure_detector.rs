@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use registry::{RecordKind, Registry};
 
 use super::ClusterHandle;
-use super::probe::{self, Reachability};
+use super::probe::Reachability;
 
 /// The number of other members that are asked.
 const WITNESSES: usize = 2;
@@ -51,18 +51,15 @@ async fn find_dead_machine(
     let kinds = [RecordKind::Machines, RecordKind::Claims];
     let cluster = registry.snapshot(&kinds).await.ok()?;
     let suspect = suspect(&cluster, silent)?.clone();
-    let others = cluster
-        .machines
-        .keys()
-        .filter(|id| **id != suspect && **id != handle.machine);
-    let questions: Vec<_> = others
-        .take(WITNESSES)
-        .map(|witness| probe::ask(handle, witness, &suspect))
-        .collect();
-    let own = probe::probe(&suspect, &handle.access_list, handle.connector.addresses());
-    let (own, witnesses) = tokio::join!(own, join_all(questions));
+    let witnesses = handle.witnesses(&suspect, &cluster);
+    let mut probes = Vec::new();
+    for witness in witnesses.iter().take(1 + WITNESSES) {
+        probes.push(handle.probe_from(witness, &suspect, &cluster));
+    }
+    let answers = join_all(probes).await;
+    let (&own, witnesses) = answers.split_first()?;
     tracing::debug!(machine = %suspect, ?own, ?witnesses, "probed a silent member");
-    is_dead(own, &witnesses).then_some((suspect, cluster))
+    is_dead(own, witnesses).then_some((suspect, cluster))
 }
 
 /// The machine to probe. If several are silent, the network may have failed: their leases must end

@@ -17,6 +17,9 @@
 //! | `port` | the TLS port: accepts connections and closes those that lose access |
 //! | `connection` | one connection: HTTP, and which service answers a request |
 //! | `connector` | connections to the ports of other members |
+//! | `dialer` | their TCP connections, and which of them a firewall has prohibited |
+//! | `greeting` | how a connection between two members begins |
+//! | `instances` | which fleetd is the member, if a copy of its machine runs too |
 //! | `client_limits` | what one client may use at a time |
 //! | `memory` | returns unused memory to the operating system |
 //! | `member_request` | HTTP requests to other members |
@@ -40,7 +43,10 @@ mod caller;
 mod client_limits;
 mod connection;
 mod connector;
+mod dialer;
 mod failure_detector;
+mod greeting;
+mod instances;
 mod link_test;
 mod local_network;
 mod member_request;
@@ -67,6 +73,7 @@ pub use client_limits::{
 pub use connection::{ConnectionAddresses, StoreServices};
 pub use connector::MemberConnector;
 pub use failure_detector::detect_failures;
+pub use instances::Instances;
 pub use local_network::first_address;
 pub use own_address::OwnAddress;
 pub use port::{ClusterPort, listen};
@@ -103,12 +110,6 @@ pub struct ClusterHandle {
 }
 
 impl ClusterHandle {
-    /// Whether the kernel of another member answers within `limit`. Its fleetd need not work.
-    pub async fn is_powered_on(&self, id: &MachineId, limit: Duration) -> bool {
-        let probe = probe::probe(id, &self.access_list, self.connector.addresses());
-        tokio::time::timeout(limit, probe).await == Ok(probe::Reachability::Reachable)
-    }
-
     /// Whether the fleetd of another member accepts a connection within `limit`, at its published
     /// address or where it was found.
     pub async fn responds(&self, id: &MachineId, limit: Duration) -> bool {

@@ -1,7 +1,7 @@
 //! The port for the other members and the cluster's users. It accepts only TLS.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,9 +20,11 @@ use tokio_util::task::TaskTracker;
 use super::connection::{ALPN_PROTOCOLS, Connection, ConnectionAddresses, Services, StoreServices};
 use super::connector::certificate_owner;
 use super::pending::PendingConnections;
-use super::{AddressBook, Caller, Client, Clients, CurrentAccessList, REFUSAL_TIMEOUT};
+use super::{
+    Caller, Client, Clients, CurrentAccessList, MemberConnector, REFUSAL_TIMEOUT, greeting,
+};
 
-/// Maximum time for the TLS handshake.
+/// Maximum time for the TLS handshake, and for the greeting of a member.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum duration of a connection without a certificate. It suffices for a request to join.
@@ -59,7 +61,7 @@ pub struct ClusterPort {
 struct Port {
     tls: TlsAcceptor,
     access_list: Arc<CurrentAccessList>,
-    known_addresses: Arc<AddressBook>,
+    connector: MemberConnector,
     services: Arc<Services>,
     pending: Arc<PendingConnections>,
     clients: Clients,
@@ -104,7 +106,7 @@ impl ClusterPort {
         listener: TcpListener,
         identity: &MachineIdentity,
         access_list: Arc<CurrentAccessList>,
-        known_addresses: Arc<AddressBook>,
+        connector: MemberConnector,
     ) -> Result<Self, identity::Error> {
         let config = identity::tls::server_config(identity, &ALPN_PROTOCOLS)?;
         let port = ClusterPort {
@@ -112,7 +114,7 @@ impl ClusterPort {
             port: Arc::new(Port {
                 tls: TlsAcceptor::from(Arc::new(config)),
                 access_list,
-                known_addresses,
+                connector,
                 services: Arc::default(),
                 pending: Arc::default(),
                 clients: Clients::default(),
@@ -196,12 +198,14 @@ impl Port {
         // IPv4 addresses arrive as a part of IPv6
         let client_address = address.ip().to_canonical();
         let pending = self.pending.add(client_address);
-        let stream = tokio::select! {
-            stream = self.accept_tls(stream) => stream,
+        let accepted = tokio::select! {
+            accepted = Box::pin(self.accept(stream, client_address)) => accepted,
             () = pending.displaced() => return,
             () = closing.cancelled() => return,
         };
-        let Some(stream) = stream else { return };
+        let Some((stream, replaced)) = accepted else {
+            return;
+        };
         let owner = certificate_owner(stream.get_ref().1);
         let caller = self.access_list.caller(owner.as_ref());
         let client = match &caller {
@@ -220,7 +224,7 @@ impl Port {
         let connection = Connection {
             services: self.services.clone(),
             access_list: self.access_list.clone(),
-            known_addresses: self.known_addresses.clone(),
+            connector: self.connector.clone(),
             owner: owner.clone(),
             addresses: ConnectionAddresses {
                 client: client_address,
@@ -253,10 +257,28 @@ impl Port {
         };
         tokio::select! {
             () = serve => {}
+            () = replaced.cancelled() => {}
             () = self.access_list.revoked(&owner) => {
                 tracing::info!(?caller, %address, "certificate revoked: closing a connection");
             }
         }
+    }
+
+    /// Does the handshake and the greeting. Returns `None` if they fail. The token is cancelled when
+    /// another instance of the client's machine is admitted.
+    async fn accept(
+        &self,
+        stream: TcpStream,
+        client: IpAddr,
+    ) -> Option<(TlsStream<TcpStream>, CancellationToken)> {
+        let mut stream = self.accept_tls(stream).await?;
+        if !greeting::is_expected(stream.get_ref().1) {
+            return Some((stream, CancellationToken::new()));
+        }
+        let owner = certificate_owner(stream.get_ref().1);
+        let greeted = self.connector.greet(&mut stream, owner.as_ref(), client);
+        let replaced = timeout(HANDSHAKE_TIMEOUT, greeted).await.ok()?.ok()?;
+        Some((stream, replaced))
     }
 
     /// Does the TLS handshake. Returns `None` if it fails.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fleet::UnknownFields;
 use identity::MachineIdentity;
-use registry::{AuthorityRecord, Backoff, MemberRecord};
+use registry::{AuthorityRecord, Backoff, MemberRecord, Membership};
 use tokio::sync::watch;
 
 use super::{ClusterHandle, OwnAddress, reissue};
@@ -38,18 +38,22 @@ pub enum PublishError {
 /// key from `directory`. After `fleetctl cluster restore` on a new machine, this replaces the
 /// machine's certificate.
 ///
+/// The address is published only while the machine is registered: a copy of a member must not replace
+/// that member's.
+///
 /// # Errors
 /// The records belong to another cluster, or the identity is unusable.
 pub async fn follow_identity_records(
     cluster: &ClusterHandle,
     directory: &Path,
     address: &watch::Receiver<OwnAddress>,
+    memberships: &watch::Receiver<Option<Membership>>,
 ) -> Result<Infallible, PublishError> {
     let mut address = address.clone();
     let publish = async {
         loop {
             let current = address.borrow_and_update().clone();
-            publish_reliably(cluster, directory, &current).await?;
+            publish_reliably(cluster, directory, &current, memberships).await?;
             if address.changed().await.is_err() {
                 // it does not change any more
                 std::future::pending().await
@@ -83,10 +87,11 @@ async fn publish_reliably(
     cluster: &ClusterHandle,
     directory: &Path,
     address: &OwnAddress,
+    memberships: &watch::Receiver<Option<Membership>>,
 ) -> Result<(), PublishError> {
     let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
     loop {
-        match publish(cluster, directory, address).await {
+        match publish(cluster, directory, address, memberships).await {
             Err(PublishError::Registry(error)) if error.is_unreachable() => {
                 tracing::debug!(%error, "writing the identity records failed: retrying");
             }
@@ -100,6 +105,7 @@ async fn publish(
     cluster: &ClusterHandle,
     directory: &Path,
     address: &OwnAddress,
+    memberships: &watch::Receiver<Option<Membership>>,
 ) -> Result<(), PublishError> {
     let (identity, records) = (&cluster.identity, &cluster.records);
     let fingerprint = identity.owner()?.fingerprint.to_string();
@@ -130,6 +136,10 @@ async fn publish(
             return Err(PublishError::OtherCluster);
         }
         MachineIdentity::remove_authority_key(directory)?;
+    }
+    if memberships.clone().wait_for(Option::is_some).await.is_err() {
+        // fleetd stops
+        return Ok(());
     }
     let Some(member) = records.member(&cluster.machine).await? else {
         return Ok(());

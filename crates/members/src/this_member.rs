@@ -1,18 +1,25 @@
 //! This machine as a member: its identity and its open port.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fleet::MachineId;
+use futures_util::{StreamExt, stream};
 use identity::{MachineIdentity, Subject};
 use tokio::sync::watch;
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::instances::REPORT_INTERVAL;
 use super::local_network::LocalNetwork;
 use super::refresh::refresh_when_outdated;
 use super::search::Search;
-use super::{ClusterPort, CurrentAccessList, MemberConnector, OwnAddress, listen};
+use super::{ClusterPort, CurrentAccessList, Instances, MemberConnector, OwnAddress, listen};
+
+/// The number of members to which a copy reports itself at the same time.
+const CONCURRENT_REPORTS: usize = 32;
 
 /// The machine's identity, and the port that it opens.
 pub struct ThisMember {
@@ -94,11 +101,13 @@ impl ThisMember {
         }
         let access_list = Arc::new(CurrentAccessList::load(machine.clone(), directory));
         let listener = listen(port).map_err(|source| OpenError::Listen { port, source })?;
-        let connector = MemberConnector::new(&identity, access_list.clone()).map_err(unusable)?;
+        let port = listener.local_addr().map_or(port, |address| address.port());
+        let instances = Instances::new(directory, port);
+        let connector =
+            MemberConnector::new(&identity, access_list.clone(), instances).map_err(unusable)?;
         let (outdated, refresher) = (access_list.clone(), connector.clone());
         let refresh = async move { refresh_when_outdated(&outdated, &refresher).await };
-        let known_addresses = connector.addresses().clone();
-        let port = ClusterPort::start(listener, &identity, access_list.clone(), known_addresses);
+        let port = ClusterPort::start(listener, &identity, access_list.clone(), connector.clone());
         Ok(Some(ThisMember {
             port: Arc::new(port.map_err(unusable)?),
             identity: Arc::new(identity),
@@ -108,6 +117,38 @@ impl ThisMember {
             own_address: watch::Sender::default(),
             _refresh: AbortOnDropHandle::new(tokio::spawn(refresh)),
         }))
+    }
+
+    /// Finds out whether another machine has this one's certificate and its published address. Then this
+    /// machine is a [copy](Instances::original).
+    ///
+    /// The other members would tell it, too. But the copy of an only voter needs none of them to run a
+    /// cluster of its own.
+    pub async fn look_for_original(&self, machine: &MachineId) {
+        let (list, own_address) = (&self.access_list, self.own_address.borrow().clone());
+        if let Ok(owner) = self.identity.owner()
+            && list
+                .host(machine)
+                .is_some_and(|host| !own_address.is_own(&host))
+            && let Some(published) = list.address(machine)
+            && let Some(instance) = self.connector.instance_at(&owner, &published).await
+            && instance != self.connector.instances().own
+        {
+            self.connector.instances().become_copy(&published);
+        }
+    }
+
+    /// Tells all members again and again that this machine is a copy, so that their status names it.
+    pub async fn report_as_copy(&self) -> Infallible {
+        loop {
+            let report = |address: String| async move {
+                // the greeting is the report, and ends the connection
+                _ = self.connector.connect_to_any(&address).await;
+            };
+            let members = stream::iter(self.access_list.addresses());
+            let reports = members.for_each_concurrent(CONCURRENT_REPORTS, report);
+            tokio::join!(reports, sleep(REPORT_INTERVAL));
+        }
     }
 
     /// Finds the other members again whenever this machine has no leader, until the result is dropped.

@@ -34,6 +34,10 @@ const SET_UP: &str = r#"
     systemctl restart fleet.service
 "#;
 
+/// Drops the packets of `m1` and those of open connections, and rejects new connections as firewalld does.
+const FIREWALL: &str = "table inet wall { chain input { type filter hook input priority 0; \
+    ip saddr 10.99.0.11 drop; tcp flags == syn reject with icmpx admin-prohibited; ip protocol tcp drop; }; }";
+
 /// Repeats a command until it fails with a text.
 fn wait_for_error(cluster: &Cluster, command: &str, expected: &str) -> Result<()> {
     let error = || cluster.fleetctl(command).err().context("it has succeeded");
@@ -61,9 +65,14 @@ stories! {
             wait_for_error(cluster, &forget, "is not off")?;
         }
         first.kill()?;
+        // another member has got its address, and answers there
+        let address = format!("{}/32", first.address());
+        let set_address = |verb| cluster.machine("m1")?.read(["ip", "address", verb, &address, "dev", "host0"]);
+        set_address("add")?;
         wait_for_output(cluster, "why db.service", "forget --powered-off")?;
         wait_for_output(cluster, &forget, "forgotten")?;
         wait_until_moved(cluster, "db.service", first.name())?;
+        set_address("delete")?;
         first.boot()?;
         cluster.wait_for_members(3)?;
 
@@ -79,6 +88,16 @@ stories! {
         fs::write(&power, "on")?;
         wait_for("a test without failures", Duration::from_secs(120), || cluster.fleetctl(&test))?;
         ensure!(fs::read(&power)? == b"on", "the test has switched the machine off");
+
+        // m1 does not reach it, and its firewall rejects the other member: it stays on
+        if !cluster.lab.etcd().is_running() {
+            second.read(["nft", FIREWALL])?;
+            let reached = format!("a member reaches it machine={} witness={}", second.id(), first.id());
+            wait_for_text(&[&reached], || cluster.machine("m1")?.journal("fleet.service"))?;
+            let forget = format!("forget --powered-off {}", second.id());
+            wait_for_error(cluster, &forget, &format!("answers machine {:.8}", first.id()))?;
+            ensure!(!second.shared_storage().join("first").exists(), "a fence agent has run");
+        }
 
         // the fence agent switches it off
         second.cut()?;

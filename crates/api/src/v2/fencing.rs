@@ -15,6 +15,7 @@ use fleet::v2::{FenceOutcome, FenceTest, PoweredOff};
 use futures_util::{StreamExt, stream};
 use members::{Caller, ClusterHandle};
 use registry::RecordKind;
+use tokio::time::timeout;
 
 use super::cluster::CONNECT_TIMEOUT;
 use crate::author::Author;
@@ -33,7 +34,7 @@ pub(crate) async fn powered_off(
     Author(author): Author,
 ) -> Result<Response, ApiError> {
     let id = MachineId::parse(&id).map_err(ApiError::bad_request)?;
-    let refusal = |cause| ApiError::conflict(format!("machine {} {cause}", id.short()));
+    let refusal = |cause: &str| ApiError::conflict(format!("machine {} {cause}", id.short()));
     let not_lost = || refusal("is not lost; if it is off, try again when its lease has expired");
     let kinds = [
         RecordKind::Claims,
@@ -53,10 +54,16 @@ pub(crate) async fn powered_off(
     if !is_lost && released_units.is_empty() && !api.members().contains_key(&id) {
         return Err(ApiError::no_such_machine());
     }
-    if let Some(cluster) = &api.cluster
-        && cluster.is_powered_on(&id, CONNECT_TIMEOUT).await
-    {
-        return Err(refusal("is not off: it answers on the network"));
+    if let Some(cluster) = &api.cluster {
+        let witnesses = cluster.witnesses(&id, &records);
+        let reached = cluster.reached_by(&id, &witnesses, &records);
+        if let Ok(Some(witness)) = timeout(CONNECT_TIMEOUT, reached).await {
+            let cause = format!(
+                "is not off: it answers machine {} on the network",
+                witness.short()
+            );
+            return Err(refusal(&cause));
+        }
     }
     let author = if author.is_empty() {
         "an operator"

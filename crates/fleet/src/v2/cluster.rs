@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MachineSummary, MemberReport, is_zero};
+use super::{Instability, MachineSummary, MemberReport, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -193,6 +193,12 @@ pub struct Member {
     /// How many writes the machine's copy is behind the leader.
     #[serde(skip_serializing_if = "is_zero")]
     pub lag: u64,
+    /// Set if the machine is registered, and was lost several times within minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unstable: Option<Instability>,
+    /// The addresses of other machines with this one's ID, which are kept out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<String>,
 }
 
 impl Member {

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fleet::MachineId;
 use fleet::address::address_of_service;
-use fleet::v2::{ClusterStatus, LeaseBound, Member};
+use fleet::v2::{ClusterStatus, Instability, LeaseBound, Member};
 use futures_util::future::join_all;
 use members::{ClusterHandle, StoreControl, host_and_port};
 use registry::{MemberRecord, RecordKind};
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::{CONNECT_TIMEOUT, responds};
 use crate::Api;
+use crate::clock;
 use crate::error::ApiError;
 use crate::json;
 use crate::request::QueryParameters;
@@ -46,6 +47,7 @@ pub(crate) async fn get(
     if let Some(reports) = reports {
         status.add_reports(reports);
     }
+    add_copies(&api, cluster, &mut status).await;
     Ok(json::response(&status))
 }
 
@@ -70,12 +72,16 @@ impl Diagnosis {
     }
 }
 
+/// Whether this machine can read the records now. The reads of one that is behind wait for its disk.
+fn can_read_records(status: &ClusterStatus) -> bool {
+    let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
+    status.writable && !status.members.iter().any(is_behind)
+}
+
 /// Adds what needs the records or other members.
 async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
     let has_leader = status.members.iter().any(|member| member.leader);
-    // its reads would wait for its disk
-    let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
-    if status.writable && !status.members.iter().any(is_behind) {
+    if can_read_records(status) {
         add_versions(api, status).await;
     } else if cluster.store.is_some() && !has_leader {
         // only a leader hears from all members
@@ -98,14 +104,34 @@ async fn lease_bound(api: &Api) -> Option<LeaseBound> {
     Some(bound)
 }
 
-/// Adds the versions of the machines that are registered.
+/// Adds the machines that are kept out because they have the ID of a member.
+async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
+    let reported = cluster.connector.instances().copies().into_iter();
+    let mut copies: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
+    if can_read_records(status) {
+        let refused = api.registry.duplicates().await.unwrap_or_default();
+        copies.extend(refused.into_iter().map(|it| (it.id, it.address)));
+    }
+    for member in &mut status.members {
+        let of_member = copies
+            .iter()
+            .filter(|it| it.0.as_str() == member.machine_id);
+        member.copies = of_member.map(|(_, address)| address.clone()).collect();
+    }
+}
+
+/// Adds the versions of the machines that are registered, and whether they are unstable.
 async fn add_versions(api: &Api, status: &mut ClusterStatus) {
-    let Ok(records) = api.read_records(&[RecordKind::Machines]).await else {
+    let Ok(records) = api
+        .read_records(&[RecordKind::Losses, RecordKind::Machines])
+        .await
+    else {
         return;
     };
     for member in &mut status.members {
         if let Some(machine) = records.machines.get(member.machine_id.as_str()) {
             member.version.clone_from(&machine.version);
+            member.unstable = Instability::of(&records, &machine.id, clock::unix_time());
         }
     }
 }

@@ -143,6 +143,7 @@ async fn reconnect(
     }
     identity.members = with_given(members, identity.members);
     MachineIdentity::save_members(&machine.identity_directory(), &identity.members)?;
+    MachineIdentity::remove_copy_mark(&machine.identity_directory())?;
     Ok(true)
 }
 

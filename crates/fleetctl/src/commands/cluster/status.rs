@@ -78,6 +78,8 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
         table::render(&rows),
         status.describe(|id| format::short_id(id).to_owned())
     );
+    text.extend(status.members.iter().flat_map(describe_copies));
+    text.extend(status.members.iter().filter_map(describe_instability));
     if let Some(note) = releases::describe_mixture(&status.members) {
         text += &format!("{note}\n");
     }
@@ -89,6 +91,24 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
         ));
     }
     text
+}
+
+/// One line for each machine that is kept out because it has the ID of a member.
+fn describe_copies(member: &Member) -> impl Iterator<Item = String> {
+    let (id, original) = (format::short_id(&member.machine_id), &member.address);
+    member.copies.iter().map(move |copy| {
+        format!(
+            "WARNING: {copy} is a copy of member {id} at {original}, and is kept out. Switch it off, or run \
+             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" on it.\n"
+        )
+    })
+}
+
+fn describe_instability(member: &Member) -> Option<String> {
+    let text = member
+        .unstable?
+        .describe(format::short_id(&member.machine_id));
+    Some(format!("WARNING: {text}.\n"))
 }
 
 fn role(member: &Member) -> &'static str {

@@ -165,6 +165,12 @@ impl ThisMachine {
                     "fleetd runs. {}",
                     status.describe(|id| short_id(id).to_owned())
                 ),
+                Err(error)
+                    if MachineIdentity::copy_mark(&self.identity_directory()).is_some()
+                        && matches!(error, ClientError::Api { .. }) =>
+                {
+                    return Err(error.into());
+                }
                 _ => last_hope = Instant::now(),
             }
             let problem = match self.is_member(client).await {

@@ -1,0 +1,115 @@
+//! Opens TCP connections to members, and notes which of them a firewall has prohibited.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpSocket, TcpStream, lookup_host};
+use tokio::time::Instant;
+
+/// The ICMP message "destination unreachable", and its codes for "administratively prohibited": see
+/// RFC 1812, 5.2.7.1. firewalld rejects connections with them.
+const DESTINATION_UNREACHABLE: u8 = 3;
+const PROHIBITED: [u8; 3] = [9, 10, 13];
+
+/// How long a rejection counts.
+const REJECTION_LIFETIME: Duration = Duration::from_secs(2);
+
+/// Opens the TCP connections of this member. Linux sends one rejection per second to each machine, so a
+/// probe must also count those that other connections get.
+#[derive(Debug, Default)]
+pub(super) struct Dialer {
+    rejections: Mutex<BTreeMap<SocketAddr, Instant>>,
+}
+
+impl Dialer {
+    /// Connects to `host:port`, where the host may be a name.
+    pub(super) async fn connect_to_host(&self, address: &str) -> io::Result<TcpStream> {
+        let mut connected = Err(ErrorKind::NotFound.into());
+        for address in lookup_host(address).await? {
+            connected = self.connect(address).await;
+            if connected.is_ok() {
+                break;
+            }
+        }
+        connected
+    }
+
+    /// Connects to an address.
+    pub(super) async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let (error, is_rejected) = if address.is_ipv6() {
+            let error = match TcpStream::connect(address).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            let is_rejected = error.raw_os_error() == Some(libc::EACCES);
+            (error, is_rejected)
+        } else {
+            // connect(2) reports a rejection like a machine that does not answer. Only the socket's
+            // error queue has the difference, since Linux 5.8.
+            let socket = TcpSocket::new_v4()?;
+            setsockopt(&socket, sockopt::Ipv4RecvErr, &true)?;
+            let errors = socket.as_fd().try_clone_to_owned()?;
+            let error = match socket.connect(address).await {
+                Ok(stream) if stream.peer_addr().is_ok() => {
+                    // the option would end the connection at the first ICMP error
+                    setsockopt(&stream, sockopt::Ipv4RecvErr, &false)?;
+                    return Ok(stream);
+                }
+                // a queued error has woken the attempt before the kernel has ended it
+                Ok(_) => ErrorKind::HostUnreachable.into(),
+                Err(error) => error,
+            };
+            (error, queued_error(&errors).is_some_and(is_prohibited))
+        };
+        if is_rejected {
+            let mut rejections = self.rejections();
+            rejections.retain(|_, time| time.elapsed() < REJECTION_LIFETIME);
+            rejections.insert(address, Instant::now());
+        }
+        Err(error)
+    }
+
+    /// Whether a firewall has just prohibited a connection to an address.
+    pub(super) fn is_rejected(&self, address: SocketAddr) -> bool {
+        let rejection = self.rejections().get(&address).copied();
+        rejection.is_some_and(|time| time.elapsed() < REJECTION_LIFETIME)
+    }
+
+    fn rejections(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
+        self.rejections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_prohibited(error: libc::sock_extended_err) -> bool {
+    (error.ee_origin, error.ee_type) == (libc::SO_EE_ORIGIN_ICMP, DESTINATION_UNREACHABLE)
+        && PROHIBITED.contains(&error.ee_code)
+}
+
+/// The control message `IP_RECVERR`, see ip(7).
+#[repr(C)]
+struct ErrorMessage {
+    header: libc::cmsghdr,
+    error: libc::sock_extended_err,
+    sender: libc::sockaddr_in,
+}
+
+/// Takes the first error from the error queue of a socket.
+#[allow(unsafe_code)]
+fn queued_error(socket: &OwnedFd) -> Option<libc::sock_extended_err> {
+    // SAFETY: both types consist of integers and raw pointers, for which zero is valid
+    let (mut control, mut message): (ErrorMessage, libc::msghdr) = unsafe { std::mem::zeroed() };
+    message.msg_control = (&raw mut control).cast();
+    message.msg_controllen = size_of::<ErrorMessage>() as _;
+    let flags = libc::MSG_ERRQUEUE | libc::MSG_DONTWAIT;
+    // SAFETY: the only buffer of the message is `control`, with its size
+    let received = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, flags) };
+    let kind = (control.header.cmsg_level, control.header.cmsg_type);
+    (received >= 0 && kind == (libc::SOL_IP, libc::IP_RECVERR)).then_some(control.error)
+}

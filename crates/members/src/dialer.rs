@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::time::Instant;
 
@@ -92,24 +92,13 @@ fn is_prohibited(error: libc::sock_extended_err) -> bool {
         && PROHIBITED.contains(&error.ee_code)
 }
 
-/// The control message `IP_RECVERR`, see ip(7).
-#[repr(C)]
-struct ErrorMessage {
-    header: libc::cmsghdr,
-    error: libc::sock_extended_err,
-    sender: libc::sockaddr_in,
-}
-
-/// Takes the first error from the error queue of a socket.
-#[allow(unsafe_code)]
+/// Takes the first error from the error queue of a socket; see `IP_RECVERR` in ip(7).
 fn queued_error(socket: &OwnedFd) -> Option<libc::sock_extended_err> {
-    // SAFETY: both types consist of integers and raw pointers, for which zero is valid
-    let (mut control, mut message): (ErrorMessage, libc::msghdr) = unsafe { std::mem::zeroed() };
-    message.msg_control = (&raw mut control).cast();
-    message.msg_controllen = size_of::<ErrorMessage>() as _;
-    let flags = libc::MSG_ERRQUEUE | libc::MSG_DONTWAIT;
-    // SAFETY: the only buffer of the message is `control`, with its size
-    let received = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, flags) };
-    let kind = (control.header.cmsg_level, control.header.cmsg_type);
-    (received >= 0 && kind == (libc::SOL_IP, libc::IP_RECVERR)).then_some(control.error)
+    let mut control = nix::cmsg_space!(libc::sock_extended_err, libc::sockaddr_in);
+    let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
+    let message = recvmsg::<()>(socket.as_raw_fd(), &mut [], Some(&mut control), flags).ok()?;
+    message.cmsgs().ok()?.find_map(|control| match control {
+        ControlMessageOwned::Ipv4RecvErr(error, _) => Some(error),
+        _ => None,
+    })
 }

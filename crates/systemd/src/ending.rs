@@ -102,10 +102,13 @@ impl DbusSystemd {
         let Some(connection) = self.connection_name() else {
             return;
         };
-        if !self.references.lock(connection).units.insert(name.clone()) {
+        let held = || self.references.lock(connection.clone());
+        if !held().units.insert(name.clone()) {
             return;
         }
         if let Err(error) = self.call_manager::<()>("RefUnit", &name.as_str()).await {
+            // systemd refuses it for a unit without a valid file, which the next start may have
+            held().units.remove(name);
             tracing::debug!(unit = %name, %error, "cannot refer to unit");
         }
     }

@@ -6,7 +6,8 @@
 //!   itself.
 //! - [`FakeSystemd`] follows the same rules in memory, for tests and simulations.
 //!
-//! `tests/conformance.rs` runs one suite against both.
+//! `tests/conformance` runs one suite against both, and compares them on generated sequences of
+//! operations.
 //!
 //! [`Tools`] runs `journalctl` and `systemctl status` for people.
 //!
@@ -67,7 +68,7 @@ pub use connection::Bus;
 pub use control_groups::ResourceUsage;
 pub use dbus::DbusSystemd;
 pub use error::SystemdError;
-pub use fake::{EndedInvocation, FakeSystemd, Invocation};
+pub use fake::{EndedInvocation, FakeSystemd, Invocation, Notifier};
 pub use fleet::Status;
 pub use job::{Job, JobResult};
 pub use lease_timer::{LEASE_END_SERVICE, LEASE_TARGET};

@@ -1,6 +1,7 @@
 //! Runs the conformance tests of the crate `systemd` against a real systemd.
 //!
-//! The fake systemd that other tests use passes the same tests in every test run.
+//! The fake systemd that other tests use passes the same tests in every test run. Here it is also
+//! compared with the real one on generated sequences of operations.
 
 use anyhow::{Context, Result, ensure};
 use integration::{Lab, Machine, cargo_command};
@@ -29,10 +30,20 @@ fn test_program(name: &str) -> Result<Vec<u8>> {
     std::fs::read(&path).with_context(|| format!("reading {path}"))
 }
 
-fn run_inside(machine: &Machine, program: &str, how: &str) -> Result<()> {
+/// Runs a test program. `sequences` is the default for `SYSTEMD_SEQUENCES`.
+fn run_inside(machine: &Machine, program: &str, sequences: &str, how: &str) -> Result<()> {
+    let variable = |name, default: &str| {
+        let value = std::env::var(name).unwrap_or_else(|_| default.to_owned());
+        format!("{name}={value}")
+    };
+    let count = variable("SYSTEMD_SEQUENCES", sequences);
+    let first = variable("SYSTEMD_SEQUENCE_FROM", "1");
     let path = format!("/root/{program}");
     machine.write_file(&path, test_program(program)?)?;
     let output = machine.run([
+        "env",
+        &count,
+        &first,
         "sh",
         "-c",
         &format!("chmod +x {path} && FLOTILLA_SYSTEMD=dbus {path} {how} 2>&1"),
@@ -48,12 +59,24 @@ fn run_inside(machine: &Machine, program: &str, how: &str) -> Result<()> {
 fn the_fake_systemd_behaves_like_the_real_one() -> Result<()> {
     let mut lab = Lab::unique("conformance")?;
     lab.boot(1)?;
-    run_inside(lab.machine("m1")?, "conformance", "--test-threads=1")
+    let how = "--include-ignored --test-threads=1";
+    run_inside(lab.machine("m1")?, "conformance", "", how)
 }
 
 #[test]
 fn the_agent_survives_restarts_of_systemd() -> Result<()> {
     let mut lab = Lab::unique("process-1")?;
     lab.boot(1)?;
-    run_inside(lab.machine("m1")?, "pid1", "--ignored --test-threads=1")
+    run_inside(lab.machine("m1")?, "pid1", "", "--ignored --test-threads=1")
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn the_fake_systemd_follows_the_real_one_through_many_sequences() -> Result<()> {
+        let mut lab = Lab::unique("sequences")?;
+        lab.boot(1)?;
+        run_inside(lab.machine("m1")?, "conformance", "100", "--ignored")
+    }
 }

@@ -101,9 +101,8 @@ async fn job_that_an_operator_stops_is_stopped_at_once() {
     let mut machine = with_launched_job(JOB).await;
     let stopped = Instant::now();
     machine.load(&[("job.service", JOB)]).await;
-    machine
-        .wait_for_active_state("job.service", "inactive")
-        .await;
+    // for systemd, a job that a signal has ended has failed
+    machine.wait_for_active_state("job.service", "failed").await;
     assert!(stopped.elapsed() < Duration::from_secs(1));
 
     // also while its end is awaited

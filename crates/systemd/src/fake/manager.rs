@@ -1,490 +1,245 @@
-//! The state of the fake systemd: units in memory and their transitions.
+//! The state of the fake systemd: the units in memory, and the loop that moves them on.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
-use fleet::Ending;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::unit::{EndedInvocation, Invocation, Unit};
-use super::unit_file::{FileCache, LoadedFile};
-use crate::{JobResult, Status, SystemdError};
+use super::definition::{Definition, Dependency};
+use super::disk::{Disk, LoadState, Loaded};
+use super::events::{Event, Notifier, Program};
+use super::jobs::JobQueue;
+use super::unit::{EndedInvocation, Invocation, RateLimit, State, Unit};
+use crate::{ChangeQueue, Status};
 
 #[derive(Debug)]
 pub(super) struct Manager {
-    /// The directory with the unit files.
-    pub(super) directory: PathBuf,
+    pub(super) this: Weak<Mutex<Manager>>,
+    pub(super) disk: Disk,
+    pub(super) units: BTreeMap<UnitName, Unit>,
+    /// The dependencies of the units in memory, by the unit that they name.
+    dependents: BTreeMap<UnitName, Vec<(Dependency, UnitName)>>,
+    pub(super) jobs: JobQueue,
+    pub(super) events: VecDeque<(Notifier, Event)>,
+    pub(super) changes: Arc<ChangeQueue>,
+    pub(super) notify_program: Option<Program>,
+    /// The length of a second by the machine's clock.
+    pub(super) clock_scale: f64,
+    /// How long the processes of a unit take for what should take no time.
+    pub(super) latency: fn(&UnitName) -> Duration,
     pub(super) unreachable: bool,
     /// The calls that were carried out, such as `start web.service`.
     pub(super) calls: Vec<String>,
-    /// Links of `[Install]` sections.
-    pub(super) links: BTreeSet<PathBuf>,
-    /// Linked unit files from outside of `directory`.
-    pub(super) linked_files: Vec<PathBuf>,
-    /// When fenced units are stopped; none while the lease target is inactive.
+    /// When the lease target is stopped; none if no timer is armed.
     pub(super) lease_expires_at: Option<Instant>,
     pub(super) ended_invocations: Vec<EndedInvocation>,
-    /// Units whose start has failed because of another unit.
-    pub(super) changed: Vec<UnitName>,
-    units: BTreeMap<UnitName, Unit>,
-    /// How the latest runs of inactive units ended.
-    endings: BTreeMap<UnitName, Ending>,
-    file_cache: FileCache,
-    last_transition: u64,
-}
-
-/// A start or stop that has begun.
-pub(super) struct Transition {
-    pub(super) unit: UnitName,
-    pub(super) id: u64,
-    /// None if it never ends.
-    pub(super) duration: Option<Duration>,
-}
-
-/// The effect of a stop job.
-pub(super) enum Stop {
-    /// The unit is not active.
-    NotActive,
-    /// The unit is stopping already. systemd merges the two jobs.
-    Merged,
-    /// The unit and those that require it are stopping.
-    Started(Vec<Transition>),
+    last_id: u64,
 }
 
 impl Manager {
-    pub(super) fn new(directory: &Path) -> Manager {
+    pub(super) fn new(directory: &Path, this: Weak<Mutex<Manager>>) -> Manager {
         Manager {
-            directory: directory.to_owned(),
+            this,
+            disk: Disk::new(directory),
+            units: BTreeMap::new(),
+            dependents: BTreeMap::new(),
+            jobs: JobQueue::default(),
+            events: VecDeque::new(),
+            changes: Arc::default(),
+            notify_program: None,
+            clock_scale: 1.0,
+            latency: |_| Duration::ZERO,
             unreachable: false,
             calls: Vec::new(),
-            links: BTreeSet::new(),
-            linked_files: Vec::new(),
             lease_expires_at: None,
             ended_invocations: Vec::new(),
-            changed: Vec::new(),
-            units: BTreeMap::new(),
-            endings: BTreeMap::new(),
-            file_cache: FileCache::default(),
-            last_transition: 0,
+            last_id: 0,
         }
     }
 
-    pub(super) fn status(&self, name: &UnitName) -> Status {
-        let (load, active, sub) = match self.units.get(name) {
-            Some(unit) => (load_state(unit.file.as_deref()), unit.active, unit.sub),
-            None => (
-                load_state(self.read_file(name).as_deref()),
-                "inactive",
-                "dead",
-            ),
+    /// Does everything that takes no time. As in systemd, jobs run when nothing else is left to do.
+    pub(super) fn dispatch(&mut self) {
+        while self.stop_unsupported_units() || self.handle_event() || self.run_jobs() {}
+        self.collect_garbage();
+    }
+
+    /// Returns a unit, and loads it if it is not in memory.
+    pub(super) fn unit(&mut self, name: &UnitName) -> &mut Unit {
+        if !self.units.contains_key(name) {
+            self.load(name);
+        }
+        self.units.entry(name.clone()).or_default()
+    }
+
+    /// Loads a unit that a client names. systemd looks again for a file that it has not found.
+    pub(super) fn look_up(&mut self, name: &UnitName) -> LoadState {
+        let known = self.units.get(name).map(|unit| unit.loaded.state);
+        if known.unwrap_or_default() == LoadState::NotFound {
+            self.load(name);
+        }
+        self.unit(name).loaded.state
+    }
+
+    pub(super) fn state(&self, name: &UnitName) -> State {
+        self.units.get(name).map_or(State::Dead, |unit| unit.state)
+    }
+
+    pub(super) fn definition(&mut self, name: &UnitName) -> Arc<Definition> {
+        Arc::clone(&self.unit(name).loaded.definition)
+    }
+
+    /// Returns the units on which `name` has one of these kinds of dependency.
+    pub(super) fn dependencies(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
+        let unit = self.units.get(name);
+        of_kinds(unit.map(|it| &it.loaded.definition.dependencies), kinds)
+    }
+
+    /// Returns the units that have one of these kinds of dependency on `name`.
+    pub(super) fn dependents(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
+        of_kinds(self.dependents.get(name), kinds)
+    }
+
+    pub(super) fn status(&mut self, name: &UnitName) -> Status {
+        let load = if self.units.contains_key(name) {
+            self.look_up(name)
+        } else {
+            self.disk.load(name).state
         };
+        let (active, sub) = self.state(name).names(name.unit_type());
         Status {
-            load: load.to_owned(),
+            load: load.as_str().to_owned(),
             active: active.to_owned(),
             sub: sub.to_owned(),
-            starting: self.units.get(name).is_some_and(Unit::is_starting),
+            starting: self.jobs.starts(name),
         }
     }
 
-    /// When a unit was started last.
-    pub(super) fn started_at(&self, name: &UnitName) -> Option<SystemTime> {
-        let started_at = self.units.get(name)?.invocation.started_at?;
-        SystemTime::now().checked_sub(started_at.elapsed())
-    }
-
-    /// Starts a unit and the units that it requires.
-    pub(super) fn start(
-        &mut self,
-        name: &UnitName,
-        job: oneshot::Sender<JobResult>,
-    ) -> Result<Vec<Transition>, SystemdError> {
-        let file = self.file_to_start(name)?;
-        if file.fenced && self.lease_expires_at.is_none() {
-            // the unit requires the lease target; the caller may have dropped the job
-            let _ = job.send(JobResult::Failed("dependency".to_owned()));
-            return Ok(Vec::new());
+    /// Changes the state of a unit, and lets its job, its dependents and its triggers react.
+    pub(super) fn set_state(&mut self, name: &UnitName, new: State) {
+        let (unit, now) = (self.unit(name), Some(Instant::now()));
+        let old = std::mem::replace(&mut unit.state, new);
+        if old.active_state() != new.active_state() {
+            unit.since = now;
         }
-        if let Some(condition) = file.unmet_condition() {
-            self.endings
-                .insert(name.clone(), Ending::Skipped(condition));
-            let _ = job.send(JobResult::Done);
-            return Ok(Vec::new());
+        if old.is_active() && !new.is_active() || old.is_activating() && new.is_down() {
+            unit.stopped_at = now;
         }
-        for required in &file.requires {
-            self.file_to_start(required)?;
+        if new.is_down() && !old.is_down() {
+            unit.down_at = now;
         }
-        let mut transitions = Vec::new();
-        for required in &file.requires {
-            if !self.units.get(required).is_some_and(Unit::is_up) {
-                transitions.extend(self.queue_start(required, None)?);
+        if new.is_down() || new == State::Exited {
+            unit.subscription = None;
+            if let Some(attempt) = &mut unit.attempt {
+                attempt.ended.get_or_insert_with(SystemTime::now);
             }
         }
-        transitions.extend(self.queue_start(name, Some(job))?);
-        self.load_referenced_units();
-        Ok(transitions)
+        if new.is_down() {
+            self.end_invocation(name);
+        }
+        self.changes.push(name.clone());
+        if !self.advance_job(name, new) {
+            self.propagate_unexpected_change(name, old, new);
+        }
+        self.notify_triggers(name);
     }
 
-    pub(super) fn stop(&mut self, name: &UnitName, job: oneshot::Sender<JobResult>) -> Stop {
-        self.cancel_queued_start(name);
-        let id = self.next_transition();
-        let Some(unit) = self.units.get_mut(name).filter(|unit| unit.is_up()) else {
-            return Stop::NotActive;
+    pub(super) fn begin_invocation(&mut self, name: &UnitName) {
+        let invocation = Invocation {
+            id: self.next_id(),
+            started_at: Some(Instant::now()),
         };
-        if unit.active == "deactivating" {
-            unit.job.push(job);
-            return Stop::Merged;
-        }
-        unit.end_job(&JobResult::Canceled);
-        unit.job.push(job);
-        let mut transitions = vec![unit.begin_stop(name, id)];
-        self.endings.insert(name.clone(), Ending::Stopped);
-        for dependent in self.dependents(name) {
-            let id = self.next_transition();
-            if let Some(unit) = self.units.get_mut(&dependent) {
-                unit.end_job(&JobResult::Canceled);
-                transitions.push(unit.begin_stop(&dependent, id));
-                let ending = Ending::DependencyStopped(name.clone());
-                self.endings.insert(dependent, ending);
-            }
-        }
-        Stop::Started(transitions)
+        let unit = self.unit(name);
+        unit.invocation = Some((invocation, Arc::clone(&unit.loaded.text)));
     }
 
-    /// Returns the units that are up, not stopping, and stop together with this one.
-    fn dependents(&self, name: &UnitName) -> Vec<UnitName> {
-        let requires = |unit: &Unit| {
-            let file = unit.file.as_ref();
-            file.is_some_and(|file| file.requires.contains(name) || file.part_of.contains(name))
-        };
-        self.units
-            .iter()
-            .filter(|(_, unit)| unit.is_up() && unit.active != "deactivating" && requires(unit))
-            .map(|(name, _)| name.clone())
-            .collect()
-    }
-
-    /// Ends a start or stop, unless a later one has replaced it. Returns the queued starts that
-    /// begin now.
-    pub(super) fn finish_transition(&mut self, name: &UnitName, id: u64) -> Vec<Transition> {
-        let unit = self.units.get_mut(name);
-        let Some(unit) = unit.filter(|unit| unit.transition == id) else {
-            return Vec::new();
-        };
-        let (state, result) = unit.next_state();
-        if unit.active == "activating" && state.0 == "inactive" {
-            let is_job = unit.behavior().is_some_and(|behavior| behavior.is_job);
-            let ending = if is_job {
-                Ending::Finished
-            } else {
-                Ending::Exited
-            };
-            self.endings.insert(name.clone(), ending);
-        }
-        (unit.active, unit.sub) = state;
-        unit.end_job(&result);
-        if unit.active == "failed" {
-            self.fail_waiting_starts(name);
-        }
-        self.record_end(name);
-        self.remove_unused_units();
-        let queued_units: Vec<UnitName> = self
-            .units
-            .iter()
-            .filter(|(_, unit)| unit.queued)
-            .map(|(name, _)| name.clone())
-            .collect();
-        queued_units
-            .iter()
-            .filter_map(|name| self.start_if_ready(name))
-            .collect()
-    }
-
-    /// Ends the starts that wait for a required unit, which has failed.
-    fn fail_waiting_starts(&mut self, failed: &UnitName) {
-        for (name, unit) in &mut self.units {
-            let requires = |file: &Arc<LoadedFile>| file.requires.contains(failed);
-            if unit.queued && unit.file.as_ref().is_some_and(requires) {
-                unit.queued = false;
-                unit.end_job(&JobResult::Failed("dependency".to_owned()));
-                let ending = Ending::DependencyStopped(failed.clone());
-                self.endings.insert(name.clone(), ending);
-                self.changed.push(name.clone());
-            }
+    pub(super) fn end_invocation(&mut self, name: &UnitName) {
+        if let Some((invocation, _)) = self.unit(name).invocation.take() {
+            self.ended_invocations.push(EndedInvocation {
+                unit: name.clone(),
+                invocation,
+                ended_at: Instant::now(),
+            });
         }
     }
 
-    /// Lets the process of a unit fail.
-    pub(super) fn crash(&mut self, name: &UnitName) {
-        if let Some(unit) = self.units.get_mut(name) {
-            (unit.active, unit.sub) = ("failed", "failed");
-            self.record_end(name);
-        }
-    }
-
-    /// Lets the process of a unit fail and starts it again.
-    pub(super) fn restart(&mut self, name: &UnitName) {
-        self.crash(name);
-        if let Some(unit) = self.units.get_mut(name) {
-            (unit.active, unit.sub) = ("active", "running");
-            unit.restarts += 1;
-        }
-    }
-
-    pub(super) fn restarts(&self, name: &UnitName) -> u32 {
-        self.units.get(name).map_or(0, |unit| unit.restarts)
-    }
-
-    /// How the latest run of an inactive unit ended; none if the unit was never started.
-    pub(super) fn ending(&self, name: &UnitName) -> Option<Ending> {
-        let is_up = self.units.get(name).is_some_and(Unit::is_in_use);
-        self.endings.get(name).filter(|_| !is_up).cloned()
-    }
-
-    pub(super) fn crash_all(&mut self) {
-        for name in self.running().into_keys() {
-            self.crash(&name);
-        }
-    }
-
+    /// `ResetFailedUnit`
     pub(super) fn reset_failed(&mut self, name: &UnitName) {
-        let unit = self.units.get_mut(name);
-        if let Some(unit) = unit.filter(|unit| unit.active == "failed") {
-            (unit.active, unit.sub) = ("inactive", "dead");
+        let Some(unit) = self.units.get_mut(name) else {
+            return;
+        };
+        (unit.failure, unit.restarts, unit.starts) = (None, 0, RateLimit::default());
+        if unit.state == State::Failed {
+            self.set_state(name, State::Dead);
         }
-        self.remove_unused_units();
     }
 
     pub(super) fn reload(&mut self) {
-        let names: Vec<UnitName> = self.units.keys().cloned().collect();
-        for name in names {
-            let file = self.read_file(&name);
-            if let Some(unit) = self.units.get_mut(&name) {
-                unit.file = file;
+        for name in Vec::from_iter(self.units.keys().cloned()) {
+            self.load(&name);
+            self.jobs.wake(&name);
+            if self.state(&name) == State::AutoRestart {
+                self.schedule_restart(&name);
             }
         }
-        self.remove_unused_units();
+        self.changes.push_all();
     }
 
-    pub(super) fn needs_reload(&self, name: &UnitName) -> bool {
-        let unit = self.units.get(name);
-        let loaded = unit.and_then(|unit| unit.file.as_ref());
-        loaded.is_some_and(|loaded| self.read_file(name).as_ref() != Some(loaded))
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
-    pub(super) fn is_in_memory(&self, name: &UnitName) -> bool {
-        self.units.contains_key(name)
-    }
-
-    pub(super) fn instances(&self, template: &UnitName) -> BTreeMap<UnitName, Status> {
-        let names = self.units.keys();
-        let instances = names.filter(|name| name.template().as_ref() == Some(template));
-        instances
-            .map(|name| (name.clone(), self.status(name)))
-            .collect()
-    }
-
-    /// Creates the `[Install]` links of the units, and returns those that are new.
-    pub(super) fn enable(&mut self, names: &[UnitName]) -> Result<Vec<PathBuf>, SystemdError> {
-        let mut created = Vec::new();
-        for name in names {
-            let file = self.read_file(name).ok_or_else(|| no_such_unit(name))?;
-            created.extend(file.links.iter().cloned());
-        }
-        created.retain(|link| self.links.insert(link.clone()));
-        Ok(created)
-    }
-
-    pub(super) fn disable(&mut self, names: &[UnitName]) {
-        let is_disabled = |path: &Path| names.iter().any(|name| path.ends_with(name.as_str()));
-        self.links.retain(|link| !is_disabled(link));
-        self.linked_files.retain(|file| !is_disabled(file));
-    }
-
-    /// Returns the active units and their current runs.
-    pub(super) fn running(&self) -> BTreeMap<UnitName, Invocation> {
-        self.units
-            .iter()
-            .filter(|(_, unit)| unit.is_up())
-            .map(|(name, unit)| (name.clone(), unit.invocation))
-            .collect()
-    }
-
-    /// Returns the active units with `Fence=yes`.
-    pub(super) fn running_fenced_units(&self) -> Vec<UnitName> {
-        let is_fenced = |unit: &Unit| unit.file.as_ref().is_some_and(|file| file.fenced);
-        self.units
-            .iter()
-            .filter(|(_, unit)| unit.is_up() && is_fenced(unit))
-            .map(|(name, _)| name.clone())
-            .collect()
-    }
-
-    /// Returns the unit file text that an active unit was started with.
-    pub(super) fn running_text(&self, name: &UnitName) -> Option<String> {
-        let unit = self.units.get(name).filter(|unit| unit.is_up())?;
-        unit.file.as_ref().map(|file| file.text.clone())
-    }
-
-    /// Ends all jobs without a result.
-    pub(super) fn lose_jobs(&mut self) {
-        self.units.values_mut().for_each(|unit| unit.job.clear());
-    }
-
-    fn cancel_queued_start(&mut self, name: &UnitName) {
-        if let Some(unit) = self.units.get_mut(name).filter(|unit| unit.queued) {
-            unit.queued = false;
-            unit.end_job(&JobResult::Canceled);
-            self.remove_unused_units();
+    /// Reads the files of a unit, and loads the units that they name.
+    fn load(&mut self, name: &UnitName) {
+        let loaded = self.disk.load(name);
+        self.replace_files(name, loaded);
+        for (_, other) in &self.definition(name).dependencies {
+            self.unit(other);
         }
     }
 
-    fn queue_start(
-        &mut self,
-        name: &UnitName,
-        job: Option<oneshot::Sender<JobResult>>,
-    ) -> Result<Option<Transition>, SystemdError> {
-        match self.units.get_mut(name) {
-            Some(unit) if unit.active == "active" => {
-                // the caller may have dropped the job
-                let _ = job.map(|job| job.send(JobResult::Done));
-                return Ok(None);
+    fn replace_files(&mut self, name: &UnitName, loaded: Loaded) {
+        let unit = self.units.entry(name.clone()).or_default();
+        let previous = std::mem::replace(&mut unit.loaded, loaded);
+        for (_, other) in &previous.definition.dependencies {
+            if let Some(dependents) = self.dependents.get_mut(other) {
+                dependents.retain(|(_, dependent)| dependent != name);
             }
-            Some(unit) if unit.is_starting() => {
-                unit.job.extend(job);
-                return Ok(None);
-            }
-            _ => {}
         }
-        let unit = Unit {
-            queued: true,
-            job: job.into_iter().collect(),
-            ..Unit::inactive(self.file_to_start(name)?)
+        for (kind, other) in &unit.loaded.definition.dependencies {
+            let dependents = self.dependents.entry(other.clone()).or_default();
+            dependents.push((*kind, name.clone()));
+        }
+    }
+
+    /// Forgets the units that are inactive, and that no other unit in memory names.
+    pub(super) fn collect_garbage(&mut self) {
+        let is_idle = |(name, unit): &(&UnitName, &Unit)| {
+            let is_forgotten = unit.state == State::Failed && unit.loaded.definition.forget_failure;
+            (unit.state == State::Dead || is_forgotten)
+                && !unit.is_referenced
+                && !self.jobs.has(name)
         };
-        if let Some(mut replaced) = self.units.insert(name.clone(), unit) {
-            replaced.end_job(&JobResult::Canceled);
+        let idle = self.units.iter().filter(is_idle);
+        let mut unused: BTreeSet<UnitName> = idle.map(|(name, _)| name.clone()).collect();
+        while let Some(named) = unused.iter().find(|name| {
+            let mut dependents = self.dependents.get(*name).into_iter().flatten();
+            dependents.any(|(_, dependent)| !unused.contains(dependent))
+        }) {
+            unused.remove(&named.clone());
         }
-        Ok(self.start_if_ready(name))
-    }
-
-    /// Starts a queued unit if no unit in its `After=` is starting.
-    fn start_if_ready(&mut self, name: &UnitName) -> Option<Transition> {
-        let is_starting = |other: &UnitName| self.units.get(other).is_some_and(Unit::is_starting);
-        let file = self.units.get(name)?.file.as_ref();
-        if file.is_some_and(|file| file.after.iter().any(is_starting)) {
-            return None;
+        for name in unused {
+            self.replace_files(&name, Loaded::default());
+            self.units.remove(&name);
         }
-        let id = self.next_transition();
-        let unit = self.units.get_mut(name)?;
-        (unit.active, unit.sub, unit.transition) = ("activating", "start", id);
-        unit.invocation = Invocation {
-            id,
-            started_at: Some(Instant::now()),
-        };
-        unit.queued = false;
-        Some(Transition {
-            unit: name.clone(),
-            id,
-            duration: unit.behavior().and_then(|behavior| behavior.start_time),
-        })
-    }
-
-    /// Returns the unit file that a start would use: the loaded one, or else the one on disk.
-    fn file_to_start(&self, name: &UnitName) -> Result<Arc<LoadedFile>, SystemdError> {
-        let unit = self.units.get(name);
-        let file = unit
-            .and_then(|unit| unit.file.clone())
-            .or_else(|| self.read_file(name))
-            .ok_or_else(|| no_such_unit(name))?;
-        match file.behavior {
-            Some(_) => Ok(file),
-            None => Err(refused(
-                "BadUnitSetting",
-                format!("Unit {name} has a bad unit file setting."),
-            )),
-        }
-    }
-
-    /// Returns the unit file on disk.
-    fn read_file(&self, name: &UnitName) -> Option<Arc<LoadedFile>> {
-        let mut linked_files = self.linked_files.iter();
-        let linked = linked_files.find(|file| file.ends_with(name.as_str()));
-        let in_directory = || self.directory.join(name.as_str());
-        let path = linked.cloned().unwrap_or_else(in_directory);
-        self.file_cache.read(name, &path)
-    }
-
-    /// Loads the units that units in use refer to.
-    fn load_referenced_units(&mut self) {
-        for name in self.referenced_units() {
-            if self.units.contains_key(&name) {
-                continue;
-            }
-            if let Some(file) = self.read_file(&name) {
-                self.units.insert(name, Unit::inactive(file));
-            }
-        }
-    }
-
-    fn remove_unused_units(&mut self) {
-        let referenced = self.referenced_units();
-        self.units
-            .retain(|name, unit| unit.is_in_use() || referenced.contains(name));
-    }
-
-    fn referenced_units(&self) -> BTreeSet<UnitName> {
-        let mut referenced = BTreeSet::new();
-        for (name, unit) in self.units.iter().filter(|(_, unit)| unit.is_in_use()) {
-            let requires = unit.file.iter().flat_map(|file| &file.requires);
-            referenced.extend(requires.cloned());
-            referenced.extend(triggered_service(name));
-        }
-        referenced
-    }
-
-    /// Records the end of the unit's run, if it is no longer active.
-    fn record_end(&mut self, name: &UnitName) {
-        let ended = self.units.get(name).filter(|unit| !unit.is_up());
-        self.ended_invocations
-            .extend(ended.map(|unit| EndedInvocation {
-                unit: name.clone(),
-                invocation: unit.invocation,
-                ended_at: Instant::now(),
-            }));
-    }
-
-    fn next_transition(&mut self) -> u64 {
-        self.last_transition += 1;
-        self.last_transition
     }
 }
 
-fn load_state(file: Option<&LoadedFile>) -> &'static str {
-    match file {
-        None => "not-found",
-        Some(file) if file.behavior.is_none() => "bad-setting",
-        Some(_) => "loaded",
-    }
-}
-
-/// Returns the service that a socket, timer or path unit activates.
-fn triggered_service(name: &UnitName) -> Option<UnitName> {
-    match name.suffix() {
-        "socket" | "timer" | "path" => UnitName::parse(&format!("{}.service", name.stem())).ok(),
-        _ => None,
-    }
-}
-
-fn no_such_unit(name: &UnitName) -> SystemdError {
-    refused("NoSuchUnit", format!("Unit {name} not found."))
-}
-
-fn refused(error: &str, message: String) -> SystemdError {
-    SystemdError::Refused {
-        name: format!("org.freedesktop.systemd1.{error}"),
-        message,
-    }
+fn of_kinds(all: Option<&Vec<(Dependency, UnitName)>>, kinds: &[Dependency]) -> Vec<UnitName> {
+    let all = all.into_iter().flatten();
+    let selected = all.filter(|(kind, _)| kinds.contains(kind));
+    selected.map(|(_, name)| name.clone()).collect()
 }

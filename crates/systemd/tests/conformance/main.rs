@@ -4,6 +4,8 @@
 //! with the machine's own systemd; the integration tests do that.
 #![allow(clippy::unwrap_used)]
 
+mod sequences;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 

@@ -1,0 +1,149 @@
+//! What units wait for: the ends of processes, timers, connections and files.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::task::AbortHandle;
+use unitfile::UnitName;
+
+use super::lock;
+use super::manager::Manager;
+use super::unit::Failure;
+
+/// Something that happens to a unit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    ProcessEnded(Option<Failure>),
+    /// `READY=1`
+    Ready,
+    /// `RestartSec=` is over.
+    RestartDue,
+    /// A connection, a time or a file is there.
+    Triggered,
+}
+
+/// What a unit waits for. Dropping it ends the process or timer, and its events are ignored.
+#[derive(Debug)]
+pub(super) struct Subscription {
+    id: u64,
+    task: Option<AbortHandle>,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        if let Some(task) = &self.task {
+            task.abort();
+        }
+    }
+}
+
+/// The connection of a simulated process to its systemd.
+#[derive(Debug, Clone)]
+pub struct Notifier {
+    manager: Weak<Mutex<Manager>>,
+    unit: UnitName,
+    subscription: u64,
+}
+
+impl Notifier {
+    /// The unit that the process belongs to.
+    pub fn unit(&self) -> &UnitName {
+        &self.unit
+    }
+
+    /// Reports that the service has started (`READY=1`).
+    pub fn ready(&self) {
+        self.send(Event::Ready);
+    }
+
+    fn send(&self, event: Event) {
+        if let Some(manager) = self.manager.upgrade() {
+            let mut manager = lock(&manager);
+            manager.events.push_back((self.clone(), event));
+            manager.dispatch();
+        }
+    }
+}
+
+/// The process of services with `Type=notify`. The end of its future is a failure.
+#[derive(Clone)]
+pub(super) struct Program(pub(super) Arc<dyn Fn(Notifier) -> BoxFuture<'static, ()> + Send + Sync>);
+
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Program")
+    }
+}
+
+impl Manager {
+    /// Lets an event happen to a unit after a time by the machine's clock; never without a time.
+    /// Replaces what the unit has waited for.
+    pub(super) fn expect(&mut self, name: &UnitName, event: Event, after: Option<Duration>) {
+        let notifier = self.subscribe(name);
+        let after = match (event, after) {
+            (Event::ProcessEnded(_), Some(Duration::ZERO)) => Some((self.latency)(name)),
+            _ => after.map(|after| after.mul_f64(self.clock_scale)),
+        };
+        match after {
+            None => {}
+            Some(Duration::ZERO) => self.events.push_back((notifier, event)),
+            Some(after) => {
+                let elapsed = tokio::time::sleep(after);
+                self.spawn(notifier, elapsed, event);
+            }
+        }
+    }
+
+    /// Runs a program as the process of a unit.
+    pub(super) fn run_program(&mut self, name: &UnitName, program: &Program) {
+        let notifier = self.subscribe(name);
+        let process = program.0(notifier.clone());
+        let failed = Event::ProcessEnded(Some(Failure::ExitStatus(1)));
+        self.spawn(notifier, process, failed);
+    }
+
+    /// Handles the next event. Returns false if there is none.
+    pub(super) fn handle_event(&mut self) -> bool {
+        let Some((from, event)) = self.events.pop_front() else {
+            return false;
+        };
+        let (name, unit) = (&from.unit, self.units.get(&from.unit));
+        let expected = unit.and_then(|unit| unit.subscription.as_ref());
+        if expected.is_some_and(|it| it.id == from.subscription) {
+            match event {
+                Event::ProcessEnded(failure) => self.process_ended(name, failure),
+                Event::Ready => self.service_ready(name),
+                Event::RestartDue => self.restart_service(name),
+                Event::Triggered => self.trigger(name),
+            }
+        }
+        true
+    }
+
+    fn subscribe(&mut self, name: &UnitName) -> Notifier {
+        let id = self.next_id();
+        self.unit(name).subscription = Some(Subscription { id, task: None });
+        Notifier {
+            manager: self.this.clone(),
+            unit: name.clone(),
+            subscription: id,
+        }
+    }
+
+    fn spawn(
+        &mut self,
+        notifier: Notifier,
+        work: impl Future<Output = ()> + Send + 'static,
+        then: Event,
+    ) {
+        if let Some(subscription) = &mut self.unit(&notifier.unit).subscription {
+            let task = tokio::spawn(async move {
+                work.await;
+                notifier.send(then);
+            });
+            subscription.task = Some(task.abort_handle());
+        }
+    }
+}

@@ -59,7 +59,7 @@ impl Grant {
     }
 
     /// Whether the machine may have the address.
-    pub(crate) fn is_valid(&self, now: Duration) -> bool {
+    pub fn is_valid(&self, now: Duration) -> bool {
         now < self.removal_time()
     }
 
@@ -212,7 +212,11 @@ impl AddressFiles {
         let _ = fs::remove_file(self.directory.join(format!("{ip}.{REPORT}")));
     }
 
-    pub(crate) fn write_report(&self, ip: IpAddr, report: &Report) -> io::Result<()> {
+    /// Reports what the service of an address has achieved.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn write_report(&self, ip: IpAddr, report: &Report) -> io::Result<()> {
         self.write(&format!("{ip}.{REPORT}"), report)
     }
 

@@ -122,6 +122,21 @@ impl<S: Systemd> Daemon<S> {
     /// # Errors
     /// The agent's directories are unusable, or systemd does not answer.
     pub async fn start(parts: Parts<S>) -> Result<Self, AgentError> {
+        let credentials = parts.cluster.as_ref().map(|parts| {
+            let records = parts.cluster.records.clone();
+            Arc::new(Credentials { records }) as Arc<dyn CredentialSource>
+        });
+        Daemon::start_with_credentials(parts, credentials).await
+    }
+
+    /// Starts all components like [`Daemon::start`], with another source of credentials.
+    ///
+    /// # Errors
+    /// As for [`Daemon::start`].
+    pub async fn start_with_credentials(
+        parts: Parts<S>,
+        credentials: Option<Arc<dyn CredentialSource>>,
+    ) -> Result<Self, AgentError> {
         let Parts {
             config,
             machine,
@@ -133,10 +148,6 @@ impl<S: Systemd> Daemon<S> {
             cluster,
         } = parts;
         let membership = watch::Sender::new(None);
-        let credentials = cluster.as_ref().map(|parts| {
-            let records = parts.cluster.records.clone();
-            Arc::new(Credentials { records }) as Arc<dyn CredentialSource>
-        });
         let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
         let components = Components::default();
         let liveness = Liveness {

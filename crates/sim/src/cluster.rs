@@ -16,22 +16,46 @@ use tempfile::TempDir;
 use testkit::Rng;
 use tokio::time::{Instant, sleep};
 
+use crate::addresses::Addresses;
 use crate::fault::Fault;
 use crate::invariants::{
-    AcknowledgedWrites, QUIET_PERIOD, RetainedUnits, UndisturbedUnits, overlapping_invocations,
+    AcknowledgedWrites, QUIET_PERIOD, RetainedUnits, UndisturbedUnits, find_remains,
+    overlapping_invocations,
 };
 use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT, SimMachine};
 use crate::network::Link;
 use crate::observer::Observer;
 use crate::rollouts::{self, Releases};
 use crate::stats::Stats;
+use crate::stimulus::Stimulus;
 use crate::store_server::StoreServer;
 use crate::trace::Trace;
-use crate::workload::{self, Response};
+use crate::units::{self, Catalog};
+use crate::workload::{self, Request, Response};
 
 /// How long faults are injected before the cluster may converge.
 const FAULT_PERIOD: Duration = Duration::from_secs(600);
 const MAX_ACTIVE_FAULTS: usize = 3;
+
+/// What a cluster consists of.
+#[derive(Debug, Clone)]
+pub(crate) struct Layout {
+    pub(crate) machines: u64,
+    /// `agent_ttl=` of all machines.
+    pub(crate) ttl: Duration,
+    pub(crate) catalog: Catalog,
+}
+
+impl Layout {
+    /// Chooses two to five machines, and about a third of the kinds of units.
+    pub(crate) fn random(rng: &mut Rng) -> Layout {
+        Layout {
+            ttl: Duration::from_secs(rng.range(5..=30)),
+            machines: rng.range(2..=5),
+            catalog: Catalog::choose(rng, 7),
+        }
+    }
+}
 
 /// A simulated cluster.
 pub(crate) struct SimCluster {
@@ -45,6 +69,8 @@ pub(crate) struct SimCluster {
     pub(crate) observer: Observer,
     /// `agent_ttl=` of all machines.
     pub(crate) ttl: Duration,
+    pub(crate) catalog: Catalog,
+    pub(crate) addresses: Addresses,
     /// An earlier state of the store.
     pub(crate) backup: Option<MemoryLog>,
     pub(crate) undisturbed: UndisturbedUnits,
@@ -58,20 +84,21 @@ pub(crate) struct SimCluster {
 }
 
 impl SimCluster {
-    /// Boots a cluster of two to five machines with fleetd.
-    pub(crate) async fn new(mut rng: Rng, trace: Trace) -> Result<SimCluster> {
+    /// Boots a cluster whose machines run fleetd.
+    pub(crate) async fn new(rng: Rng, trace: Trace, layout: Layout) -> Result<SimCluster> {
         let disks = create_disks().context("creating the machines' disks")?;
         let releases = Releases::new(&rng);
         let store = StoreServer::start().await?;
         let client = Client::from_channel(store.reliable_channel(), None).await?;
         let registry =
             Registry::from_channel(store.reliable_channel(), KEY_PREFIX, REQUEST_TIMEOUT).await?;
-        let ttl = Duration::from_secs(rng.range(5..=30));
-        let machine_count = rng.range(2..=5);
+        let (ttl, machine_count) = (layout.ttl, layout.machines);
         trace.log(format_args!("{machine_count} machines, agent_ttl={ttl:?}"));
         let observer = Observer::start(client.clone(), trace.clone()).await?;
         let mut cluster = SimCluster {
             mirror: registry.mirror().await,
+            catalog: layout.catalog,
+            addresses: Addresses::new(trace.clone()),
             rng,
             trace,
             stats: Stats::default(),
@@ -102,6 +129,9 @@ impl SimCluster {
             self.run_fault_period().await?;
             self.end_all_faults().await?;
             self.wait_until_converged().await;
+            if self.trace.violation().is_none() {
+                self.check_second_plan().await;
+            }
             if self.trace.violation().is_none() && self.rng.percent(50) {
                 self.lose_most_machines().await?;
             }
@@ -129,8 +159,11 @@ impl SimCluster {
         let id = MachineId::parse(name)?;
         let link = self.new_link();
         let clock_scale = self.random_clock_scale();
+        let (disks, addresses) = (self.disks.path(), self.addresses.clone());
         let mut machine =
-            SimMachine::boot(id.clone(), link, self.ttl, clock_scale, self.disks.path());
+            SimMachine::boot(id.clone(), link, self.ttl, clock_scale, disks, addresses);
+        let has_data = self.machines.is_empty() || self.rng.percent(50);
+        machine.disk.set_state_file(units::DATA_FILE, has_data)?;
         if self.rng.percent(50) {
             machine.metadata.insert("disk".to_owned(), "ssd".to_owned());
         }
@@ -150,9 +183,16 @@ impl SimCluster {
         while Instant::now() < end && self.trace.violation().is_none() {
             self.end_expired_faults().await?;
             match self.rng.range(0..=9) {
-                0..=4 => self.send_random_request().await,
+                0..=4 => {
+                    let request = workload::random_request(&mut self.rng, &self.catalog);
+                    self.send(&request).await;
+                }
                 5..=7 => self.inject_random_fault().await?,
-                _ => {}
+                _ => {
+                    if let Some(stimulus) = Stimulus::random(&mut self.rng, &self.catalog) {
+                        self.stimulate(&stimulus)?;
+                    }
+                }
             }
             self.maybe_back_up();
             let apis: Vec<_> = self.machines.values().filter_map(SimMachine::api).collect();
@@ -172,9 +212,17 @@ impl SimCluster {
         }
     }
 
+    /// Lets something happen to a unit on every machine that has it.
+    pub(crate) fn stimulate(&mut self, stimulus: &Stimulus) -> Result<()> {
+        self.trace.log(format_args!("{stimulus:?}"));
+        if let Stimulus::Crash(unit) = stimulus {
+            self.undisturbed.forget_unit(unit);
+        }
+        self.machines.values().try_for_each(|it| stimulus.apply(it))
+    }
+
     /// Sends a request to a random machine whose API answers.
-    async fn send_random_request(&mut self) {
-        let request = workload::random_request(&mut self.rng);
+    pub(crate) async fn send(&mut self, request: &Request) {
         let apis: Vec<(&MachineId, &Registry)> = self
             .machines
             .values()
@@ -250,7 +298,7 @@ impl SimCluster {
             machine.restart_fleetd_if_down().await;
         }
         self.catch_up().await;
-        let mut violations = vec![overlapping_invocations(&mut self.machines)];
+        let mut violations = vec![overlapping_invocations(&mut self.machines, &self.observer)];
         self.note_disturbed_machines();
         // if the store was killed, its last writes may not have been observed yet
         if self.store.is_running() {
@@ -258,6 +306,10 @@ impl SimCluster {
             violations.push(self.acknowledged.check(records));
             violations.push(self.retained.check(records));
             violations.push(rollouts::find_excess(records));
+            for (id, machine) in &self.machines {
+                let removed = self.observer.take_confirmed_removals(id);
+                violations.push(find_remains(machine, &removed));
+            }
             let quiet_machines = self.quiet_machines();
             violations.push(self.undisturbed.check(
                 &self.machines,

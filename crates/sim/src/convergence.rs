@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet::protocol::{START_AGAIN, TEMPLATES};
-use fleet::{Change, Cluster, DesiredState, MachineId, Unit};
+use fleet::{Change, Cluster, DesiredState, Ending, MachineId, Unit};
 use scheduler::{PlanContext, plan};
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
 use crate::cluster::SimCluster;
+use crate::invariants::find_remains;
 use crate::machine::SimMachine;
-use crate::{rollouts, units};
+use crate::rollouts;
+use crate::units::{self, Role};
 
 /// The maximum time to converge: a lease, the longest retry delay of a failed order, and the
 /// longest delay before a machine registers again.
@@ -33,7 +35,10 @@ impl SimCluster {
             let is_late = start.elapsed() > TIMEOUT;
             // the check computes a whole plan, so it runs only when its result matters
             if is_quiet || is_late {
-                match find_difference(self.records(), &self.machines) {
+                let difference = find_difference(self.records(), &self.machines)
+                    .or_else(|| self.find_unscheduled_file())
+                    .or_else(|| self.find_misplaced_address());
+                match difference {
                     None if is_quiet => return self.record_convergence(last_write - start).await,
                     difference if is_late => self.record_timeout(difference),
                     _ => {}
@@ -42,6 +47,28 @@ impl SimCluster {
             sleep(Duration::from_secs(1)).await;
             self.check_invariants().await;
         }
+    }
+
+    /// A machine has a file of a unit that is not in its schedule.
+    fn find_unscheduled_file(&self) -> Option<String> {
+        self.machines.iter().find_map(|(id, machine)| {
+            let schedule = self.records().schedule.get(id);
+            let mut others = self.catalog.names().to_vec();
+            others.retain(|unit| schedule.is_none_or(|schedule| !schedule.contains_key(unit)));
+            find_remains(machine, &others)
+        })
+    }
+
+    /// An address is not on exactly those machines that run its unit.
+    fn find_misplaced_address(&self) -> Option<String> {
+        self.catalog.names().iter().find_map(|unit| {
+            let ip = units::address_of(unit.as_str())?;
+            let mut expected = Vec::from_iter(self.machines.keys().cloned());
+            expected.retain(|id| self.machines[id].running().contains_key(unit));
+            let found = self.addresses.machines_with(ip);
+            (found != expected)
+                .then(|| format!("{unit} runs on {expected:?}, {ip} is on {found:?}"))
+        })
     }
 
     async fn record_convergence(&mut self, time: Duration) {
@@ -118,7 +145,7 @@ fn find_protocol_difference(cluster: &Cluster, machine: &SimMachine) -> Option<S
     })
 }
 
-/// A new plan would change something, or leaves a unit pending that fits everywhere.
+/// A new plan would change something, or leaves a unit pending that fits on a machine.
 fn find_pending_change(cluster: &Cluster) -> Option<String> {
     let latest_loss = cluster
         .lost_machines
@@ -143,8 +170,8 @@ fn find_pending_change(cluster: &Cluster) -> Option<String> {
     let pending = new_plan
         .pending
         .iter()
-        .find(|unit| units::fits_everywhere(unit.as_str()))?;
-    Some(format!("{pending} is pending, but fits on every machine"))
+        .find(|unit| units::always_fits(unit.as_str()))?;
+    Some(format!("{pending} is pending, but fits on a machine"))
 }
 
 /// A machine runs a unit that is not in its schedule.
@@ -155,7 +182,8 @@ fn find_unexpected_unit(
     let is_scheduled = |machine: &MachineId, unit: &UnitName| {
         let assignments = cluster.schedule.get(machine);
         let assignment = assignments.and_then(|assignments| assignments.get(unit));
-        assignment.is_some_and(|assignment| assignment.desired == DesiredState::Launched)
+        let is_activated = units::role(unit.as_str()) == Role::Activated;
+        assignment.is_some_and(|it| it.desired == DesiredState::Launched || is_activated)
     };
     machines.iter().find_map(|(id, machine)| {
         let unexpected = machine
@@ -206,11 +234,24 @@ fn find_state_difference(cluster: &Cluster, machine: &SimMachine, unit: &Unit) -
         .get(&unit.hash)
         .map(|record| record.file.to_string());
     let running_text = machine.systemd().running_text(name);
-    let is_as_desired = match unit.desired {
-        DesiredState::Launched => {
-            running_text.is_some() && running_text == expected_text && reported.active == "active"
+    let is_running = running_text.is_some() && reported.active == "active";
+    let is_running = is_running && running_text == expected_text;
+    let is_down = running_text.is_none() && !reported.active_state().is_up();
+    let is_database_launched = || {
+        let database = cluster
+            .units
+            .get(units::database_of(name.as_str()).as_str());
+        database.is_some_and(|it| it.desired == DesiredState::Launched)
+    };
+    let is_as_desired = match (unit.desired, units::role(name.as_str())) {
+        (DesiredState::Launched, Role::Job) => is_down && reported.ending == Some(Ending::Finished),
+        // an operator has stopped the database, or has never started it
+        (DesiredState::Launched, Role::Dependent) if !is_database_launched() => {
+            is_running || is_down
         }
-        _ => running_text.is_none(),
+        (DesiredState::Launched, _) => is_running,
+        (_, Role::Activated) => is_running || is_down,
+        _ => is_down,
     };
     (!is_as_desired)
         .then(|| format!("{name} on {id} runs {running_text:?}, {reported:?}; expected {unit:?}"))

@@ -15,7 +15,7 @@ use unitfile::UnitName;
 
 use crate::cluster::SimCluster;
 use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT, SimMachine};
-use crate::units;
+use crate::units::{self, Role};
 use crate::workload::{Action, Request};
 
 /// The time that machines need to register and report their units, and the leader to plan, in
@@ -79,12 +79,15 @@ impl SimCluster {
         Ok(())
     }
 
-    /// All running units, except fenced ones, which may stop when the store is lost.
+    /// All running units, except fenced ones, which may stop when the store is lost, jobs, and
+    /// services whose socket a backup may start.
     fn unfenced_invocations(&self) -> Invocations {
         let mut invocations = Invocations::new();
         for (id, machine) in &self.machines {
             for (unit, invocation) in machine.running() {
-                if !units::is_fenced(unit.as_str()) {
+                let name = unit.as_str();
+                let may_end = units::has_socket(name) || units::role(name) == Role::Job;
+                if !units::is_fenced(name) && !may_end {
                     invocations.insert((id.clone(), unit), invocation);
                 }
             }

@@ -31,6 +31,8 @@ pub(crate) enum FaultKind {
     ResetConnections,
     /// fleetd is killed (SIGKILL).
     KillFleetd,
+    /// The agent hangs at one of its next calls to systemd, and fleetd is killed later.
+    InterruptFleetd,
     /// fleetd is stopped and hands its units over.
     StopFleetd,
     /// fleetd is suspended (SIGSTOP).
@@ -57,7 +59,7 @@ pub(crate) enum FaultKind {
     SetClock,
 }
 
-const KINDS: [FaultKind; 19] = [
+const KINDS: [FaultKind; 20] = [
     FaultKind::Disconnect,
     FaultKind::BlockRequests,
     FaultKind::BlockResponses,
@@ -65,6 +67,7 @@ const KINDS: [FaultKind; 19] = [
     FaultKind::FlakyNetwork,
     FaultKind::ResetConnections,
     FaultKind::KillFleetd,
+    FaultKind::InterruptFleetd,
     FaultKind::StopFleetd,
     FaultKind::FreezeFleetd,
     FaultKind::PowerLoss,

@@ -1,4 +1,4 @@
-//! A simulated systemd whose client can be frozen.
+//! A simulated systemd whose client can be frozen, at once or at one of its next calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -6,40 +6,68 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use fleet::Ending;
-use systemd::{ChangeQueue, FakeSystemd, Job, Reply, Status, Systemd, SystemdError};
+use fleet::run::Run;
+use systemd::{ChangeQueue, FakeSystemd, Job, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-/// Passes all calls to a [`FakeSystemd`], but holds them back while fleetd is frozen.
+/// Passes the calls of one fleetd to a [`FakeSystemd`], but holds them back while fleetd is frozen.
 #[derive(Debug, Clone)]
 pub(crate) struct FreezableSystemd {
     inner: FakeSystemd,
-    frozen: Arc<watch::Sender<bool>>,
+    gate: Arc<watch::Sender<Gate>>,
+}
+
+#[derive(Debug, Default)]
+struct Gate {
+    is_frozen: bool,
+    /// How many more requests and replies pass; none if there is no limit.
+    remaining: Option<u64>,
+    /// Whether one has not passed because of that.
+    is_hung: bool,
 }
 
 impl FreezableSystemd {
     pub(crate) fn new(inner: FakeSystemd) -> FreezableSystemd {
         FreezableSystemd {
             inner,
-            frozen: Arc::default(),
+            gate: Arc::default(),
         }
     }
 
-    /// The simulated systemd itself, which keeps running.
-    pub(crate) fn inner(&self) -> &FakeSystemd {
-        &self.inner
-    }
-
     pub(crate) fn set_frozen(&self, frozen: bool) {
-        self.frozen.send_replace(frozen);
+        self.gate.send_modify(|gate| gate.is_frozen = frozen);
     }
 
-    async fn when_running<T>(&self, call: impl Reply<T>) -> Result<T, SystemdError> {
-        let mut frozen = self.frozen.subscribe();
+    /// Holds back all requests and replies after this many; none lets them pass again.
+    pub(crate) fn hang_after(&self, messages: Option<u64>) {
+        self.gate
+            .send_modify(|gate| (gate.remaining, gate.is_hung) = (messages, false));
+    }
+
+    /// Waits until [`hang_after`](Self::hang_after) has taken effect.
+    pub(crate) async fn hung(&self) {
         // cannot fail: `self` keeps the sender
-        let _ = frozen.wait_for(|frozen| !frozen).await;
-        call.await
+        let _ = self.gate.subscribe().wait_for(|gate| gate.is_hung).await;
+    }
+
+    async fn when_running<T>(&self, call: impl Future<Output = T>) -> T {
+        self.pass().await;
+        let reply = call.await;
+        self.pass().await;
+        reply
+    }
+
+    async fn pass(&self) {
+        self.gate.send_if_modified(|gate| {
+            gate.is_hung = gate.remaining == Some(0);
+            gate.remaining = gate.remaining.map(|it| it.saturating_sub(1));
+            gate.is_hung
+        });
+        let mut gate = self.gate.subscribe();
+        // cannot fail: `self` keeps the sender
+        let _ = gate.wait_for(|it| !it.is_frozen && !it.is_hung).await;
     }
 }
 
@@ -50,6 +78,21 @@ impl Systemd for FreezableSystemd {
 
     async fn start(&self, name: &UnitName) -> Result<Job, SystemdError> {
         self.when_running(self.inner.start(name)).await
+    }
+
+    async fn start_outcome(&self, name: &UnitName, job: Job) -> JobResult {
+        self.when_running(self.inner.start_outcome(name, job)).await
+    }
+
+    async fn remember(&self, names: &[UnitName]) {
+        self.when_running(self.inner.remember(names)).await;
+    }
+
+    async fn latest_runs(
+        &self,
+        names: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, Run>, SystemdError> {
+        self.when_running(self.inner.latest_runs(names)).await
     }
 
     async fn restarts(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, u32>, SystemdError> {

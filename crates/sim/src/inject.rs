@@ -68,6 +68,10 @@ impl Fault {
             FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 0),
             FaultKind::FreezeFleetd => machine.set_frozen(false),
             FaultKind::SystemdUnreachable => machine.systemd().set_unreachable(false),
+            FaultKind::InterruptFleetd if machine.runs_fleetd() => {
+                machine.stop_fleetd(Shutdown::KeepUnits).await;
+                machine.start_fleetd().await;
+            }
             FaultKind::KillFleetd
             | FaultKind::ChangeProtocol
             | FaultKind::StopFleetd
@@ -128,6 +132,7 @@ async fn begin_on_machine(kind: FaultKind, machine: &mut SimMachine, rng: &mut R
         FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 5),
         FaultKind::ResetConnections => machine.link.reset_connections(),
         FaultKind::KillFleetd => machine.stop_fleetd(Shutdown::KeepUnits).await,
+        FaultKind::InterruptFleetd => machine.hang_after(rng.range(0..=30)),
         FaultKind::ChangeAddress => {
             machine.address = format!("10.0.0.{}", rng.range(1..=9));
             machine.link.reset_connections();

@@ -18,12 +18,15 @@
 //!
 //! # A run
 //!
-//! [`simulation`] creates a cluster of two to five machines and repeats until the time is over:
+//! [`simulation`] first compares a machine whose fleetd is killed again and again with one whose
+//! fleetd is not ([`twins`]). Then it creates a cluster of two to five machines and repeats until the
+//! time is over:
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
 //! 2. end all faults, and wait until the cluster has converged ([`convergence`]);
-//! 3. sometimes, disconnect most machines at once ([`mass_failure`]);
-//! 4. sometimes, boot a copy of a machine beside it ([`clones`]).
+//! 3. check that a second plan is empty ([`at_rest`]);
+//! 4. sometimes, disconnect most machines at once ([`mass_failure`]);
+//! 5. sometimes, boot a copy of a machine beside it ([`clones`]).
 //!
 //! Finally the store loses its records or is restored from a backup ([`data_loss`]). The invariants
 //! are checked after every step.
@@ -31,8 +34,9 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`seeds`], [`seed`] | run many seeds in parallel, and one seed in its own process |
-//! | [`cluster`], [`machine`], [`network`], [`store_server`] | what is simulated |
+//! | [`cluster`], [`machine`], [`disk`], [`network`], [`store_server`], [`addresses`] | what is simulated |
 //! | [`workload`], [`units`] | the API requests and the units |
+//! | [`stimulus`] | connections, times, files and crashes that start and end units |
 //! | [`rollouts`] | updates of a service, some of which fail |
 //! | [`fault`], [`inject`] | the kinds of faults, and how they begin and end |
 //! | [`invariants`], [`observer`] | what must hold at every moment |
@@ -44,11 +48,15 @@
 //! fleetd processes (those of their systemds do differ), and the timers of a frozen fleetd, which
 //! keep running; their effects are held back until it continues. A machine of the earlier protocol
 //! registers it, but runs the present code; the story `upgrades` has real programs of both.
+//! fleetd is killed only where it waits, never between two writes to its disk.
 
+mod addresses;
+mod at_rest;
 mod clones;
 mod cluster;
 mod convergence;
 mod data_loss;
+mod disk;
 mod fault;
 mod freezable;
 mod inject;
@@ -62,8 +70,10 @@ pub mod seed;
 pub mod seeds;
 mod simulation;
 mod stats;
+mod stimulus;
 mod store_server;
 mod trace;
+mod twins;
 mod units;
 mod workload;
 

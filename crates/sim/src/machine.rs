@@ -1,22 +1,28 @@
 //! A simulated machine: its systemd, its disk, its link to the store, and its fleetd.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use agent::Directories;
+use address::AddressFiles;
+use agent::{CredentialResult, CredentialSource};
 use anyhow::{Context as _, Result};
+use fleet::credentials::UsedCredential;
 use fleet::{Machine, MachineId, Protocols};
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
+use futures_util::future::{BoxFuture, FutureExt as _};
 use registry::Registry;
 use systemd::{Bus, EndedInvocation, FakeSystemd, Invocation, Tools};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
+use crate::addresses::Addresses;
+use crate::disk::Disk;
 use crate::freezable::FreezableSystemd;
 use crate::network::Link;
+use crate::units;
 
 /// `etcd_key_prefix=` of the cluster.
 pub(crate) const KEY_PREFIX: &str = "/fleet/";
@@ -37,8 +43,11 @@ pub(crate) struct SimMachine {
     clock_scale: f64,
     hardware_id: String,
     boot_count: u32,
-    disk: PathBuf,
-    systemd: FreezableSystemd,
+    pub(crate) disk: Disk,
+    addresses: Addresses,
+    systemd: FakeSystemd,
+    /// How many runs of each unit have ended.
+    ended_runs: BTreeMap<UnitName, u32>,
     /// The invocations that ended in power losses.
     ended_by_power_loss: Vec<EndedInvocation>,
     /// Whether fleetd is restarted when it is not running, as systemd does.
@@ -54,6 +63,20 @@ struct Fleetd {
     registry: Registry,
 }
 
+/// The cluster's credentials, which are in its records.
+#[derive(Debug)]
+struct Credentials(Registry);
+
+impl CredentialSource for Credentials {
+    fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult> {
+        let value = async {
+            self.0.ping().await?;
+            Ok(Some(credential.name.clone().into_bytes()))
+        };
+        value.boxed()
+    }
+}
+
 impl SimMachine {
     /// Boots a machine without fleetd. Its disk is a subdirectory of `disks`.
     pub(crate) fn boot(
@@ -62,9 +85,10 @@ impl SimMachine {
         ttl: Duration,
         clock_scale: f64,
         disks: &Path,
+        addresses: Addresses,
     ) -> SimMachine {
-        let disk = disks.join(id.as_str());
-        let systemd = FakeSystemd::boot(&disk.join("units")).with_clock_scale(clock_scale);
+        let disk = Disk::new(disks.join(id.as_str()));
+        let systemd = boot_systemd(&id, &disk, clock_scale, &addresses);
         SimMachine {
             hardware_id: id.to_string(),
             id,
@@ -77,7 +101,9 @@ impl SimMachine {
             clock_scale,
             boot_count: 1,
             disk,
-            systemd: FreezableSystemd::new(systemd),
+            addresses,
+            systemd,
+            ended_runs: BTreeMap::new(),
             ended_by_power_loss: Vec::new(),
             fleetd_enabled: false,
             fleetd: None,
@@ -119,13 +145,15 @@ impl SimMachine {
             },
             machine: self.registration(),
             registry: registry.clone(),
-            systemd: self.systemd.clone(),
+            systemd: FreezableSystemd::new(self.systemd.clone()),
             tools: Tools::new(Bus::System),
-            directories: self.directories(),
+            directories: self.disk.directories(),
             listeners: Vec::new(),
             cluster: None,
         };
-        let daemon = Daemon::start(parts).await.context("starting fleetd")?;
+        let credentials = Arc::new(Credentials(registry.clone()));
+        let daemon = Daemon::start_with_credentials(parts, Some(credentials)).await;
+        let daemon = daemon.context("starting fleetd")?;
         Ok(Fleetd { daemon, registry })
     }
 
@@ -135,7 +163,11 @@ impl SimMachine {
         self.fleetd_enabled = false;
         if let Some(fleetd) = self.fleetd.take() {
             self.set_frozen(false);
+            if shutdown != Shutdown::KeepUnits {
+                fleetd.daemon.systemd().hang_after(None);
+            }
             fleetd.daemon.stop(shutdown).await;
+            self.systemd.disconnect();
         }
     }
 
@@ -150,36 +182,32 @@ impl SimMachine {
         self.systemd().lose_power();
         let ended = self.systemd().take_ended();
         self.ended_by_power_loss.extend(ended);
-        let booted =
-            FakeSystemd::boot(&self.directories().units).with_clock_scale(self.clock_scale);
-        self.systemd = FreezableSystemd::new(booted);
-        self.clear_runtime_directories()
+        self.systemd = boot_systemd(&self.id, &self.disk, self.clock_scale, &self.addresses);
+        let cleared = self.disk.clear_runtime_directories();
+        cleared.context("clearing the runtime directories")
     }
 
-    /// Empties what is below `/run` on a real machine.
-    fn clear_runtime_directories(&self) -> Result<()> {
-        let Directories {
-            marks,
-            runtime_units,
-            credentials,
-            ..
-        } = self.directories();
-        for directory in [marks, runtime_units, credentials] {
-            match std::fs::remove_dir_all(&directory) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                result => {
-                    result.with_context(|| format!("removing {}", directory.display()))?;
-                }
-            }
+    /// Lets fleetd hang after this many more requests to systemd and replies from it.
+    pub(crate) fn hang_after(&self, messages: u64) {
+        if let Some(fleetd) = &self.fleetd {
+            fleetd.daemon.systemd().hang_after(Some(messages));
         }
-        Ok(())
+    }
+
+    /// Waits until fleetd hangs.
+    pub(crate) async fn hung(&self) {
+        if let Some(fleetd) = &self.fleetd {
+            fleetd.daemon.systemd().hung().await;
+        }
     }
 
     /// Suspends fleetd (SIGSTOP) or lets it continue (SIGCONT). Its timers keep running, but while
     /// it is frozen it neither sends nor receives anything.
     pub(crate) fn set_frozen(&mut self, frozen: bool) {
         self.frozen = frozen;
-        self.systemd.set_frozen(frozen);
+        if let Some(fleetd) = &self.fleetd {
+            fleetd.daemon.systemd().set_frozen(frozen);
+        }
         self.link.update(|link| link.endpoint_frozen = frozen);
     }
 
@@ -208,27 +236,36 @@ impl SimMachine {
 
     /// The machine's systemd.
     pub(crate) fn systemd(&self) -> &FakeSystemd {
-        self.systemd.inner()
+        &self.systemd
     }
 
-    /// The running units with their invocations.
+    /// The running units of the cluster with their invocations.
     pub(crate) fn running(&self) -> BTreeMap<UnitName, Invocation> {
-        self.systemd().running()
+        let mut running = self.systemd.running();
+        running.retain(|unit, _| !units::belongs_to_fleetd(unit));
+        running
     }
 
     /// The invocations that have ended since the previous call.
     pub(crate) fn take_ended_invocations(&mut self) -> Vec<EndedInvocation> {
         let mut ended = std::mem::take(&mut self.ended_by_power_loss);
         ended.append(&mut self.systemd().take_ended());
+        ended.retain(|run| !units::belongs_to_fleetd(&run.unit));
+        for run in &ended {
+            *self.ended_runs.entry(run.unit.clone()).or_default() += 1;
+        }
         ended
     }
 
-    fn directories(&self) -> Directories {
-        Directories::in_directory(&self.disk)
+    /// How many runs of each unit were [taken](Self::take_ended_invocations).
+    pub(crate) fn ended_runs(&self) -> &BTreeMap<UnitName, u32> {
+        &self.ended_runs
     }
 
     fn registration(&self) -> Machine {
+        let networks = Vec::from_iter(units::NETWORK.parse().ok());
         Machine {
+            networks: Some([("eth0".to_owned(), networks)].into()),
             address: self.address.clone(),
             protocols: self.protocols,
             metadata: self.metadata.clone(),
@@ -238,4 +275,19 @@ impl SimMachine {
             ..Machine::new(self.id.clone())
         }
     }
+}
+
+fn boot_systemd(
+    id: &MachineId,
+    disk: &Disk,
+    clock_scale: f64,
+    addresses: &Addresses,
+) -> FakeSystemd {
+    let directories = disk.directories();
+    let files = AddressFiles::new(directories.addresses);
+    let (id, addresses) = (id.clone(), addresses.clone());
+    let hold = move |service| addresses.clone().hold(id.clone(), files.clone(), service);
+    FakeSystemd::boot(&directories.units)
+        .with_clock_scale(clock_scale)
+        .with_notify_program(hold)
 }

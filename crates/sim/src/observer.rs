@@ -38,6 +38,12 @@ struct Records {
     revision: i64,
     /// `schedule/<machine>/<unit>`, by unit and machine, without removals.
     schedule: BTreeMap<String, BTreeMap<String, Record>>,
+    /// The orders to remove a unit, as unit and machine.
+    removals: BTreeSet<(String, String)>,
+    /// The removals that machines have confirmed, and that no assignment has followed.
+    confirmed_removals: BTreeSet<(String, String)>,
+    /// The registered machines, with the time at which each unit was assigned to them since.
+    leases: BTreeMap<String, BTreeMap<String, Instant>>,
     /// `target/<unit>`.
     targets: BTreeMap<String, String>,
     /// `unit/<unit>`.
@@ -75,6 +81,28 @@ impl Observer {
     /// The record of a unit, with its desired state.
     pub(crate) fn unit(&self, unit: &UnitName) -> Option<Record> {
         self.lock().units.get(unit.as_str()).cloned()
+    }
+
+    /// When a unit was first assigned to a machine since that has registered. None if it was not, or
+    /// if the machine's lease has ended.
+    pub(crate) fn assigned_under_present_lease(
+        &self,
+        unit: &UnitName,
+        machine: &MachineId,
+    ) -> Option<Instant> {
+        let records = self.lock();
+        let assigned = records.leases.get(machine.as_str())?;
+        assigned.get(unit.as_str()).copied()
+    }
+
+    /// Returns the units whose removal a machine has confirmed since the previous call.
+    pub(crate) fn take_confirmed_removals(&self, machine: &MachineId) -> Vec<UnitName> {
+        let mut records = self.lock();
+        let is_its = |(_, id): &(String, String)| id == machine.as_str();
+        let confirmed = records.confirmed_removals.extract_if(.., is_its);
+        confirmed
+            .filter_map(|(unit, _)| unit.parse().ok())
+            .collect()
     }
 
     /// Watches from the first revision that has not been observed.
@@ -143,10 +171,13 @@ impl Records {
         let mut segments = write.key.splitn(3, '/');
         match (segments.next(), segments.next(), segments.next()) {
             (Some("schedule"), Some(machine), Some(unit)) => {
-                let assignment = record.filter(|record| !record.value.contains(REMOVAL));
-                let machines = self.schedule.entry(unit.to_owned()).or_default();
-                insert_or_remove(machines, machine, assignment);
+                self.apply_schedule(machine, unit, record);
                 Some(unit)
+            }
+            (Some("machine"), Some(machine), None) => {
+                let assigned = self.leases.remove(machine).unwrap_or_default();
+                insert_or_remove(&mut self.leases, machine, record.map(|_| assigned));
+                None
             }
             (Some("target"), Some(unit), None) => {
                 let target = write.value.map(str::to_owned);
@@ -158,6 +189,27 @@ impl Records {
                 None
             }
             _ => None,
+        }
+    }
+
+    fn apply_schedule(&mut self, machine: &str, unit: &str, record: Option<Record>) {
+        let key = (unit.to_owned(), machine.to_owned());
+        let was_ordered = self.removals.remove(&key);
+        self.confirmed_removals.remove(&key);
+        let machines = self.schedule.entry(unit.to_owned()).or_default();
+        let was_assigned = machines.remove(machine).is_some();
+        // the leader deletes the orders of a lost machine
+        let lease = self.leases.get_mut(machine);
+        match record {
+            Some(order) if order.value.contains(REMOVAL) => drop(self.removals.insert(key)),
+            Some(assignment) => {
+                if let Some(assigned) = lease.filter(|_| !was_assigned && !was_ordered) {
+                    assigned.entry(key.0).or_insert(assignment.written_at);
+                }
+                machines.insert(key.1, assignment);
+            }
+            None if was_ordered && lease.is_some() => drop(self.confirmed_removals.insert(key)),
+            None => {}
         }
     }
 

@@ -8,9 +8,10 @@ use anyhow::{Context as _, Result, anyhow};
 use serde::{Deserialize, Serialize};
 use testkit::{Rng, determinism};
 
-use crate::cluster::SimCluster;
+use crate::cluster::{Layout, SimCluster};
 use crate::stats::Stats;
 use crate::trace::Trace;
+use crate::twins;
 
 /// The outcome of a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -55,7 +56,12 @@ pub(crate) fn run(seed: u64, duration: Duration, verbose: bool) -> Result<Outcom
     })
 }
 
-fn run_on_this_thread(seed: u64, rng: Rng, duration: Duration, verbose: bool) -> Result<Outcome> {
+fn run_on_this_thread(
+    seed: u64,
+    mut rng: Rng,
+    duration: Duration,
+    verbose: bool,
+) -> Result<Outcome> {
     let _log_guard = verbose.then(print_logs);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -66,10 +72,16 @@ fn run_on_this_thread(seed: u64, rng: Rng, duration: Duration, verbose: bool) ->
         let start = tokio::time::Instant::now();
         let trace = Trace::new(verbose);
         THREAD_TRACE.set(Some(trace.clone()));
-        let mut cluster = Box::pin(SimCluster::new(rng, trace.clone()))
-            .await
-            .context("creating the cluster")?;
-        cluster.run(duration).await?;
+        let mut stats = Stats::default();
+        Box::pin(twins::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        if trace.violation().is_none() {
+            let layout = Layout::random(&mut rng);
+            let mut cluster = Box::pin(SimCluster::new(rng, trace.clone(), layout))
+                .await
+                .context("creating the cluster")?;
+            cluster.run(duration).await?;
+            stats.add(&cluster.stats);
+        }
         let simulated_time = start.elapsed();
         Ok(Outcome {
             seed,
@@ -78,7 +90,7 @@ fn run_on_this_thread(seed: u64, rng: Rng, duration: Duration, verbose: bool) ->
             trace_hash: trace.hash(),
             simulated_time,
             real_time: Duration::ZERO,
-            stats: cluster.stats.clone(),
+            stats,
         })
     })
 }

@@ -11,7 +11,11 @@ const TAIL_LINES: usize = 200;
 
 /// The trace of one run. Clones refer to the same trace.
 #[derive(Debug, Clone)]
-pub(crate) struct Trace(Arc<Mutex<State>>);
+pub(crate) struct Trace {
+    state: Arc<Mutex<State>>,
+    /// Precedes each line.
+    label: String,
+}
 
 #[derive(Debug)]
 struct State {
@@ -25,19 +29,30 @@ struct State {
 impl Trace {
     /// Starts a trace. With `verbose`, every line is printed.
     pub(crate) fn new(verbose: bool) -> Trace {
-        Trace(Arc::new(Mutex::new(State {
+        let state = Arc::new(Mutex::new(State {
             start: Instant::now(),
             verbose,
             hash: 0xcbf2_9ce4_8422_2325,
             tail: VecDeque::new(),
             violation: None,
-        })))
+        }));
+        let label = String::new();
+        Trace { state, label }
+    }
+
+    /// Returns the same trace for one of several clusters.
+    pub(crate) fn labeled(&self, cluster: &str) -> Trace {
+        Trace {
+            state: Arc::clone(&self.state),
+            label: format!("{cluster}: "),
+        }
     }
 
     /// Adds a line with the simulated time.
     pub(crate) fn log(&self, message: impl fmt::Display) {
         let mut state = self.lock();
-        let line = format!("{:>11.3} {message}", state.start.elapsed().as_secs_f64());
+        let time = state.start.elapsed().as_secs_f64();
+        let line = format!("{time:>11.3} {}{message}", self.label);
         if state.verbose {
             println!("{line}");
         }
@@ -71,7 +86,7 @@ impl Trace {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,7 @@ use registry::{Precondition, Registry, UnitWrite, WriteOutcome};
 use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::units;
+use crate::units::{self, Catalog, Role};
 
 /// An API request for one unit.
 #[derive(Debug, Clone)]
@@ -42,10 +42,12 @@ pub(crate) enum Response {
 pub(crate) type UnitValue = Option<(Hash, DesiredState)>;
 
 /// Chooses a request.
-pub(crate) fn random_request(rng: &mut Rng) -> Request {
-    let unit = units::random_name(rng);
+pub(crate) fn random_request(rng: &mut Rng, catalog: &Catalog) -> Request {
+    let unit = catalog.random_name(rng);
+    let is_started_by_others = matches!(units::role(unit.as_str()), Role::Activated | Role::Job);
     let action = match rng.range(0..=9) {
         0..=8 if unit.is_template() => Action::Submit(rng.range(1..=2), DesiredState::Inactive),
+        0..=2 if is_started_by_others => Action::Submit(rng.range(1..=2), DesiredState::Loaded),
         0..=4 => Action::Submit(rng.range(1..=2), DesiredState::Launched),
         5 => Action::Submit(rng.range(1..=2), random_state(rng)),
         6 | 7 => Action::SetState(random_state(rng)),

@@ -25,7 +25,9 @@ fn setting_the_clock_does_not_change_the_length_of_a_move_delay() {
 }
 
 async fn lose_machine_and_set_clock(seed: u64, clock_steps: [i64; 2]) {
-    let mut cluster = Box::pin(SimCluster::new(Rng::new(seed), Trace::new(false)))
+    let mut rng = Rng::new(seed);
+    let layout = Layout::random(&mut rng);
+    let mut cluster = Box::pin(SimCluster::new(rng, Trace::new(false), layout))
         .await
         .unwrap();
     cluster.wait_until_converged().await;

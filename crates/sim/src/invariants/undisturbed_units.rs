@@ -105,6 +105,11 @@ impl UndisturbedUnits {
         self.0.retain(|(id, _), _| id != machine);
     }
 
+    /// Forgets the invocations of a unit that crashes.
+    pub(crate) fn forget_unit(&mut self, unit: &UnitName) {
+        self.0.retain(|(_, name), _| name != unit);
+    }
+
     /// The number of invocations that must keep running.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
@@ -112,8 +117,7 @@ impl UndisturbedUnits {
 }
 
 fn runs_as_assigned(machine: &SimMachine, unit: &UnitName, assignment: &Record) -> bool {
-    // a machine may stop a fenced unit at any time
-    if assignment.written_at.elapsed() <= QUIET_PERIOD || units::is_fenced(unit.as_str()) {
+    if assignment.written_at.elapsed() <= QUIET_PERIOD || units::may_stop_anytime(unit.as_str()) {
         return false;
     }
     // fleetd writes unit files in the form that the hash is computed from

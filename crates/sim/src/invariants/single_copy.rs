@@ -1,4 +1,5 @@
-//! Invariant: a fenced unit never runs on two machines at the same time, however briefly.
+//! Invariant: a fenced unit never runs on two machines at the same time, however briefly. Any other
+//! unit that is neither global nor start-first never does while the leases of both are valid.
 
 use std::collections::BTreeMap;
 
@@ -7,41 +8,35 @@ use systemd::EndedInvocation;
 use tokio::time::Instant;
 
 use crate::machine::SimMachine;
+use crate::observer::Observer;
 use crate::units;
 
-/// Finds a fenced unit that has run on two machines at once since the previous call. Considers
-/// running invocations and those that have ended since.
+/// Finds a unit that has run on two machines at once since the previous call. Considers running
+/// invocations and those that have ended since.
 pub(crate) fn overlapping_invocations(
     machines: &mut BTreeMap<MachineId, SimMachine>,
+    observer: &Observer,
 ) -> Option<String> {
-    let now = Instant::now();
+    let ended_at = Instant::now();
     let mut runs: Vec<(&MachineId, EndedInvocation)> = Vec::new();
     for (id, machine) in machines {
-        let running = machine
-            .running()
-            .into_iter()
-            .map(|(unit, invocation)| EndedInvocation {
-                unit,
-                invocation,
-                ended_at: now,
-            })
-            .collect::<Vec<_>>();
-        runs.extend(running.into_iter().map(|run| (id, run)));
-        runs.extend(
-            machine
-                .take_ended_invocations()
-                .into_iter()
-                .map(|run| (id, run)),
-        );
+        let running = machine.running().into_iter();
+        let running = running.map(|(unit, invocation)| EndedInvocation {
+            unit,
+            invocation,
+            ended_at,
+        });
+        let all = running.chain(machine.take_ended_invocations());
+        runs.extend(all.map(|run| (id, run)));
     }
-    runs.retain(|(_, run)| units::is_fenced(run.unit.as_str()));
+    runs.retain(|(machine, run)| is_exclusive(machine, run, observer));
     for (index, (machine, run)) in runs.iter().enumerate() {
         let overlapping = runs[index + 1..]
             .iter()
             .find(|(other_machine, other_run)| other_machine != machine && overlap(run, other_run));
         if let Some((other_machine, other_run)) = overlapping {
             return Some(format!(
-                "{} is fenced, but ran on {machine} {} and on {other_machine} {}",
+                "{} ran twice: on {machine} {} and on {other_machine} {}",
                 run.unit,
                 describe_period(run),
                 describe_period(other_run)
@@ -49,6 +44,19 @@ pub(crate) fn overlapping_invocations(
         }
     }
     None
+}
+
+/// Whether no other exclusive run may overlap this one.
+///
+/// A machine that returns after its lease has expired still runs the units that have moved meanwhile.
+/// Its runs therefore count only if its lease has been valid ever since it got the unit.
+fn is_exclusive(machine: &MachineId, run: &EndedInvocation, observer: &Observer) -> bool {
+    let name = run.unit.as_str();
+    if units::is_global(name) || units::starts_first(name) {
+        return false;
+    }
+    let since = observer.assigned_under_present_lease(&run.unit, machine);
+    units::is_fenced(name) || since.is_some_and(|since| Some(since) <= run.invocation.started_at)
 }
 
 /// Whether two runs are of the same unit and overlap in time.

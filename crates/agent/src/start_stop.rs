@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use machine::{Failure, Interruption, StartResult, UnitEvent, Version};
+use machine::{Failure, StartResult, UnitEvent, Version};
 use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
 use unitfile::UnitName;
@@ -22,12 +22,6 @@ pub(crate) struct Stop {
     pub(crate) version: Arc<Version>,
     /// Whether it may be up again right after its stop.
     pub(crate) may_return: bool,
-}
-
-/// A unit to start.
-pub(crate) struct Start {
-    pub(crate) version: Arc<Version>,
-    pub(crate) interruption: Option<Interruption>,
 }
 
 /// Asks systemd for starts and stops, and reports each result as soon as it is known.
@@ -121,50 +115,20 @@ impl<S: Systemd> StartStop<'_, S> {
 
     /// Starts units concurrently. Sockets, timers and paths are first: systemd refuses a socket whose
     /// service runs, and forgets the run of a job that no timer refers to.
-    pub(crate) async fn start_units(&self, starts: Vec<Start>) {
-        let is_first = |start: &Start| {
-            start.version.spec.kind.activated_unit().is_some() && start.interruption.is_none()
-        };
-        let (triggers, others): (Vec<_>, Vec<_>) = starts.into_iter().partition(is_first);
-        let queued = join_all(
-            triggers
-                .iter()
-                .map(|start| self.queue_start(&start.version)),
-        )
-        .await;
+    pub(crate) async fn start_units(&self, versions: Vec<Arc<Version>>) {
+        let is_trigger = |it: &Arc<Version>| it.spec.kind.activated_unit().is_some();
+        let (triggers, others): (Vec<_>, Vec<_>) = versions.into_iter().partition(is_trigger);
+        let queued = join_all(triggers.iter().map(|it| self.queue_start(it))).await;
         let triggers = triggers.iter().zip(queued);
         tokio::join!(
-            run_all(triggers.map(|(start, queued)| self.report_outcome(&start.version, queued))),
-            run_all(others.iter().map(|start| self.start_unit(start)))
+            run_all(triggers.map(|(version, queued)| self.report_outcome(version, queued))),
+            run_all(others.iter().map(|version| self.start_unit(version)))
         );
     }
 
-    async fn start_unit(
-        &self,
-        Start {
-            version,
-            interruption,
-        }: &Start,
-    ) {
-        if let Some(Interruption { service, .. }) = interruption {
-            let socket = &version.spec.names.record;
-            tracing::info!(unit = %service, %socket, "stopping service until its socket has started");
-            // otherwise the start of the socket fails, and tells why
-            if let Ok(queued) = self.systemd.stop(service).await {
-                queued.result().await;
-            }
-        }
+    async fn start_unit(&self, version: &Version) {
         let queued = self.queue_start(version).await;
         self.report_outcome(version, queued).await;
-        if let Some(Interruption {
-            service,
-            resumes: true,
-        }) = interruption
-            && let Err(error) = self.systemd.start(service).await
-        {
-            let error = with_causes(&error);
-            tracing::warn!(unit = %service, error, "cannot start service again with its socket");
-        }
     }
 
     /// Asks systemd to start a unit, and reports whether it has accepted that.

@@ -55,7 +55,7 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
             let begun = unit.attempt.operation.take();
             begun.unwrap_or(Operation::Change { write, then_start })
         }
-        Action::Start(_) => {
+        Action::Start => {
             unit.launch = Launch::at(now);
             Operation::Start { is_revoked: false }
         }

@@ -238,10 +238,15 @@ fn change_unit(
 
 fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>]) {
     for step in due.iter().filter(|step| matches!(step.need, Need::Start)) {
-        match start::socket_service(&draft.state.units, step.name, step.unit) {
-            SocketService::Clear => draft.act(step.name, Action::Start(None)),
-            SocketService::InTheWay(it) => draft.act(step.name, Action::Start(Some(it))),
-            SocketService::Unknown => {}
+        match start::socket_service(draft, step.name, step.unit) {
+            SocketService::Clear => draft.act(step.name, Action::Start),
+            SocketService::InTheWay(_) if draft.state.basis != Basis::Confirmed => {
+                draft.wait(step.name, Wait::Confirmation);
+            }
+            SocketService::InTheWay(service) => {
+                draft.act(service, Action::Stop { may_return: false });
+            }
+            SocketService::Changing => {}
         }
     }
 }

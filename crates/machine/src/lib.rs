@@ -47,7 +47,7 @@ pub use intent::{Basis, Intent, Intents, LeaveLimits};
 pub use machine::{AddressUser, Machine};
 pub use observation::{FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent};
 pub use phase::Phase;
-pub use plan::{Action, Interruption, Note, Plan};
+pub use plan::{Action, Note, Plan};
 pub use time::Time;
 pub use version::{FileState, Version};
 pub use wait::Wait;

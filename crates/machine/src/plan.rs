@@ -59,22 +59,13 @@ pub enum Action {
     /// Read how far the job or timer has come on other machines.
     Resume(Arc<Version>, Assignment),
     /// Start the unit. `StartQueued`, and later `StartEnded`.
-    Start(Option<Interruption>),
+    Start,
     /// Search the journal for the reason of a crash since this Unix time. `CrashExplained`.
     ExplainCrash(Duration),
     /// Release the claim on the fenced unit.
     Release,
     /// Write a note for the next agent.
     Note(Note),
-}
-
-/// A service that must be down while its socket starts: systemd refuses the socket otherwise.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Interruption {
-    /// The service to stop first.
-    pub service: UnitName,
-    /// Whether to start it again after the socket.
-    pub resumes: bool,
 }
 
 /// What an agent notes about a unit, so that a restart of the agent changes no outcome.

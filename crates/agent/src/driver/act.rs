@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use fleet::activity::CLEAN_EXIT;
-use machine::{Action, Basis, Intents, Note, Observation, Question, UnitEvent, Wait};
+use machine::{Action, Basis, Intents, Note, Observation, Question, UnitEvent, Version, Wait};
 use systemd::Systemd;
 use unitfile::{Hash, UnitName};
 
@@ -14,7 +14,7 @@ use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
 use crate::lookup::{Asker, fetch_files};
-use crate::start_stop::{Start, Stop};
+use crate::start_stop::Stop;
 use crate::task_result::TaskResult;
 
 /// The actions of a plan, grouped into the tasks that carry them out.
@@ -24,7 +24,7 @@ struct Work {
     questions: BTreeMap<Question, Vec<UnitName>>,
     stops: Vec<Stop>,
     batch: FileBatch,
-    starts: Vec<Start>,
+    starts: Vec<Arc<Version>>,
 }
 
 impl<S: Systemd> Driver<S> {
@@ -82,12 +82,7 @@ impl<S: Systemd> Driver<S> {
             Action::Restart => drop(batch.restarts.insert(name)),
             Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
-            Action::Start(interruption) => {
-                work.starts.extend(version.map(|version| Start {
-                    version,
-                    interruption,
-                }));
-            }
+            Action::Start => work.starts.extend(version),
             Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
             Action::Release => {
                 let fence = Arc::clone(&self.agent.fence);

@@ -47,6 +47,12 @@ impl<'a> Draft<'a> {
         self.plan.actions.push((name.clone(), action));
     }
 
+    /// Whether the plan has an action with a result for the unit.
+    pub(super) fn changes(&self, name: &UnitName) -> bool {
+        let mut actions = self.plan.actions.iter().filter(|(unit, _)| unit == name);
+        actions.any(|(_, action)| !matches!(action, Action::Note(_)))
+    }
+
     pub(super) fn wait(&mut self, name: &UnitName, wait: Wait) {
         self.plan.waits.insert(name.clone(), wait);
     }

@@ -12,8 +12,6 @@ use unitfile::{UnitName, UnitType};
 use super::draft::Draft;
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent};
-use crate::plan::Interruption;
-use crate::unit::attempt::Operation;
 use crate::unit::{Unit, Units};
 use crate::wait::Wait;
 
@@ -121,30 +119,43 @@ fn started_together<'a>(units: &'a Units, name: &UnitName) -> BTreeSet<&'a UnitN
     found
 }
 
-/// What the service of a socket means for the start of the socket.
-pub(super) enum SocketService {
+/// What the service of a socket means for the start of the socket, which systemd refuses while the
+/// service runs.
+pub(super) enum SocketService<'a> {
     /// The unit is no socket, or its service is not in the way.
     Clear,
-    /// The service was just started, and its status is about to arrive.
-    Unknown,
-    InTheWay(Interruption),
+    /// The service is changing, and its next status decides.
+    Changing,
+    /// The service must be stopped first. If it is launched, it starts again like any unit that is down.
+    InTheWay(&'a UnitName),
 }
 
-pub(super) fn socket_service(units: &Units, name: &UnitName, socket: &Unit) -> SocketService {
+pub(super) fn socket_service<'a>(
+    draft: &Draft<'a>,
+    name: &UnitName,
+    socket: &Unit,
+) -> SocketService<'a> {
     let service = socket.spec().and_then(|spec| spec.kind.activated_unit());
     let service = service.filter(|_| name.unit_type() == UnitType::Socket && !socket.seen.is_up());
-    let Some((name, service)) = service.and_then(|name| units.get_key_value(name)) else {
+    let Some((name, service)) = service.and_then(|name| draft.state.units.get_key_value(name))
+    else {
         return SocketService::Clear;
     };
-    let resumes = match service.seen.state() {
-        _ if service.seen.is_outdated => return SocketService::Unknown,
-        _ if matches!(service.attempt.operation, Some(Operation::Start { .. })) => {
-            return SocketService::Unknown;
+    // the start of the socket fails then, and says why
+    let must_stay = service.order.intent == Intent::Keep
+        || draft.state.basis == Basis::Alone
+        || (service.phase.is_stopping() && service.attempt.failure.is_some());
+    let is_busy = service.attempt.operation.is_some() || draft.changes(name);
+    match service.seen.state() {
+        _ if service.seen.is_outdated || service.attempt.is_starting() => SocketService::Changing,
+        Some(ActiveState::Deactivating) => SocketService::Changing,
+        Some(ActiveState::Active | ActiveState::Activating) if !must_stay => {
+            if is_busy {
+                SocketService::Changing
+            } else {
+                SocketService::InTheWay(name)
+            }
         }
-        Some(ActiveState::Active | ActiveState::Activating) => !service.phase.is_stopping(),
-        Some(ActiveState::Deactivating) => false,
-        _ => return SocketService::Clear,
-    };
-    let service = name.clone();
-    SocketService::InTheWay(Interruption { service, resumes })
+        _ => SocketService::Clear,
+    }
 }

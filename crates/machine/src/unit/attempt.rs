@@ -77,6 +77,11 @@ impl Attempt {
         !matches!(self.operation, None | Some(Operation::Prepare(_)))
     }
 
+    /// Whether systemd has been asked for a start, and has not replied yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self.operation, Some(Operation::Start { .. }))
+    }
+
     /// Returns the earliest time of the next attempt; none if there is none for this intent.
     pub(crate) fn next_at(&self) -> Option<Duration> {
         match &self.failure {

@@ -172,7 +172,7 @@ fn plan(world: &mut World) {
                 assert!(is_confirmed || replaces.is_none(), "{context}");
                 assert_eq!(intent.hash(), Some(version.hash), "{context}");
             }
-            Action::Start(_) => {
+            Action::Start => {
                 assert!(matches!(intent, Intent::Run { .. }), "{context}");
                 assert_eq!(intent.hash(), disk[name].file.present_hash(), "{context}");
                 let copy = world.answers.get(&(name.clone(), Question::OtherCopy));

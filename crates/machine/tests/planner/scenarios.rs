@@ -234,8 +234,6 @@ impl Player {
             Action::RemoveFile {
                 is_referenced: true,
             } => "(referenced)".to_owned(),
-            Action::Start(Some(it)) if it.resumes => format!("(interrupts {})", it.service),
-            Action::Start(Some(it)) => format!("(after the stop of {})", it.service),
             _ => return verb(action).to_owned(),
         };
         format!("{} {detail}", verb(action))

@@ -50,7 +50,7 @@ pub(crate) fn verb(action: &Action) -> &'static str {
         Action::Restart => "restart",
         Action::RemoveStamp => "remove-stamp",
         Action::Resume(..) => "resume",
-        Action::Start(_) => "start",
+        Action::Start => "start",
         Action::ExplainCrash(_) => "explain",
         Action::Release => "release",
         Action::Note(_) => "note",
@@ -175,7 +175,7 @@ impl World {
                 }
                 Action::Ask(question) => self.answer(name, *question),
                 Action::Stop { .. } => self.stop(name, result),
-                Action::Start(_) => self.start(name, result),
+                Action::Start => self.start(name, result),
                 Action::ExplainCrash(_) => {
                     self.tell(name, UnitEvent::CrashExplained("crashed".into()))
                 }

@@ -31,6 +31,7 @@ impl<S: Systemd> Driver<S> {
         self.agent.systemd.remember(&running).await;
         let timed = status.clone();
         self.observe_status(status, &timed).await;
+        self.read_restarts(running).await;
         self.read_dependencies().await;
     }
 

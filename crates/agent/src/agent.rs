@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use address::{AddressFiles, boot_time};
 use fleet::UnitState;
 use registry::Registry;
 use systemd::{Systemd, SystemdError};
@@ -163,6 +164,16 @@ impl<S: Systemd> Agent<S> {
         let launched = files.values().filter(|found| found.phase.is_launched());
         let mut versions = launched.filter_map(|found| found.file.version());
         self.fence.has_claims() || versions.any(|version| version.spec.requirements.fence)
+    }
+
+    /// Whether the machine may have the address of a unit until its lease ends.
+    pub fn may_have_addresses(&self) -> bool {
+        let files = AddressFiles::new(&self.files.directories.addresses);
+        let units = self.files.scan().unwrap_or_default();
+        let versions = units.values().filter_map(|found| found.file.version());
+        let addresses = versions.flat_map(|version| &version.spec.requirements.addresses);
+        let mut grants = addresses.filter_map(|address| files.read_grant(address.ip()));
+        grants.any(|grant| grant.until > boot_time())
     }
 
     pub(crate) fn start_stop<'a>(

@@ -255,8 +255,9 @@ impl<S: Systemd> Daemon<S> {
     /// Announces that the machine leaves, and stops its units. Each unit may start on another
     /// machine as soon as it has stopped here.
     ///
-    /// Returns false if fenced units may still be running. The machine must then stay a member
-    /// until its lease expires, because other machines may start these units soon afterwards.
+    /// Returns false if fenced units may still be running, or units may have their addresses. The
+    /// machine must then stay a member until its lease expires, because other machines take them over
+    /// soon afterwards.
     async fn hand_over_units(&self, limits: LeaveLimits) -> bool {
         self.registration
             .send_modify(|registration| registration.machine.leaving = true);
@@ -281,6 +282,10 @@ impl<S: Systemd> Daemon<S> {
             tracing::warn!(
                 "fenced units may still be running: staying a member until the lease expires"
             );
+            return false;
+        }
+        if self.agent.may_have_addresses() {
+            tracing::warn!("units still have addresses: staying a member until the lease expires");
             return false;
         }
         true

@@ -98,6 +98,20 @@ async fn problem_of_an_address_ends_when_its_unit_is_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn machine_that_leaves_has_an_address_until_its_unit_has_stopped() {
+    let mut machine = machine().await;
+    machine.launch(&[("web.service", &with_address())]).await;
+    wait_for_grant(&machine).await;
+    machine.kill_agent().await;
+    let limits = agent::LeaveLimits::within(Duration::from_secs(10));
+    for is_unreachable in [true, false] {
+        machine.systemd.set_unreachable(is_unreachable);
+        machine.agent.leave(None, limits, |_| ()).await.unwrap();
+        assert_eq!(machine.agent.may_have_addresses(), is_unreachable);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_agent_keeps_addresses_and_releases_those_without_a_unit() {
     let mut machine = machine().await;
     machine.launch(&[("web.service", &with_address())]).await;

@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicU64;
 /// What an agent has done since it was created.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Start jobs.
+    /// Requests to start a unit.
     pub starts: AtomicU64,
-    /// Stop jobs.
+    /// Requests to stop a unit.
     pub stops: AtomicU64,
     /// daemon-reloads.
     pub reloads: AtomicU64,

@@ -156,7 +156,7 @@ impl LastSchedule {
             file.write_all(&serde_json::to_vec(self)?)?;
             file.sync_all()?;
             fs::rename(&temporary, &path)?;
-            File::open(&directories.records)?.sync_all()
+            File::open(&directories.receipts)?.sync_all()
         };
         replace().map_err(|source| FileError::Io {
             operation: "write",
@@ -167,7 +167,7 @@ impl LastSchedule {
 }
 
 fn path(directories: &Directories) -> PathBuf {
-    directories.records.join(".fleet-schedule")
+    directories.receipts.join(".fleet-schedule")
 }
 
 /// Reads a file that only its owner can write: its content is run as root.

@@ -31,7 +31,7 @@ struct Progress {
 impl RevisionFile {
     pub(crate) fn new(directories: &Directories) -> RevisionFile {
         RevisionFile {
-            path: directories.records.join(".fleet-revision"),
+            path: directories.receipts.join(".fleet-revision"),
             saved: Mutex::default(),
         }
     }

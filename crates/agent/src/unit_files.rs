@@ -1,8 +1,8 @@
-//! The unit files that fleetd writes on this machine, and its notes about them.
+//! The unit files that fleetd writes on this machine, and its receipts and marks for them.
 //!
-//! Each unit file has a *record* with its hash: see `records`. The record is written before the unit
-//! file appears and removed after the file has gone. A file without a record therefore never belongs
-//! to fleetd, even after a power failure. When a file is replaced, the record is replaced after it: if
+//! Each unit file has a *receipt* with its hash: see `receipts`. The receipt is written before the unit
+//! file appears and removed after the file has gone. A file without a receipt therefore never belongs
+//! to fleetd, even after a power failure. When a file is replaced, the receipt is replaced after it: if
 //! that is interrupted, the file is written again.
 
 mod addresses;
@@ -11,7 +11,7 @@ mod error;
 mod fence;
 mod history;
 mod launch_marks;
-mod records;
+mod receipts;
 #[cfg(test)]
 mod tests;
 
@@ -36,8 +36,8 @@ pub use history::UnitHistory;
 pub struct Directories {
     /// Unit files (`units_directory=` in fleet.conf).
     pub units: PathBuf,
-    /// Records of the unit files that fleetd has written. Must survive a reboot if `units` does.
-    pub records: PathBuf,
+    /// Receipts of the unit files that fleetd has written. Must survive a reboot if `units` does.
+    pub receipts: PathBuf,
     /// Marks of units that fleetd has started. Must not survive a reboot.
     pub marks: PathBuf,
     /// Fencing tokens, drop-ins with credentials and the units of the machine's lease. systemd must
@@ -54,7 +54,7 @@ impl Directories {
     pub fn in_directory(root: &Path) -> Self {
         Directories {
             units: root.join("units"),
-            records: root.join("records"),
+            receipts: root.join("receipts"),
             marks: root.join("marks"),
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
@@ -67,7 +67,7 @@ impl Default for Directories {
     fn default() -> Self {
         Directories {
             units: "/etc/systemd/system".into(),
-            records: "/var/lib/fleet/units".into(),
+            receipts: "/var/lib/fleet/units".into(),
             marks: "/run/fleet/launched".into(),
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),
@@ -80,8 +80,8 @@ impl Default for Directories {
 #[derive(Debug)]
 pub(crate) struct UnitFiles {
     pub(crate) directories: Directories,
-    /// The drop-ins of fenced units. They survive a reboot if the unit files do.
-    fence_drop_ins: PathBuf,
+    /// The drop-ins that bind units to the lease and to their addresses. They survive a reboot if the unit files do.
+    lasting_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
 }
 
@@ -97,37 +97,37 @@ impl UnitFiles {
     ) -> Result<UnitFiles, FileError> {
         let Directories {
             units,
-            records,
+            receipts,
             marks,
             runtime_units,
             credentials: _,
             addresses: _,
         } = &directories;
-        for path in [units, records, marks, runtime_units] {
+        for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
         }
-        let fence_drop_ins = if in_unit_path {
+        let lasting_drop_ins = if in_unit_path {
             units.clone()
         } else {
             // systemd forgets the units at a reboot, because links make them known to it
             runtime_units.clone()
         };
         let mut files = UnitFiles {
-            fence_drop_ins,
+            lasting_drop_ins,
             history: UnitHistory::default(),
             directories,
         };
-        files.restore_records()?;
-        let records = &files.directories.records;
-        let present = records::names_in(records)?;
-        files.history = UnitHistory::load(records, &present);
+        files.restore_receipts()?;
+        let receipts = &files.directories.receipts;
+        let present = receipts::names_in(receipts)?;
+        files.history = UnitHistory::load(receipts, &present);
         Ok(files)
     }
 
-    /// Returns all units with a record. Ignores malformed records with a warning.
+    /// Returns all units with a receipt. Ignores malformed receipts with a warning.
     pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, Found>, FileError> {
-        let directory = &self.directories.records;
-        let units = records::names_in(directory)?;
+        let directory = &self.directories.receipts;
+        let units = receipts::names_in(directory)?;
         Ok(units
             .into_iter()
             .filter_map(|name| {
@@ -139,11 +139,11 @@ impl UnitFiles {
 
     /// Reads the unit files that were not edited after fleetd had written them, without templates.
     pub(crate) fn read_all(&self) -> Vec<UnitFile> {
-        let names = records::names_in(&self.directories.records).unwrap_or_default();
+        let names = receipts::names_in(&self.directories.receipts).unwrap_or_default();
         let units = names.iter().filter(|name| !name.is_template());
         let unedited = units.filter_map(|name| {
             let file = UnitFile::from_canonical(&fs::read_to_string(self.path(name)).ok()?).ok()?;
-            (Some(file.hash()) == records::read_hash(&self.record_path(name))).then_some(file)
+            (Some(file.hash()) == receipts::read_hash(&self.receipt_path(name))).then_some(file)
         });
         unedited.collect()
     }
@@ -168,7 +168,7 @@ impl UnitFiles {
             if path.symlink_metadata().is_ok() {
                 return Err(FileError::NotManaged(path));
             }
-            self.write_record(name, hash)?;
+            self.write_receipt(name, hash)?;
             self.history.begin(name);
         }
         let is_fenced = spec.requirements.fence;
@@ -179,7 +179,7 @@ impl UnitFiles {
             self.remove_fence(name)?;
         }
         if !is_new {
-            self.write_record(name, hash)?;
+            self.write_receipt(name, hash)?;
         }
         Ok(must_reload)
     }
@@ -195,15 +195,15 @@ impl UnitFiles {
         self.remove_addresses(name)?;
         self.remove_credentials(name)?;
         self.remove_marks(name)?;
-        self.remove_record(name)?;
+        self.remove_receipt(name)?;
         self.history.end(name);
         Ok(())
     }
 
     fn find(&self, name: &UnitName) -> Option<Found> {
-        let path = self.record_path(name);
-        let Some(hash) = records::read_hash(&path) else {
-            tracing::warn!(path = %path.display(), "ignoring malformed record of a unit file");
+        let path = self.receipt_path(name);
+        let Some(hash) = receipts::read_hash(&path) else {
+            tracing::warn!(path = %path.display(), "ignoring malformed receipt of a unit file");
             return None;
         };
         let phase = self.marked_phase(name);
@@ -256,13 +256,17 @@ impl UnitFiles {
         remove_empty_directory(&directory).map(|()| true)
     }
 
+    fn lasting_drop_in_directory(&self, name: &UnitName) -> PathBuf {
+        self.lasting_drop_ins.join(format!("{name}.d"))
+    }
+
     fn drop_in_directory(&self, name: &UnitName) -> PathBuf {
         self.directories.runtime_units.join(format!("{name}.d"))
     }
 }
 
-fn parse_record_name(record: &Path) -> Option<UnitName> {
-    let name = record.file_name()?.to_str()?;
+fn parse_receipt_name(receipt: &Path) -> Option<UnitName> {
+    let name = receipt.file_name()?.to_str()?;
     // fleetd's other files in this directory
     if name.starts_with(".fleet-") {
         return None;
@@ -270,7 +274,7 @@ fn parse_record_name(record: &Path) -> Option<UnitName> {
     match UnitName::parse(name) {
         Ok(name) => Some(name),
         Err(error) => {
-            tracing::warn!(path = %record.display(), %error, "ignoring file without a unit name");
+            tracing::warn!(path = %receipt.display(), %error, "ignoring file without a unit name");
             None
         }
     }

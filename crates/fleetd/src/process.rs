@@ -205,7 +205,7 @@ impl Process {
             tools: Tools::new(bus),
             directories: Directories {
                 units: config.units_directory.clone(),
-                records: config.state_directory.clone(),
+                receipts: config.state_directory.clone(),
                 marks: self.paths.launched_units.clone(),
                 runtime_units: self.paths.runtime_units.clone(),
                 credentials: self.paths.credentials.clone(),

@@ -59,7 +59,7 @@ impl SimCluster {
     pub(crate) fn appearance(&self, machine: &SimMachine) -> Appearance {
         let mut appearance = machine.disk.files();
         // fleetd's notes about the cluster have revisions and times
-        appearance.retain(|path, _| !path.starts_with("/records/."));
+        appearance.retain(|path, _| !path.starts_with("/receipts/."));
         for (unit, states) in &self.records().unit_states {
             let state = serde_json::json!(states.get(&machine.id));
             let fields = state.as_object().into_iter().flatten();

@@ -43,14 +43,14 @@ impl UnitFiles {
             "# written by fleetd because of Address=: adds the addresses while the unit runs\n\
              [Unit]\n{dependency}={services}\nAfter={services}\n"
         );
-        let directory = self.fence_directory(name);
+        let directory = self.lasting_drop_in_directory(name);
         create_directory(&directory, 0o755)?;
         write_if_changed(&directory.join(DROP_IN), &drop_in)
     }
 
     /// Removes what binds a unit to its addresses. Returns whether there was something.
     pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
-        let directory = self.fence_directory(name);
+        let directory = self.lasting_drop_in_directory(name);
         let path = directory.join(DROP_IN);
         if !path.exists() {
             return Ok(false);

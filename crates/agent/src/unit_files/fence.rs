@@ -37,7 +37,7 @@ const LEASE_END_FILE: &str = "# written by fleetd; started when the lease of thi
 impl UnitFiles {
     /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
     pub(super) fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
-        let directory = self.fence_directory(name);
+        let directory = self.lasting_drop_in_directory(name);
         create_directory(&directory, 0o755)?;
         write_if_changed(&directory.join(DROP_IN), &self.drop_in(name, file))
     }
@@ -69,7 +69,7 @@ impl UnitFiles {
     }
 
     fn units_with_fence_drop_in(&self) -> Result<Vec<UnitName>, FileError> {
-        let directory = &self.fence_drop_ins;
+        let directory = &self.lasting_drop_ins;
         let entries = fs::read_dir(directory).or_file_error("read directory", directory)?;
         let units = entries.flatten().filter_map(|entry| {
             let name = UnitName::parse(entry.file_name().to_str()?.strip_suffix(".d")?).ok()?;
@@ -96,7 +96,10 @@ impl UnitFiles {
     /// Removes what binds a unit to the machine's lease.
     pub(super) fn remove_fence(&self, name: &UnitName) -> Result<(), FileError> {
         // an earlier version of fleetd had its drop-ins beside the token
-        for directory in [self.drop_in_directory(name), self.fence_directory(name)] {
+        for directory in [
+            self.drop_in_directory(name),
+            self.lasting_drop_in_directory(name),
+        ] {
             remove_file(&directory.join(TOKEN))?;
             remove_file(&directory.join(DROP_IN))?;
             remove_empty_directory(&directory)?;
@@ -122,7 +125,7 @@ impl UnitFiles {
         write_if_changed(&script, include_str!("lease-end.sh"))?;
         let (script, drop_ins) = (
             escape_specifiers(&script),
-            escape_specifiers(&self.fence_drop_ins),
+            escape_specifiers(&self.lasting_drop_ins),
         );
         let command = format!("ExecStart=/bin/sh {script} {drop_ins}\n");
         let service = format!("{LEASE_END_FILE}{command}");
@@ -150,10 +153,6 @@ impl UnitFiles {
 
     pub(crate) fn is_marked_lease_expired(&self) -> bool {
         self.lease_expired_mark().exists()
-    }
-
-    pub(super) fn fence_directory(&self, name: &UnitName) -> PathBuf {
-        self.fence_drop_ins.join(format!("{name}.d"))
     }
 
     fn lease_expired_mark(&self) -> PathBuf {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use unitfile::UnitName;
 
-/// The file beside the records of the unit files. It has a line for each time at which a unit came
+/// The file beside the receipts of the unit files. It has a line for each time at which a unit came
 /// (`+ SECONDS NAME`) or left (`- SECONDS NAME`).
 const FILE: &str = ".fleet-unit-history";
 
@@ -37,7 +37,7 @@ struct Period {
 }
 
 impl UnitHistory {
-    /// Reads the history from the directory of the records. `present` are the units that the machine
+    /// Reads the history from the directory of the receipts. `present` are the units that the machine
     /// has now. Without a history, it has had them from the beginning.
     pub(super) fn load(directory: &Path, present: &BTreeSet<UnitName>) -> Self {
         let file = directory.join(FILE);

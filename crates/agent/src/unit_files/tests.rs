@@ -87,10 +87,10 @@ fn edited_file_is_kept_while_its_unit_is_launched() {
 }
 
 #[test]
-fn file_can_be_written_after_a_crash_that_left_only_its_record() {
+fn file_can_be_written_after_a_crash_that_left_only_its_receipt() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
-    replace_file(&files.record_path(&web), &file.hash().to_string()).unwrap();
+    replace_file(&files.receipt_path(&web), &file.hash().to_string()).unwrap();
     let expected = Found {
         file: FileState::Uncertain(Version::new(&web, file.hash(), Arc::default())),
         ..Found::default()
@@ -104,14 +104,14 @@ fn file_can_be_written_after_a_crash_that_left_only_its_record() {
 }
 
 #[test]
-fn malformed_records_are_ignored() {
+fn malformed_receipts_are_ignored() {
     let TestFiles { files, _directory } = test_files();
-    let records = &files.directories.records;
-    fs::write(records.join("web.service"), "no hash").unwrap();
-    fs::write(records.join("not a unit"), "x").unwrap();
-    fs::create_dir(records.join("dir.service")).unwrap();
+    let receipts = &files.directories.receipts;
+    fs::write(receipts.join("web.service"), "no hash").unwrap();
+    fs::write(receipts.join("not a unit"), "x").unwrap();
+    fs::create_dir(receipts.join("dir.service")).unwrap();
     assert!(files.scan().unwrap().is_empty());
-    assert!(records.join("web.service").exists());
+    assert!(receipts.join("web.service").exists());
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn fenced_unit_is_never_without_its_drop_in() {
 
 /// `/var/lib/fleet` was deleted, or its disk was replaced.
 #[test]
-fn lost_records_are_restored_but_the_machines_own_files_stay_its_own() {
+fn lost_receipts_are_restored_but_the_machines_own_files_stay_its_own() {
     let TestFiles { files, _directory } = test_files();
     let file = service("/bin/true");
     let [web, edited, started, deleted] = [
@@ -193,7 +193,7 @@ fn lost_records_are_restored_but_the_machines_own_files_stay_its_own() {
     }
     fs::remove_file(files.path(&deleted)).unwrap();
     fs::write(files.path(&unit("own.service")), file.to_string()).unwrap();
-    fs::remove_dir_all(&files.directories.records).unwrap();
+    fs::remove_dir_all(&files.directories.receipts).unwrap();
 
     let files = UnitFiles::open(files.directories.clone(), true).unwrap();
     let found = files.scan().unwrap();
@@ -207,9 +207,9 @@ fn lost_records_are_restored_but_the_machines_own_files_stay_its_own() {
     }
 }
 
-/// Version 1.0 made no copies of its records.
+/// Version 1.0 made no copies of its receipts.
 #[test]
-fn started_units_of_an_earlier_version_are_found_without_their_records() {
+fn started_units_of_an_earlier_version_are_found_without_their_receipts() {
     let TestFiles { files, _directory } = test_files();
     let (web, other, file) = (
         unit("web.service"),
@@ -224,7 +224,7 @@ fn started_units_of_an_earlier_version_are_found_without_their_records() {
     assert_eq!(upgraded.scan().unwrap().len(), 2);
 
     fs::remove_dir_all(files.directories.units.join(".fleet-units")).unwrap();
-    fs::remove_dir_all(&files.directories.records).unwrap();
+    fs::remove_dir_all(&files.directories.receipts).unwrap();
     let files = UnitFiles::open(files.directories.clone(), true).unwrap();
     assert_eq!(
         files.scan().unwrap()[&web].file.present_hash(),
@@ -234,13 +234,13 @@ fn started_units_of_an_earlier_version_are_found_without_their_records() {
 }
 
 #[test]
-fn file_can_be_removed_while_its_record_is_missing() {
+fn file_can_be_removed_while_its_receipt_is_missing() {
     let TestFiles { files, _directory } = test_files();
     let web = unit("web.service");
     files.write(&version(&web, &service("/bin/true"))).unwrap();
-    fs::remove_dir_all(&files.directories.records).unwrap();
+    fs::remove_dir_all(&files.directories.receipts).unwrap();
     files.write(&version(&web, &service("/bin/false"))).unwrap();
-    fs::remove_dir_all(&files.directories.records).unwrap();
+    fs::remove_dir_all(&files.directories.receipts).unwrap();
     files.remove(&web).unwrap();
     assert!(!files.path(&web).exists() && !files.is_managed(&web));
 }

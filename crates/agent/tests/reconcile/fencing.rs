@@ -190,7 +190,7 @@ async fn fenced_unit_waits_after_a_rollback_of_etcd() {
     machine.keep_lease_renewed();
     machine.launch(&[("ours.service", &fenced())]).await;
     machine.wait_until_running("ours.service").await;
-    let revision_file = machine.directories.records.join(".fleet-revision");
+    let revision_file = machine.directories.receipts.join(".fleet-revision");
     let ttl = machine.memberships.borrow().ttl;
     tokio::time::sleep(ttl).await;
     let saved_revision: i64 = std::fs::read_to_string(&revision_file)

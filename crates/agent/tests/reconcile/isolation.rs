@@ -105,7 +105,7 @@ async fn units_that_have_left_the_machine_do_not_start() {
 async fn damaged_or_foreign_schedule_starts_nothing() {
     let mut machine = machine_with_units().await;
     machine.kill_agent().await;
-    let path = machine.directories.records.join(".fleet-schedule");
+    let path = machine.directories.receipts.join(".fleet-schedule");
     let content = fs::read_to_string(&path).unwrap();
     assert_eq!(
         fs::metadata(&path).unwrap().permissions().mode() & 0o777,

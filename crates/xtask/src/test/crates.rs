@@ -14,8 +14,7 @@ use crate::chaos::random_seed;
 /// The threads of a test program for each processor. Most tests wait for timers or other programs.
 const THREADS_PER_PROCESSOR: usize = 4;
 
-/// The number of random histories for which the scheduler's cache is compared with planning from
-/// nothing.
+/// The number of random histories for the scheduler's cache, and for the planner of a machine.
 const HISTORIES_WITH_ALL: &str = "10000";
 
 /// Runs the test programs and the examples in doc comments. Their random inputs are the same each
@@ -44,7 +43,7 @@ pub(super) fn run(mut programs: Vec<TestProgram>, all: bool) -> Result<()> {
     run_concurrently(commands.chain([("doc comments".to_owned(), examples)]))?;
     if all {
         let mut histories = cargo_test();
-        histories.args(["--test=plans", "histories"]);
+        histories.args(["--test=plans", "--test=planner", "histories"]);
         histories.env("PROPTEST_CASES", HISTORIES_WITH_ALL);
         run_in_workspace(histories.envs(variables))?;
     }

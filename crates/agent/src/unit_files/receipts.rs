@@ -1,6 +1,6 @@
-//! fleetd's records of the unit files that it has written.
+//! fleetd's receipts of the unit files that it has written.
 //!
-//! A file without a record is the machine's own, and fleetd never touches it. So that the records do
+//! A file without a receipt is the machine's own, and fleetd never touches it. So that the receipts do
 //! not get lost with `/var/lib/fleet`, each has a copy beside the unit files. A new agent restores the
 //! missing ones. Without them, the units would run on, although no machine reports them.
 
@@ -12,7 +12,7 @@ use unitfile::{Hash, UnitName};
 
 use super::error::OrFileError as _;
 use super::{
-    FileError, UnitFiles, create_directory, parse_record_name, remove_file, replace_file,
+    FileError, UnitFiles, create_directory, parse_receipt_name, remove_file, replace_file,
     write_if_changed,
 };
 
@@ -22,15 +22,15 @@ const COPIES: &str = ".fleet-units";
 impl UnitFiles {
     /// Whether fleetd has written the unit's file.
     pub(crate) fn is_managed(&self, name: &UnitName) -> bool {
-        self.record_path(name).exists() || self.copy_path(name).exists()
+        self.receipt_path(name).exists() || self.copy_path(name).exists()
     }
 
-    pub(super) fn write_record(&self, name: &UnitName, hash: Hash) -> Result<(), FileError> {
+    pub(super) fn write_receipt(&self, name: &UnitName, hash: Hash) -> Result<(), FileError> {
         let text = hash.to_string();
-        if !self.directories.records.exists() {
-            create_directory(&self.directories.records, 0o755)?;
+        if !self.directories.receipts.exists() {
+            create_directory(&self.directories.receipts, 0o755)?;
         }
-        replace_file(&self.record_path(name), &text)?;
+        replace_file(&self.receipt_path(name), &text)?;
         self.write_copy(name, &text)
     }
 
@@ -46,19 +46,19 @@ impl UnitFiles {
         write_if_changed(&copies.join(name.as_str()), text).map(drop)
     }
 
-    pub(super) fn remove_record(&self, name: &UnitName) -> Result<(), FileError> {
+    pub(super) fn remove_receipt(&self, name: &UnitName) -> Result<(), FileError> {
         remove_file(&self.copy_path(name))?;
-        remove_file(&self.record_path(name))
+        remove_file(&self.receipt_path(name))
     }
 
-    /// Restores the records that were lost, and the missing copies of the others.
-    pub(super) fn restore_records(&self) -> Result<(), FileError> {
-        let mut recorded = BTreeSet::new();
-        for name in names_in(&self.directories.records)? {
-            // a malformed record counts as lost
-            if let Some(hash) = read_hash(&self.record_path(&name)) {
+    /// Restores the receipts that were lost, and the missing copies of the others.
+    pub(super) fn restore_receipts(&self) -> Result<(), FileError> {
+        let mut known = BTreeSet::new();
+        for name in names_in(&self.directories.receipts)? {
+            // a malformed receipt counts as lost
+            if let Some(hash) = read_hash(&self.receipt_path(&name)) {
                 self.write_copy(&name, &hash.to_string())?;
-                recorded.insert(name);
+                known.insert(name);
             }
         }
         let mut candidates = BTreeSet::new();
@@ -67,11 +67,11 @@ impl UnitFiles {
         }
         // an earlier version of fleetd made no copies
         candidates.extend(names_in(&self.directories.marks)?);
-        for name in candidates.difference(&recorded) {
-            match self.lost_record(name) {
+        for name in candidates.difference(&known) {
+            match self.lost_receipt(name) {
                 Some(hash) => {
-                    tracing::warn!(unit = %name, "the record of a unit file was lost: restoring it");
-                    self.write_record(name, hash)?;
+                    tracing::warn!(unit = %name, "the receipt of a unit file was lost: restoring it");
+                    self.write_receipt(name, hash)?;
                 }
                 // the file was removed or replaced
                 None => remove_file(&self.copy_path(name))?,
@@ -83,7 +83,7 @@ impl UnitFiles {
     /// Returns the hash of the file that fleetd has written; `None` if the file is the machine's own.
     ///
     /// A file that was edited is fleetd's only if fleetd has started the unit since the machine booted.
-    fn lost_record(&self, name: &UnitName) -> Option<Hash> {
+    fn lost_receipt(&self, name: &UnitName) -> Option<Hash> {
         let path = self.path(name);
         if !path.symlink_metadata().is_ok_and(|file| file.is_file()) {
             return None;
@@ -94,8 +94,8 @@ impl UnitFiles {
         is_ours.then(|| written.unwrap_or(found))
     }
 
-    pub(super) fn record_path(&self, name: &UnitName) -> PathBuf {
-        self.directories.records.join(name.as_str())
+    pub(super) fn receipt_path(&self, name: &UnitName) -> PathBuf {
+        self.directories.receipts.join(name.as_str())
     }
 
     fn copy_path(&self, name: &UnitName) -> PathBuf {
@@ -107,14 +107,14 @@ impl UnitFiles {
     }
 }
 
-pub(super) fn read_hash(record: &Path) -> Option<Hash> {
-    let text = fs::read_to_string(record).ok()?;
+pub(super) fn read_hash(receipt: &Path) -> Option<Hash> {
+    let text = fs::read_to_string(receipt).ok()?;
     text.trim().parse().ok()
 }
 
-/// Returns the units that have a record in a directory.
+/// Returns the units that have a receipt in a directory.
 pub(super) fn names_in(directory: &Path) -> Result<BTreeSet<UnitName>, FileError> {
     let entries = fs::read_dir(directory).or_file_error("read directory", directory)?;
     let paths = entries.flatten().map(|entry| entry.path());
-    Ok(paths.filter_map(|path| parse_record_name(&path)).collect())
+    Ok(paths.filter_map(|path| parse_receipt_name(&path)).collect())
 }

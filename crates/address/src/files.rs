@@ -91,7 +91,8 @@ pub struct Report {
 }
 
 impl Report {
-    pub(crate) fn new(added: bool, problem: &str) -> Report {
+    /// Creates the report of a service of this release.
+    pub fn new(added: bool, problem: &str) -> Report {
         Report {
             added,
             problem: problem.to_owned(),

@@ -139,7 +139,9 @@ impl Unit {
     pub(crate) fn advance(&mut self, transition: Transition) {
         self.phase = self.phase.after(transition);
         // as in the launch mark, from which the next agent reads it
-        self.launch.ending.take_if(|_| !self.phase.is_launched());
+        if !self.phase.is_launched() {
+            (self.launch.ending, self.launch.restarts) = (None, 0);
+        }
     }
 
     /// Makes another start due for a unit that is down.

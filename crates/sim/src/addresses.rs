@@ -93,10 +93,7 @@ impl Addresses {
             let violation = format_args!("{machine} adds {ip} while {other} has it");
             self.trace.record_violation(violation);
         }
-        let report = Report {
-            added: true,
-            ..Report::default()
-        };
+        let report = Report::new(true, "");
         if let Err(error) = files.write_report(ip, &report) {
             let violation = format_args!("{machine} cannot report {ip}: {error}");
             self.trace.record_violation(violation);

@@ -182,24 +182,25 @@ impl SimCluster {
         let end = Instant::now() + FAULT_PERIOD;
         while Instant::now() < end && self.trace.violation().is_none() {
             self.end_expired_faults().await?;
-            match self.rng.range(0..=9) {
+            match self.rng.range(0..=10) {
                 0..=4 => {
                     let request = workload::random_request(&mut self.rng, &self.catalog);
                     self.send(&request).await;
                 }
                 5..=7 => self.inject_random_fault().await?,
+                8 => self.move_random_unit().await,
                 _ => {
                     if let Some(stimulus) = Stimulus::random(&mut self.rng, &self.catalog) {
                         self.stimulate(&stimulus)?;
                     }
                 }
             }
-            self.maybe_back_up();
             let apis: Vec<_> = self.machines.values().filter_map(SimMachine::api).collect();
             self.releases.maybe_request(&apis, &self.trace).await;
             let pause = self.random_pause();
             sleep(pause).await;
             self.check_invariants().await;
+            self.maybe_back_up();
         }
         Ok(())
     }
@@ -243,6 +244,20 @@ impl SimCluster {
             "{:?} {} through {machine}: {response:?}",
             request.action, request.unit
         ));
+    }
+
+    /// Asks for the move of a unit, as `fleetctl move` does.
+    async fn move_random_unit(&mut self) {
+        let mut placed = self.catalog.names().to_vec();
+        placed
+            .retain(|it| units::is_movable(it.as_str()) && self.records().targets.contains_key(it));
+        let machines = Vec::from_iter(self.machines.keys());
+        let (unit, machine) = (self.rng.choose(&placed), self.rng.pick(&machines));
+        if let Some((unit, api)) = unit.zip(self.machines.values().find_map(SimMachine::api)) {
+            let is_accepted = api.request_move(&unit, machine).await.is_ok();
+            self.trace
+                .log(format_args!("move {unit} to {machine}: {is_accepted}"));
+        }
     }
 
     async fn inject_random_fault(&mut self) -> Result<()> {

@@ -28,7 +28,9 @@ type Invocations = BTreeMap<(MachineId, UnitName), Invocation>;
 impl SimCluster {
     /// Takes a backup of the store, with a low probability.
     pub(crate) fn maybe_back_up(&mut self) {
-        if self.rng.percent(2) {
+        // the leader would carry out a restored request to move a unit
+        let has_no_moves = self.store.is_running() && self.records().move_requests.is_empty();
+        if self.rng.percent(2) && has_no_moves {
             self.trace.log("backup of the store");
             self.backup = Some(self.store.backup());
         }
@@ -53,8 +55,9 @@ impl SimCluster {
             .await;
         if self.trace.violation().is_none() {
             self.import_orphans().await?;
-            // the backup may have restored a conflicting unit, which has taken the machine
-            expected.retain(|(_, unit), _| !units::has_conflicts(unit.as_str()));
+            // the backup may have restored a conflicting unit, which has taken the machine, or
+            // may have another machine for the unit in `MachineOf=`
+            expected.retain(|(_, unit), _| !units::names_other_units(unit.as_str()));
             self.check_invocations(&expected, self.ttl * 2 + RECOVERY_TIME)
                 .await;
             self.check_new_unit().await?;

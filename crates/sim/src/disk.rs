@@ -19,6 +19,11 @@ impl Disk {
         Disk(root)
     }
 
+    /// The directory with the disks of all machines.
+    pub(crate) fn parent(&self) -> &Path {
+        self.0.parent().unwrap_or(&self.0)
+    }
+
     pub(crate) fn directories(&self) -> Directories {
         Directories::in_directory(&self.0)
     }

@@ -113,11 +113,19 @@ impl SimMachine {
 
     /// Boots a computer with this machine's ID and configuration, without fleetd and without unit files.
     pub(crate) fn copy(&self, name: &MachineId, link: Link) -> SimMachine {
-        let disks = self.disk.parent().unwrap_or(&self.disk);
+        let disks = self.disk.parent();
+        let addresses = self.addresses.clone();
         SimMachine {
             id: self.id.clone(),
             metadata: self.metadata.clone(),
-            ..SimMachine::boot(name.clone(), link, self.ttl, self.clock_scale, disks)
+            ..SimMachine::boot(
+                name.clone(),
+                link,
+                self.ttl,
+                self.clock_scale,
+                disks,
+                addresses,
+            )
         }
     }
 

@@ -4,10 +4,11 @@
 //! machine of its target record and to no other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use etcd_client::{Client, Event, EventType, WatchOptions, WatchStream};
-use fleet::MachineId;
+use fleet::{MachineId, UnitState};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -42,12 +43,23 @@ struct Records {
     removals: BTreeSet<(String, String)>,
     /// The removals that machines have confirmed, and that no assignment has followed.
     confirmed_removals: BTreeSet<(String, String)>,
-    /// The registered machines, with the time at which each unit was assigned to them since.
-    leases: BTreeMap<String, BTreeMap<String, Instant>>,
+    /// The present or latest lease of each machine.
+    leases: BTreeMap<String, Lease>,
     /// `target/<unit>`.
     targets: BTreeMap<String, String>,
     /// `unit/<unit>`.
     units: BTreeMap<String, Record>,
+}
+
+/// The time for which a machine is registered.
+#[derive(Debug, Default)]
+struct Lease {
+    /// Since when the machine has had each unit, and since when it has neither had an assignment nor
+    /// reported the unit as up.
+    units: BTreeMap<String, (Instant, Option<Instant>)>,
+    /// The units that the machine reports as up.
+    reported: BTreeSet<String>,
+    ended_at: Option<Instant>,
 }
 
 impl Observer {
@@ -83,26 +95,28 @@ impl Observer {
         self.lock().units.get(unit.as_str()).cloned()
     }
 
-    /// When a unit was first assigned to a machine since that has registered. None if it was not, or
-    /// if the machine's lease has ended.
-    pub(crate) fn assigned_under_present_lease(
+    /// The time for which the records have shown that a machine may run a unit, under its latest
+    /// lease: from the assignment until the unit was neither assigned nor reported as up.
+    pub(crate) fn leased_period(
         &self,
         unit: &UnitName,
         machine: &MachineId,
-    ) -> Option<Instant> {
+    ) -> Option<Range<Instant>> {
         let records = self.lock();
-        let assigned = records.leases.get(machine.as_str())?;
-        assigned.get(unit.as_str()).copied()
+        let lease = records.leases.get(machine.as_str())?;
+        let (assigned_at, released_at) = *lease.units.get(unit.as_str())?;
+        let end = released_at.into_iter().chain(lease.ended_at).min();
+        Some(assigned_at..end.unwrap_or_else(Instant::now))
     }
 
     /// Returns the units whose removal a machine has confirmed since the previous call.
     pub(crate) fn take_confirmed_removals(&self, machine: &MachineId) -> Vec<UnitName> {
         let mut records = self.lock();
-        let is_its = |(_, id): &(String, String)| id == machine.as_str();
-        let confirmed = records.confirmed_removals.extract_if(.., is_its);
-        confirmed
-            .filter_map(|(unit, _)| unit.parse().ok())
-            .collect()
+        let (its, others): (BTreeSet<_>, _) = std::mem::take(&mut records.confirmed_removals)
+            .into_iter()
+            .partition(|(_, id)| id == machine.as_str());
+        records.confirmed_removals = others;
+        its.iter().flat_map(|(unit, _)| unit.parse()).collect()
     }
 
     /// Watches from the first revision that has not been observed.
@@ -172,11 +186,27 @@ impl Records {
         match (segments.next(), segments.next(), segments.next()) {
             (Some("schedule"), Some(machine), Some(unit)) => {
                 self.apply_schedule(machine, unit, record);
+                self.note_release(machine, unit);
                 Some(unit)
             }
+            (Some("state"), Some(unit), Some(machine)) => {
+                let state = write.value.and_then(|it| serde_json::from_str(it).ok());
+                let reported = &mut self.leases.get_mut(machine)?.reported;
+                if state.is_some_and(|state: UnitState| state.occupies_machine()) {
+                    reported.insert(unit.to_owned());
+                } else {
+                    reported.remove(unit);
+                }
+                self.note_release(machine, unit);
+                None
+            }
             (Some("machine"), Some(machine), None) => {
-                let assigned = self.leases.remove(machine).unwrap_or_default();
-                insert_or_remove(&mut self.leases, machine, record.map(|_| assigned));
+                let lease = self.leases.entry(machine.to_owned()).or_default();
+                match record {
+                    Some(_) if lease.ended_at.is_some() => *lease = Lease::default(),
+                    Some(_) => {}
+                    None => lease.ended_at = Some(Instant::now()),
+                }
                 None
             }
             (Some("target"), Some(unit), None) => {
@@ -200,16 +230,28 @@ impl Records {
         let was_assigned = machines.remove(machine).is_some();
         // the leader deletes the orders of a lost machine
         let lease = self.leases.get_mut(machine);
+        let lease = lease.filter(|lease| lease.ended_at.is_none());
         match record {
             Some(order) if order.value.contains(REMOVAL) => drop(self.removals.insert(key)),
             Some(assignment) => {
-                if let Some(assigned) = lease.filter(|_| !was_assigned && !was_ordered) {
-                    assigned.entry(key.0).or_insert(assignment.written_at);
+                if let Some(lease) = lease.filter(|_| !was_assigned && !was_ordered) {
+                    lease.units.insert(key.0, (assignment.written_at, None));
                 }
                 machines.insert(key.1, assignment);
             }
             None if was_ordered && lease.is_some() => drop(self.confirmed_removals.insert(key)),
             None => {}
+        }
+    }
+
+    fn note_release(&mut self, machine: &str, unit: &str) {
+        let assigned = self.schedule.get(unit);
+        if !assigned.is_some_and(|machines| machines.contains_key(machine))
+            && let Some(lease) = self.leases.get_mut(machine)
+            && !lease.reported.contains(unit)
+            && let Some((_, released_at)) = lease.units.get_mut(unit)
+        {
+            released_at.get_or_insert_with(Instant::now);
         }
     }
 

@@ -120,6 +120,7 @@ pub(crate) fn unit_file(name: &UnitName, version: u64) -> UnitFile {
         // systemd applies the timeout to the command and to each of two signals
         "fenced.service" if version == 2 => "ExecStop=/bin/sleep 14.9\nTimeoutStopSec=5\n",
         "fenced.service" => "ExecStop=/bin/sleep 4\nTimeoutStopSec=5\n",
+        "plain.service" if version == 2 => "ExecStop=/bin/sleep 3\n",
         _ => "",
     };
     let service = match (name.unit_type(), kind.role) {
@@ -184,14 +185,20 @@ pub(crate) fn needs_template(name: &str) -> bool {
     has_option(name, "OnFailure=")
 }
 
-/// Whether the unit conflicts with others.
-pub(crate) fn has_conflicts(name: &str) -> bool {
-    has_option(name, "Conflicts=")
+/// Whether the machine of the unit depends on those of others.
+pub(crate) fn names_other_units(name: &str) -> bool {
+    has_option(name, "Conflicts=") || has_option(name, "MachineOf=")
 }
 
 /// Whether the unit fits on some machine, whatever else runs there.
 pub(crate) fn always_fits(name: &str) -> bool {
     !has_option(name, "[X-Fleet]")
+}
+
+/// Whether the unit can be moved to every machine.
+pub(crate) fn is_movable(name: &str) -> bool {
+    let limits = ["Machine", "Conflicts=", "Condition", "Global="];
+    !limits.iter().any(|option| has_option(name, option))
 }
 
 /// Whether the unit is one of those with which fleetd keeps leases and addresses.

@@ -86,7 +86,7 @@ impl fmt::Display for JobResult {
 /// The jobs that callers wait for, by object path.
 ///
 /// The signal that a job has ended may arrive before the reply that names the job. While calls are
-/// pending, the results of unknown jobs are therefore kept.
+/// pending, the results of jobs are therefore kept.
 #[derive(Debug, Default)]
 pub(crate) struct PendingJobs {
     open_calls: usize,
@@ -113,15 +113,13 @@ impl PendingJobs {
 
     /// Passes the result of a job on to its callers.
     pub(crate) fn ended(&mut self, path: &str, result: JobResult) {
-        match self.waiters.remove(path) {
-            Some(waiters) => waiters.into_iter().for_each(|waiter| {
-                // the caller may have dropped the job
-                let _ = waiter.send(result.clone());
-            }),
-            None if self.open_calls > 0 => {
-                self.ended_before_reply.insert(path.to_owned(), result);
-            }
-            None => {}
+        for waiter in self.waiters.remove(path).unwrap_or_default() {
+            // the caller may have dropped the job
+            let _ = waiter.send(result.clone());
+        }
+        // the reply to a pending call may name the same job
+        if self.open_calls > 0 {
+            self.ended_before_reply.insert(path.to_owned(), result);
         }
     }
 
@@ -168,7 +166,16 @@ mod tests {
         assert_eq!(first.result().await, JobResult::Done);
         assert_eq!(second.result().await, JobResult::Done);
 
-        // the same if the job ends before either reply
+        // the same if the job ends between the replies
+        jobs.call_opened();
+        jobs.call_opened();
+        let first = jobs.call_closed(Some("/job/3")).unwrap();
+        jobs.ended("/job/3", JobResult::Done);
+        let second = jobs.call_closed(Some("/job/3")).unwrap();
+        assert_eq!(first.result().await, JobResult::Done);
+        assert_eq!(second.result().await, JobResult::Done);
+
+        // or before either reply
         jobs.call_opened();
         jobs.call_opened();
         jobs.ended("/job/2", JobResult::Done);

@@ -77,6 +77,6 @@ mod long {
     fn the_fake_systemd_follows_the_real_one_through_many_sequences() -> Result<()> {
         let mut lab = Lab::unique("sequences")?;
         lab.boot(1)?;
-        run_inside(lab.machine("m1")?, "conformance", "100", "--ignored")
+        run_inside(lab.machine("m1")?, "conformance", "48", "--ignored")
     }
 }

@@ -6,7 +6,7 @@
 //! | `found UNIT V FACT...` | an earlier agent has left it: `launched`, `stopping`, `uncertain`, `outdated`, an active state |
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
-//! | `status UNIT STATE [ENDING]`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
+//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `desired UNIT STATE` | what the records say |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
 //! | `sleep SECONDS`, `restart-agent` | |
@@ -88,6 +88,7 @@ impl Player {
                 world.failures.retain(|(unit, _), _| unit != name);
             }
             ("claim-lost", []) => world.tell(name, UnitEvent::ClaimLost),
+            ("restarts", [count]) => world.tell(name, UnitEvent::Restarts(count.parse().unwrap())),
             ("status", [state, ending @ ..]) => {
                 world.set_state(name, state);
                 world.read(name, ending.join(" ").parse().ok());
@@ -251,12 +252,14 @@ impl Player {
             state.activity(),
             self.label(state.hash)
         );
+        let restarts = (state.restarts > 0).then(|| format!("{} restarts", state.restarts));
         let mut parts = vec![
             summary,
             rejected.unwrap_or_default(),
             state.problem,
             state.crash,
             state.wait,
+            restarts.unwrap_or_default(),
         ];
         parts.retain(|part| !part.is_empty());
         parts.join("; ") + "\n"

@@ -1,5 +1,6 @@
 //! Invariant: a fenced unit never runs on two machines at the same time, however briefly. Any other
-//! unit that is neither global nor start-first never does while the leases of both are valid.
+//! unit that is neither global nor start-first never does while the leases of both are valid, and the
+//! first machine has reported its copy.
 
 use std::collections::BTreeMap;
 
@@ -27,9 +28,9 @@ pub(crate) fn overlapping_invocations(
             ended_at,
         });
         let all = running.chain(machine.take_ended_invocations());
-        runs.extend(all.map(|run| (id, run)));
+        let exclusive = all.filter_map(|run| exclusive_part(id, run, observer));
+        runs.extend(exclusive.map(|run| (id, run)));
     }
-    runs.retain(|(machine, run)| is_exclusive(machine, run, observer));
     for (index, (machine, run)) in runs.iter().enumerate() {
         let overlapping = runs[index + 1..]
             .iter()
@@ -46,17 +47,26 @@ pub(crate) fn overlapping_invocations(
     None
 }
 
-/// Whether no other exclusive run may overlap this one.
+/// Returns the part of a run that no other such part may overlap.
 ///
 /// A machine that returns after its lease has expired still runs the units that have moved meanwhile.
-/// Its runs therefore count only if its lease has been valid ever since it got the unit.
-fn is_exclusive(machine: &MachineId, run: &EndedInvocation, observer: &Observer) -> bool {
+/// Its runs therefore count only if its lease has been valid ever since it got the unit. They do not
+/// count either if the unit moves before the machine could report its start: the next machine waits only
+/// for reported copies.
+fn exclusive_part(
+    machine: &MachineId,
+    run: EndedInvocation,
+    observer: &Observer,
+) -> Option<EndedInvocation> {
     let name = run.unit.as_str();
-    if units::is_global(name) || units::starts_first(name) {
-        return false;
+    if units::is_fenced(name) {
+        return Some(run);
     }
-    let since = observer.assigned_under_present_lease(&run.unit, machine);
-    units::is_fenced(name) || since.is_some_and(|since| Some(since) <= run.invocation.started_at)
+    let may_overlap = units::is_global(name) || units::starts_first(name);
+    let period = observer.leased_period(&run.unit, machine)?;
+    let ended_at = run.ended_at.min(period.end);
+    (!may_overlap && period.contains(&run.invocation.started_at?))
+        .then_some(EndedInvocation { ended_at, ..run })
 }
 
 /// Whether two runs are of the same unit and overlap in time.

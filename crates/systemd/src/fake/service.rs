@@ -140,8 +140,7 @@ impl Manager {
                 _ => self.end_run(name),
             };
         }
-        let is_first = self.state(name).is_down();
-        if is_first && !service.credentials.iter().all(|path| path.exists()) {
+        if state != State::Stop && !service.credentials.iter().all(|path| path.exists()) {
             let failure = Some(Failure::ExitStatus(EXIT_CREDENTIALS));
             self.expect(name, Event::ProcessEnded(failure), Some(Duration::ZERO));
         } else {

@@ -136,7 +136,7 @@ fn v2() -> Vec<Route> {
         DELETE "/machines/{id}/cordon" Operator => cordons::delete;
         /// all cordons, by machine ID
         GET "/cordons" Viewer => cordons::list;
-        /// lost machines, and how many units wait for each
+        /// lost machines, how many units wait for each, and the `stickyUnits` among them
         GET "/lost-machines" Viewer => lost_machines::list;
         /// forgets a lost machine
         DELETE "/lost-machines/{id}" Operator => lost_machines::delete;

@@ -85,7 +85,10 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
         return false;
     };
     let handled = unit.order.start_request;
-    if handled.is_some_and(|it| start_request <= it || unit.attempt.is_changing()) {
+    // the note belongs to the unit's files, and is removed with them
+    if unit.file.version().is_none()
+        || handled.is_some_and(|it| start_request <= it || unit.attempt.is_changing())
+    {
         return false;
     }
     unit.order.start_request = Some(start_request);

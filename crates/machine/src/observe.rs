@@ -169,6 +169,7 @@ fn changed(unit: &mut Unit, change: FileChange, outcome: Outcome) -> Result<(), 
                 order: std::mem::take(&mut unit.order),
                 ..Unit::default()
             };
+            unit.order.start_request = None;
         }
         (FileChange::Written { install_problem }, Some(version)) => {
             unit.file = FileState::Present(version);

@@ -144,17 +144,14 @@ pub(super) fn socket_service<'a>(
     // the start of the socket fails then, and says why
     let must_stay = service.order.intent == Intent::Keep
         || draft.state.basis == Basis::Alone
-        || (service.phase.is_stopping() && service.attempt.failure.is_some());
+        || service.attempt.failure.is_some();
     let is_busy = service.attempt.operation.is_some() || draft.changes(name);
     match service.seen.state() {
         _ if service.seen.is_outdated || service.attempt.is_starting() => SocketService::Changing,
         Some(ActiveState::Deactivating) => SocketService::Changing,
+        Some(ActiveState::Active | ActiveState::Activating) if is_busy => SocketService::Changing,
         Some(ActiveState::Active | ActiveState::Activating) if !must_stay => {
-            if is_busy {
-                SocketService::Changing
-            } else {
-                SocketService::InTheWay(name)
-            }
+            SocketService::InTheWay(name)
         }
         _ => SocketService::Clear,
     }

@@ -323,7 +323,11 @@ impl SimCluster {
             violations.push(rollouts::find_excess(records));
             for (id, machine) in &self.machines {
                 let removed = self.observer.take_confirmed_removals(id);
-                violations.push(find_remains(machine, &removed));
+                // a copy that has taken the machine's place confirms only for its own disk
+                let registered = records.machines.get(id);
+                if registered.is_none_or(|it| it.boot_id == machine.registration().boot_id) {
+                    violations.push(find_remains(machine, &removed));
+                }
             }
             let quiet_machines = self.quiet_machines();
             violations.push(self.undisturbed.check(

@@ -270,7 +270,7 @@ impl SimMachine {
         &self.ended_runs
     }
 
-    fn registration(&self) -> Machine {
+    pub(crate) fn registration(&self) -> Machine {
         let networks = Vec::from_iter(units::NETWORK.parse().ok());
         Machine {
             networks: Some([("eth0".to_owned(), networks)].into()),

@@ -23,6 +23,8 @@ use crate::workload::{self, Request};
 const REQUESTS: usize = 12;
 /// The latest point at which fleetd is killed, if it has not made enough calls.
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The files and fields that have revisions of the store, which a restart advances.
+const REVISIONS: [&str; 3] = ["fleet-fence.env", ".fleet-start-requests", "start_request"];
 
 /// Compares the two clusters after each request.
 pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Result<()> {
@@ -104,9 +106,8 @@ fn outcome(cluster: &SimCluster) -> Appearance {
             );
         }
     }
-    // fencing tokens and requests to start are revisions of the store
-    for (path, content) in &mut outcome {
-        if path.ends_with("fleet-fence.env") || path.contains(".fleet-start-requests") {
+    for (subject, content) in &mut outcome {
+        if REVISIONS.iter().any(|it| subject.contains(it)) {
             content.clear();
         }
     }

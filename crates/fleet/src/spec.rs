@@ -110,6 +110,12 @@ impl UnitSpec {
         let it = &self.requirements;
         (it.global || it.sticky) && !it.fence
     }
+
+    /// Whether systemd may instantiate the template for this unit.
+    pub fn refers_to_template(&self, template: &UnitName) -> bool {
+        let mut references = self.requirements.templates.iter();
+        references.any(|reference| reference.template == *template)
+    }
 }
 
 fn valid_names(names: impl IntoIterator<Item = String>) -> Vec<UnitName> {

@@ -193,9 +193,8 @@ fn is_in_batch(unit: &Unit) -> bool {
 fn is_referenced(state: &State, template: &UnitName, removals: &[&UnitName]) -> bool {
     let stays = |name: &UnitName| !name.is_template() && removals.binary_search(&name).is_err();
     let staying = state.units.iter().filter(|(name, _)| stays(name));
-    let specs = staying.filter_map(|(_, unit)| unit.spec());
-    let mut references = specs.flat_map(|spec| &spec.requirements.templates);
-    references.any(|reference| reference.template == *template)
+    let mut specs = staying.filter_map(|(_, unit)| unit.spec());
+    specs.any(|spec| spec.refers_to_template(template))
 }
 
 fn change_unit(

@@ -25,12 +25,18 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         }
     }
     let has_new_units = std::mem::take(&mut state.has_new_units);
+    let abandoned = abandoned_templates(&state.units, intents);
     state.units.retain(|name, unit| {
         if has_new_units {
             unit.attempt.retry_if_unit_was_missing();
         }
         let mut note = |note| state.notes.push((name.clone(), note));
-        let mut has_changed = follow_intent(unit, intents.of(name), intents.basis, now);
+        let intent = if abandoned.contains(name) {
+            Intent::Remove
+        } else {
+            intents.of(name)
+        };
+        let mut has_changed = follow_intent(unit, intent, intents.basis, now);
         has_changed |= follow_start_request(unit, now, &mut note);
         has_changed |= follow_stop(unit, intents.basis, &mut note);
         if unit.restart_backoff.take_due(now) && unit.order.intent.is_run() {
@@ -50,6 +56,24 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
     if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
         state.departure = Some(departure(&state.units, limits, now));
     }
+}
+
+/// Returns the templates that neither the schedule nor a unit of the machine refers to. A template has no
+/// published state, so the leader does not know that it is here, and would never order its removal.
+fn abandoned_templates(units: &Units, intents: &Intents) -> BTreeSet<UnitName> {
+    let is_unscheduled = |name: &&UnitName| {
+        intents.basis == Basis::Confirmed && name.is_template() && intents.of(name) == Intent::Keep
+    };
+    let is_referenced = |template: &UnitName| {
+        let others = units.iter().filter(|(name, _)| *name != template);
+        let mut specs = others.filter_map(|(_, unit)| unit.spec());
+        specs.any(|spec| spec.refers_to_template(template))
+    };
+    let unscheduled = units.keys().filter(is_unscheduled);
+    unscheduled
+        .filter(|name| !is_referenced(name))
+        .cloned()
+        .collect()
 }
 
 /// Takes the present intent. Returns whether the unit's state has changed with it.

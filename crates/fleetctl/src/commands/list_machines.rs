@@ -156,7 +156,7 @@ fn describe_duplicate(duplicate: &Machine, other_address: Option<&str>) -> Strin
     // the whole ID: the name would be that of the other machine
     let name = format::machine(&duplicate.id, &duplicate.primary_ip, true);
     format!(
-        "Machine {name} cannot join: {other_address} has the same machine-id. Run \"rm /etc/machine-id; systemd-machine-id-setup\" on it and reboot. A copy of a member then needs \"fleetctl cluster join\"."
+        "Machine {name} cannot join: {other_address} has the same machine-id. Run \"systemd-id128 new > /etc/machine-id\" on it and reboot. A copy of a member then needs \"fleetctl cluster join\" with a token."
     )
 }
 

@@ -80,8 +80,8 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     if !is_member {
         let Some(token) = &token else {
             bail!(
-                "{} refuses this machine's certificate: the machine was removed from the cluster. To return, run \
-                 \"fleetctl cluster token\" there, and the command that it prints here",
+                "{} refuses this machine's certificate: the machine was removed from the cluster, or is a copy of a \
+                 member. To join, run \"fleetctl cluster token\" there, and the command that it prints here",
                 names(&members)
             );
         };

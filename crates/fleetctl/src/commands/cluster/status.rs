@@ -99,7 +99,7 @@ fn describe_copies(member: &Member) -> impl Iterator<Item = String> {
     member.copies.iter().map(move |copy| {
         format!(
             "WARNING: {copy} is a copy of member {id} at {original}, and is kept out. Switch it off, or run \
-             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" on it.\n"
+             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token on it.\n"
         )
     })
 }

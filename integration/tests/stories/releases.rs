@@ -137,14 +137,14 @@ fn a_release_is_judged_as_on_one_machine() -> Result<()> {
             ensure!(cluster.machine(machine)?.read_file("/var/sent").is_err());
         }
 
-        // a crash counts at once, however long systemd waits before it restarts the unit
+        // an exit counts at once, however long systemd waits before it restarts the unit
         let mail = |seconds: &str| {
             format!("[Service]\nExecStart=/bin/sleep {seconds}\nRestart=always\nRestartSec=1h\n")
         };
         cluster.write_unit("m/mail.service", &mail("infinity"))?;
         cluster.fleetctl("apply m")?;
         cluster.write_unit("m/mail.service", &mail("1"))?;
-        ensure_failed_with(&cluster.try_fleetctl("apply m")?, "crashed")?;
+        ensure_failed_with(&cluster.try_fleetctl("apply m")?, "exited without an error")?;
         cluster.wait_active("mail.service")?;
 
         // machines that skip a global unit do not hold it up

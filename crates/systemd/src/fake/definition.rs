@@ -34,7 +34,7 @@ const DEPENDENCY_OPTIONS: [(&str, Dependency); 7] = [
 pub(super) struct Definition {
     pub(super) dependencies: Vec<(Dependency, UnitName)>,
     /// The values of `ConditionPathExists=`.
-    conditions: Vec<String>,
+    pub(super) conditions: Vec<String>,
     pub(super) stop_when_unneeded: bool,
     /// `CollectMode=inactive-or-failed`
     pub(super) forget_failure: bool,

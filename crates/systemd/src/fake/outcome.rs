@@ -37,6 +37,10 @@ impl Manager {
                 return Some(Ending::Exited);
             }
         }
+        if attempt.is_none() && !was_referenced && !definition.conditions.is_empty() {
+            // systemd may have forgotten that it has skipped the unit
+            return None;
+        }
         Some(match self.stopped_dependency(name) {
             Some(dependency) => Ending::DependencyStopped(dependency),
             None if definition.stop_when_unneeded => Ending::Finished,

@@ -222,7 +222,7 @@ pub struct UnitState {
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
-    /// Why the machine postpones the unit's next stop or update; empty if it does not. The reason of a
+    /// Why the machine postpones the unit's next stop, update or address; empty if not. The reason of a
     /// postponed start is in `problem`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wait: String,

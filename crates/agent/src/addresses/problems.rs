@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use address::AddressFiles;
 use fleet::{DesiredState, UnitState};
-use machine::Failure;
+use machine::{Failure, Wait};
 use tokio::sync::mpsc::UnboundedSender;
 use unitfile::UnitName;
 
@@ -24,10 +24,19 @@ pub(crate) struct Problems {
 struct Problem {
     unit: UnitName,
     text: String,
-    /// Whether the unit counts as starting, and not as failed.
-    delays_start: bool,
+    effect: Effect,
     /// Whether it is what the service of the address has reported.
     is_from_service: bool,
+}
+
+/// What a missing address means for its unit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Failed,
+    /// The unit counts as starting.
+    DelayedStart,
+    /// With start-first, the previous machine keeps the address until the unit runs here.
+    Handover,
 }
 
 impl Problems {
@@ -44,12 +53,20 @@ impl Problems {
                 || problem.is_from_service && self.files.report(**ip).problem.is_empty();
             problem.unit == *unit && !is_solved()
         };
-        if let Some((_, problem)) = self.lock().iter().find(applies) {
-            state.problem.clone_from(&problem.text);
-            state.starting |= problem.delays_start;
-            if problem.delays_start && !state.active_state().is_up() {
-                // as for every start that waits for another machine
-                state.current_state = DesiredState::Loaded;
+        let known = self.lock();
+        let Some((_, problem)) = known.iter().find(applies) else {
+            return;
+        };
+        match problem.effect {
+            Effect::Failed => state.problem.clone_from(&problem.text),
+            Effect::Handover => state.wait = format!("waiting, because {}", problem.text),
+            Effect::DelayedStart => {
+                state.problem.clone_from(&problem.text);
+                state.starting = true;
+                if !state.active_state().is_up() {
+                    // as for every start that waits for another machine
+                    state.current_state = DesiredState::Loaded;
+                }
             }
         }
     }
@@ -64,8 +81,11 @@ impl Problems {
         let problem = Problem {
             unit: unit.clone(),
             is_from_service: self.files.report(ip).problem == failure.problem,
-            // with start-first, the previous machine keeps the address while the unit is starting
-            delays_start: failure.wait().is_some() && !needed.start_first,
+            effect: match failure.wait() {
+                Some(_) if !needed.start_first => Effect::DelayedStart,
+                Some(Wait::Address(..)) => Effect::Handover,
+                _ => Effect::Failed,
+            },
             text: failure.problem,
         };
         let previous = self.lock().insert(ip, problem.clone());

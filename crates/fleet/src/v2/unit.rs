@@ -255,7 +255,7 @@ pub struct MachineUnitState {
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub restarts: u64,
-    /// Why the machine postpones the unit's next stop or update; empty if it does not.
+    /// Why the machine postpones the unit's next stop, update or address; empty if not.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub wait: String,
     /// The time of the latest request to start the launched unit again that the machine has handled, in

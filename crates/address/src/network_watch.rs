@@ -66,7 +66,7 @@ impl NetworkWatch {
         overdue.map(|(ip, _)| *ip).collect()
     }
 
-    /// Begins the patience anew.
+    /// Restarts the time for which a missing interface is tolerated.
     pub fn reset(&mut self) {
         self.deadlines.clear();
     }

@@ -19,7 +19,7 @@ use crate::readable::Readable;
 
 /// The groups for changes of addresses and links.
 const GROUPS: i32 = libc::RTMGRP_LINK | libc::RTMGRP_IPV4_IFADDR | libc::RTMGRP_IPV6_IFADDR;
-/// The kernel sends no more at a time.
+/// The size of the largest datagram that the kernel sends.
 const MAX_DATAGRAM: usize = 32 * 1024;
 /// How often a list is read while it keeps changing.
 const DUMP_ATTEMPTS: usize = 10;

@@ -16,7 +16,7 @@ pub type MachineAddresses = BTreeMap<IpAddr, MachineId>;
 pub enum AddressConflict {
     /// It is the own address of a machine. The unit would take it while that machine is off.
     Machine(IpAddr, MachineId),
-    /// Another unit has it, and may run on another machine. One of them would wait for ever.
+    /// Another unit has it, and may run on another machine. One of them would wait forever.
     Unit(IpAddr, UnitName),
 }
 

@@ -79,7 +79,7 @@ impl Pass<'_> {
     }
 
     /// Adds a unit's target to its record. Machines that the cluster has forgotten are left out, so
-    /// that the record does not grow for ever.
+    /// that the record does not grow forever.
     fn with_first_run(&self, cluster: &Cluster, unit: UnitKey) -> Option<Change> {
         let unit = &self.snapshot.units[unit];
         let target = &self.snapshot.machines[unit.target?].id;

@@ -236,7 +236,11 @@ fn change_unit(
 }
 
 fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>]) {
-    for step in due.iter().filter(|step| matches!(step.need, Need::Start)) {
+    let units = &draft.state.units;
+    let postponed = LazyCell::new(|| start::services_of_starting_sockets(units));
+    let is_ready =
+        |step: &&&Step<'_>| matches!(step.need, Need::Start) && !postponed.contains(step.name);
+    for step in due.iter().filter(is_ready) {
         match start::socket_service(draft, step.name, step.unit) {
             SocketService::Clear => draft.act(step.name, Action::Start),
             SocketService::InTheWay(_) if draft.state.basis != Basis::Confirmed => {

@@ -119,6 +119,20 @@ fn started_together<'a>(units: &'a Units, name: &UnitName) -> BTreeSet<&'a UnitN
     found
 }
 
+/// Returns the services that are down, and whose socket is about to start. systemd orders the two
+/// starts only after it has accepted that of the socket.
+pub(super) fn services_of_starting_sockets(units: &Units) -> BTreeSet<&UnitName> {
+    let sockets = units.iter().filter(|(name, socket)| {
+        name.unit_type() == UnitType::Socket && socket.attempt.leads_to_start()
+    });
+    let services = sockets.filter_map(|(_, socket)| socket.spec()?.kind.activated_unit());
+    let is_down = |service: &&UnitName| {
+        let state = units.get(*service).and_then(|unit| unit.seen.state());
+        !matches!(state, Some(ActiveState::Active | ActiveState::Activating))
+    };
+    services.filter(is_down).collect()
+}
+
 /// What the service of a socket means for the start of the socket, which systemd refuses while the
 /// service runs.
 pub(super) enum SocketService<'a> {

@@ -82,6 +82,15 @@ impl Attempt {
         matches!(self.operation, Some(Operation::Start { .. }))
     }
 
+    /// Whether the operation is a start that systemd has not accepted yet, or prepares one.
+    pub(crate) fn leads_to_start(&self) -> bool {
+        match self.operation {
+            Some(Operation::Change { then_start, .. }) => then_start,
+            Some(Operation::ReadyToStart | Operation::Start { .. }) => true,
+            Some(Operation::Prepare(_) | Operation::Stop) | None => false,
+        }
+    }
+
     /// Returns the earliest time of the next attempt; none if there is none for this intent.
     pub(crate) fn next_at(&self) -> Option<Duration> {
         match &self.failure {

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
+//! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -28,7 +29,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: START_AGAIN,
+        latest: DEPLOYMENTS,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.
@@ -74,6 +75,18 @@ pub const TEMPLATES: u32 = 2;
 
 /// The protocol that has added `Address=`. Earlier releases run such a unit without its address.
 pub const ADDRESSES: u32 = 2;
+
+/// The protocol that has added deployments. An earlier leader would not carry them out.
+pub const DEPLOYMENTS: u32 = 3;
+
+/// The protocol that has added rollouts that restart or reload units.
+pub const RESTART_ROLLOUTS: u32 = 3;
+
+/// The protocol that has added `HealthCheck=`. Earlier releases run such a unit without its check.
+pub const HEALTH_CHECKS: u32 = 3;
+
+/// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.
+pub const FILES: u32 = 3;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -8,6 +8,7 @@
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
+//! | [`content`] | the contents of the files of units, named by their SHA-256 |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
@@ -29,6 +30,7 @@ pub mod change;
 mod change_set;
 mod claim_expiry;
 pub mod cluster;
+pub mod content;
 pub mod credentials;
 pub mod encoding;
 pub mod escape;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::UnitHistory;
+use contents::Contents;
 use fencing::FenceAgent;
 use fleet::{MachineId, v1};
 use members::ClusterHandle;
@@ -53,6 +54,8 @@ pub struct Api {
     pub(super) closing: CancellationToken,
     /// `None` if this machine has no identity.
     pub(super) cluster: Option<ClusterHandle>,
+    /// The files of units. `None` if the API only serves the records.
+    pub(super) contents: Option<Contents>,
     /// What the members have last reported.
     pub(super) reports: Reports,
     /// `None` without `fence_command`.
@@ -92,6 +95,7 @@ impl Api {
             is_connected: Arc::new(is_connected),
             closing,
             cluster: None,
+            contents: None,
             reports: Reports::default(),
             fence_agent: None,
             this_machine: None,
@@ -117,6 +121,12 @@ impl Api {
     /// Sets the cluster that `/fleet/v2/cluster` manages.
     pub fn with_cluster(mut self, cluster: Option<ClusterHandle>) -> Self {
         self.cluster = cluster;
+        self
+    }
+
+    /// Sets what keeps the files of units.
+    pub fn with_contents(mut self, contents: Option<Contents>) -> Self {
+        self.contents = contents;
         self
     }
 

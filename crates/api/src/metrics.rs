@@ -45,6 +45,9 @@ pub(super) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiErro
         (api.write_component_metrics)(&page);
         api.request_metrics.write(&page);
         write_usage(&page, &usage.unwrap_or_default());
+        if let Some(contents) = &api.contents {
+            write_contents(&page, contents.usage());
+        }
         if let Some(cluster) = &api.cluster {
             write_store(&page, cluster);
         }
@@ -70,6 +73,24 @@ fn write_usage(page: &Page, units: &[UnitUsage]) {
         units
             .iter()
             .map(|it| ([&it.unit], it.cpu_microseconds as f64 / 1e6)),
+    );
+}
+
+fn write_contents(page: &Page, usage: contents::Usage) {
+    page.gauge(
+        "fleet_content_bytes",
+        "Disk space of this machine's copies of files",
+        usage.bytes as f64,
+    );
+    page.gauge(
+        "fleet_content_quota_bytes",
+        "Limit of the disk space of this machine's copies of files",
+        usage.quota as f64,
+    );
+    page.counter(
+        "fleet_content_damaged_total",
+        "Copies of files that were found damaged and discarded",
+        usage.damaged as f64,
     );
 }
 

@@ -123,6 +123,17 @@ fn v2() -> Vec<Route> {
         /// deletes a credential that no unit names
         DELETE "/credentials/{name}" Operator => credentials::delete;
 
+        /// the manifests that unit files name, with their units and the machines that have a copy
+        GET "/contents" Viewer => v2::contents::list;
+        /// begins or continues the upload of the manifest with this SHA-256 and `size=N`; says what is missing
+        PUT "/contents/{id}" Operator => v2::contents::put;
+        /// takes parts of the manifest and of its contents
+        POST "/contents/{id}/upload" Operator => v2::contents::upload;
+        /// the manifest, as parts
+        GET "/contents/{id}" Viewer => v2::contents::get;
+        /// contents of the manifest, as parts: `[{"digest":"...","size":812}]`
+        POST "/contents/{id}/download" Viewer => v2::contents::download;
+
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 

@@ -2,6 +2,7 @@
 
 pub(super) mod check;
 pub(super) mod cluster;
+pub(super) mod contents;
 pub(super) mod cordons;
 pub(super) mod credentials;
 pub(super) mod duplicates;

@@ -121,6 +121,13 @@ impl Api {
             results[*i] = checked.err().map(|error| Err(error.into()));
             results[*i].is_none()
         });
+        let files = writes.iter().filter_map(|(_, change)| change.file());
+        let checked_files = self.require_files(files).await;
+        writes.retain(|(i, change)| {
+            let refusal = change.file().and_then(|file| checked_files.refusal(file));
+            results[*i] = refusal.map(Err);
+            results[*i].is_none()
+        });
         let (updates, writes) = if mode.rollout {
             split_updates(requests, &writes, &snapshot, &rollouts)
         } else {

@@ -92,9 +92,30 @@ impl Http {
         body: Option<Vec<u8>>,
         extra_time: Duration,
     ) -> Result<(StatusCode, Bytes), HttpError> {
-        let (connection, response) = self
-            .send(method, path, body, self.timeout + extra_time)
-            .await?;
+        self.exchange(Unsent::json(method, path, body), extra_time)
+            .await
+    }
+
+    /// As [`request`](Self::request), for a `POST` whose body is not JSON.
+    pub(crate) async fn post_bytes(
+        &self,
+        path: &str,
+        body: Vec<u8>,
+        extra_time: Duration,
+    ) -> Result<(StatusCode, Bytes), HttpError> {
+        let request = Unsent {
+            content_type: "application/octet-stream",
+            ..Unsent::json(Method::POST, path, Some(body))
+        };
+        self.exchange(request, extra_time).await
+    }
+
+    async fn exchange(
+        &self,
+        request: Unsent<'_>,
+        extra_time: Duration,
+    ) -> Result<(StatusCode, Bytes), HttpError> {
+        let (connection, response) = self.send(request, self.timeout + extra_time).await?;
         let status = response.status();
         let body = response
             .into_body()
@@ -116,22 +137,17 @@ impl Http {
         body: Option<Vec<u8>>,
         extra_time: Duration,
     ) -> Result<Response<Incoming>, HttpError> {
-        let (_, response) = self
-            .send(method, path, body, self.timeout + extra_time)
-            .await?;
+        let request = Unsent::json(method, path, body);
+        let (_, response) = self.send(request, self.timeout + extra_time).await?;
         Ok(response)
     }
 
     /// Sends a request. If the server does not respond to a `GET`, sends it to another one.
     async fn send(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
+        request: Unsent<'_>,
         limit: Duration,
     ) -> Result<(Connection, Response<Incoming>), HttpError> {
-        let body = body.map(Bytes::from);
-        let request = Unsent { method, path, body };
         let connection = self.connection().await?;
         let server = connection.server;
         let error = match self.send_on(connection, &request, limit).await {
@@ -205,9 +221,19 @@ struct Unsent<'a> {
     method: Method,
     path: &'a str,
     body: Option<Bytes>,
+    content_type: &'static str,
 }
 
-impl Unsent<'_> {
+impl<'a> Unsent<'a> {
+    fn json(method: Method, path: &'a str, body: Option<Vec<u8>>) -> Self {
+        Unsent {
+            method,
+            path,
+            body: body.map(Bytes::from),
+            content_type: "application/json",
+        }
+    }
+
     fn build(&self, endpoint: &Endpoint, user_agent: &'static str) -> Request<Full<Bytes>> {
         let mut request = Request::new(Full::default());
         *request.method_mut() = self.method.clone();
@@ -220,7 +246,7 @@ impl Unsent<'_> {
         headers.insert(HOST, host.unwrap_or(HeaderValue::from_static("fleetd")));
         headers.insert(USER_AGENT, HeaderValue::from_static(user_agent));
         if let Some(body) = &self.body {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.content_type));
             *request.body_mut() = Full::from(body.clone());
         }
         request

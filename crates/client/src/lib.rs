@@ -11,11 +11,13 @@
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
 //! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `undo`, `page` | requests |
 //! | `events`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
+//! | `contents` | uploads and downloads of the files of units |
 //! | `v1_status` | the status of units, assembled from API v1 |
 
 mod client;
 mod cluster;
 mod connector;
+mod contents;
 mod credentials;
 mod endpoint;
 mod error;
@@ -41,6 +43,7 @@ mod v2;
 
 pub use client::{Client, ClientOptions};
 pub use connector::{Connector, Direct, Stream};
+pub use contents::{LocalContent, TransferError, UploadProgress};
 pub use endpoint::{Address, DEFAULT_ENDPOINT, Endpoint, EndpointError};
 pub use error::ClientError;
 pub use events::EventStream;

@@ -3,11 +3,17 @@
 //! Contents are not records. Each machine keeps them on its disk, and a unit file names them
 //! through the digest of a manifest, which is a content too.
 
+mod copies;
+mod part;
+
 use std::fmt;
 use std::str::FromStr;
 
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
+
+pub use copies::{Copies, CopyRecord, SMALL_CLUSTER};
+pub use part::{MAX_PART, MalformedPart, PART_HEADER, Part};
 
 /// The SHA-256 of a content. Its text is that of `sha256sum`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

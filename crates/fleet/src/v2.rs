@@ -4,6 +4,7 @@
 
 mod check;
 mod cluster;
+mod content;
 mod credential;
 mod diagnosis;
 mod endpoint;
@@ -26,6 +27,7 @@ pub use cluster::{
     ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,
     RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
+pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use endpoint::Endpoint;
 pub use event::{Event, Revision};

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
 use api::{Api, Credentials, EtcdProblems, Listener};
+use contents::Contents;
 use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
 use futures_util::FutureExt;
@@ -64,6 +65,8 @@ pub struct Parts<S> {
     pub tools: Tools,
     /// The agent's directories.
     pub directories: Directories,
+    /// The directory for the contents of files. `None` for a simulated machine, which keeps none.
+    pub content_dir: Option<PathBuf>,
     /// The sockets of the API.
     pub listeners: Vec<Listener>,
     /// The cluster that gave this machine its certificate. `None` if the machine has none.
@@ -144,10 +147,21 @@ impl<S: Systemd> Daemon<S> {
             systemd,
             tools,
             directories,
+            content_dir,
             listeners,
             cluster,
         } = parts;
         let membership = watch::Sender::new(None);
+        let contents = content_dir.map(|directory| {
+            Contents::new(contents::Options {
+                machine: machine.id.clone(),
+                directory,
+                quota: config.content_quota_bytes,
+                voters: config.store_voters,
+                registry: registry.clone(),
+                cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
+            })
+        });
         let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
         let components = Components::default();
         let liveness = Liveness {
@@ -172,12 +186,16 @@ impl<S: Systemd> Daemon<S> {
         let fence_agent = daemon.start_fencer(&config, cluster.as_ref());
         let api = daemon
             .api(&config, tools, cluster.as_ref())
+            .with_contents(contents.clone())
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());
             daemon.follow_identity_records(cluster);
+        }
+        if let Some(contents) = contents {
+            daemon.start_contents(contents);
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
@@ -413,6 +431,13 @@ impl<S: Systemd> Daemon<S> {
         self.components
             .membership
             .spawn_supervised("failure detector", run);
+    }
+
+    /// Maintains this machine's copies of files, for as long as it is a member.
+    fn start_contents(&self, contents: Contents) {
+        let memberships = self.memberships.clone();
+        let run = move || contents.clone().run(memberships.clone()).map(Err::<(), _>);
+        self.components.membership.spawn_supervised("contents", run);
     }
 
     fn start_agent(&self) {

@@ -70,6 +70,9 @@ impl Paths {
         if config.store_dir == defaults.store_dir {
             config.store_dir = state_home.join("fleet/store");
         }
+        if config.content_dir == defaults.content_dir {
+            config.content_dir = state_home.join("fleet/contents");
+        }
         Ok(Paths {
             lock: runtime_dir.join("fleet/fleetd.lock"),
             api_socket: runtime_dir.join("fleet.sock"),

@@ -211,6 +211,7 @@ impl Process {
                 credentials: self.paths.credentials.clone(),
                 addresses: self.paths.addresses.clone(),
             },
+            content_dir: Some(config.content_dir.clone()),
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,
         };

@@ -26,6 +26,9 @@ const SERVER: &str = "https://member.fleet.internal";
 /// How much of a response is received before it is read. A slow reader must not fill the memory.
 const WINDOW: u32 = 64 << 10;
 
+/// The same for a download, whose reader is fast. A small window would limit its speed.
+const DOWNLOAD_WINDOW: u32 = 2 << 20;
+
 /// Time without traffic after which a ping is sent, and the maximum time for its answer. A machine
 /// without power does not close its connections.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,26 +75,58 @@ impl ClusterHandle {
         head: Builder,
         body: Vec<u8>,
     ) -> io::Result<MemberResponse> {
+        self.send(machine, head, body, WINDOW).await
+    }
+
+    /// As [`request`](Self::request), for a response of many megabytes.
+    ///
+    /// # Errors
+    /// As [`request`](Self::request).
+    pub async fn download(
+        &self,
+        machine: &MachineId,
+        head: Builder,
+        body: Vec<u8>,
+    ) -> io::Result<MemberResponse> {
+        self.send(machine, head, body, DOWNLOAD_WINDOW).await
+    }
+
+    async fn send(
+        &self,
+        machine: &MachineId,
+        head: Builder,
+        body: Vec<u8>,
+        window: u32,
+    ) -> io::Result<MemberResponse> {
         let request = head.body(Full::from(body)).map_err(io::Error::other)?;
         let Some(address) = self.access_list.address(machine) else {
             return Err(io::Error::other("not a member of the cluster"));
         };
         let stream = self.connector.connect(Some(machine), &address).await?;
-        send_on(stream, request).await
+        send_with_window(stream, request, window).await
     }
 }
 
 /// Sends a request on a new connection to a member.
 pub(super) async fn send_on(
     stream: TlsStream<TcpStream>,
+    request: Request<Full<Bytes>>,
+) -> io::Result<MemberResponse> {
+    send_with_window(stream, request, WINDOW).await
+}
+
+async fn send_with_window(
+    stream: TlsStream<TcpStream>,
     mut request: Request<Full<Bytes>>,
+    window: u32,
 ) -> io::Result<MemberResponse> {
     let url = format!("{SERVER}{}", request.uri());
     *request.uri_mut() = url.parse().map_err(io::Error::other)?;
     let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW)
+        .initial_stream_window_size(window)
+        .initial_connection_window_size(window)
+        .max_frame_size(window / 4)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)
         .handshake(TokioIo::new(stream))

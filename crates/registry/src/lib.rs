@@ -14,6 +14,7 @@
 //! | submit units, cordon machines | [`Registry::put_units`], [`Registry::cordon`] |
 //! | manage members, users and join tokens | [`Registry::identity_records`] |
 //! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
+//! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -26,6 +27,7 @@
 mod claims;
 mod commit;
 mod compare;
+mod copies;
 mod duplicates;
 mod early_expiry;
 mod epoch;
@@ -55,6 +57,7 @@ use std::time::Duration;
 
 pub use claims::ClaimOutcome;
 pub use commit::CommitSummary;
+pub use copies::CopyWatch;
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,

@@ -156,6 +156,7 @@ impl SimMachine {
             systemd: FreezableSystemd::new(self.systemd.clone()),
             tools: Tools::new(Bus::System),
             directories: self.disk.directories(),
+            content_dir: None,
             listeners: Vec::new(),
             cluster: None,
         };

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use fleet::run::{Run, RunResult};
+use fleet::v2::ManifestCopies;
 use fleet::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
 
@@ -22,11 +23,13 @@ pub(super) struct ClusterMetrics {
     /// All jobs, including those that have no history.
     job_names: BTreeSet<UnitName>,
     jobs: Vec<JobHistory>,
+    manifests: Vec<ManifestCopies>,
 }
 
 impl ClusterMetrics {
     pub(super) async fn read(api: &Api) -> Result<Self, ApiError> {
         let jobs = jobs::histories(api, Selection::default()).await?;
+        let manifests = api.manifest_copies().await?;
         api.query(|snapshot| {
             let cluster = snapshot.cluster();
             let down = cluster.units.values().filter(|unit| is_down(cluster, unit));
@@ -40,6 +43,7 @@ impl ClusterMetrics {
                 unstable_machines: cluster.losses.keys().filter(is_unstable).count(),
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
+                manifests,
             }
         })
         .await
@@ -66,6 +70,17 @@ impl ClusterMetrics {
             "1 for each unit that should run and does not",
             &["unit"],
             self.down_units.iter().map(|unit| ([unit.as_str()], 1.0)),
+        );
+        let manifests = self.manifests.iter();
+        page.gauge(
+            "fleet_cluster_files_lacking_copies",
+            "Versions whose files are on fewer machines than they should",
+            manifests.clone().filter(|it| it.lacks_copies()).count() as f64,
+        );
+        page.gauge(
+            "fleet_cluster_files_unavailable",
+            "Versions whose files are on no machine that is online",
+            manifests.filter(|it| it.machines.is_empty()).count() as f64,
         );
         let with_runs = self.jobs.iter().filter(|job| last_run(job).is_some());
         let with_runs: BTreeSet<&UnitName> = with_runs.map(|job| &job.unit).collect();

@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Instability, MachineSummary, MemberReport, is_zero};
+use super::{Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -146,7 +146,10 @@ pub struct ClusterStatus {
     /// What the members see; only if the request asks for a diagnosis.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reports: Vec<MemberReport>,
-    /// What the reports show to be wrong, one sentence each.
+    /// The files of units that are on too few machines; only if the request asks for a diagnosis.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_copies: Vec<ManifestCopies>,
+    /// What the reports and the missing copies show to be wrong, one sentence each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }

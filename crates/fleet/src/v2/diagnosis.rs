@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::content::describe_missing_copies;
 use super::{ClusterStatus, DiskState, Link, LinkState, Member, MemberReport};
 use crate::format_time_span;
 use crate::text::names;
@@ -30,7 +31,7 @@ impl ClusterStatus {
         self.problems = self.diagnose(|id| id.chars().take(8).collect());
     }
 
-    /// Describes what is wrong with disks, links and clocks, in one sentence each. `name` returns
+    /// Describes what is wrong with disks, links, clocks and copies of files. `name` returns
     /// what people call the machine with an ID.
     pub fn diagnose(&self, name: impl Fn(&str) -> String) -> Vec<String> {
         let mut problems = Vec::new();
@@ -39,6 +40,7 @@ impl ClusterStatus {
             problems.extend(self.link_problems(member, &name));
         }
         problems.extend(self.clock_problems(&name));
+        problems.extend(describe_missing_copies(&self.missing_copies, &name));
         problems
     }
 

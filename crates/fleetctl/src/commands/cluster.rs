@@ -1,6 +1,7 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod backup;
+mod backup_file;
 mod fleet_conf;
 mod init;
 mod installation;

@@ -109,6 +109,13 @@ options! {
     /// writes.
     store_quota_bytes: usize = quota("1073741824"), RESTART;
 
+    /// Directory for this machine's copies of the files of units (Files=).
+    content_dir: PathBuf = directory("/var/lib/fleet/contents"), RESTART;
+
+    /// Maximum size of these copies, in bytes or with a suffix such as 20G. Above it, the machine
+    /// refuses further files. It also leaves 1G, or a tenth of a smaller disk, free.
+    content_quota_bytes: u64 = size("10G"), RESTART;
+
     /// Port for the other members and for users of the cluster, after "fleetctl cluster init" or
     /// "join". It accepts only TLS. Open it in the firewall. The UDP port with this number is for
     /// finding members.

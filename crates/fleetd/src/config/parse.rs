@@ -175,6 +175,12 @@ pub(super) fn quota(text: &str) -> Result<usize, String> {
     Ok(bytes)
 }
 
+/// A number of bytes, which may have a suffix as in systemd.
+pub(super) fn size(text: &str) -> Result<u64, String> {
+    let bytes = fleet::resources::parse_memory(text).filter(|bytes| *bytes > 0);
+    bytes.ok_or_else(|| "expected a number of bytes above 0, such as 1073741824 or 20G".to_owned())
+}
+
 /// The maximum number of voters. An even number would survive no more failures than one less.
 pub(super) fn voters(text: &str) -> Result<usize, String> {
     match text {

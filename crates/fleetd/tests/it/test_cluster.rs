@@ -43,6 +43,8 @@ pub(crate) struct TestMachine {
     pub(crate) daemon: Option<Daemon<FakeSystemd>>,
     /// Applies from the next start of fleetd on.
     pub(crate) brake_percent: u32,
+    /// Applies from the next start of fleetd on.
+    pub(crate) content_quota_bytes: u64,
     /// The machine's certificate and port, from the next start of fleetd on.
     pub(crate) member: Option<ThisMember>,
     /// `etcd_key_prefix=`
@@ -108,6 +110,7 @@ impl TestMachine {
             dir,
             daemon: None,
             brake_percent: Config::default().brake_percent,
+            content_quota_bytes: Config::default().content_quota_bytes,
             member: None,
             key_prefix: KEY_PREFIX,
         }
@@ -122,6 +125,7 @@ impl TestMachine {
             config: Config {
                 agent_ttl: Some(TTL),
                 brake_percent: self.brake_percent,
+                content_quota_bytes: self.content_quota_bytes,
                 ..Config::default()
             },
             machine: self.registration(&[]),
@@ -130,6 +134,7 @@ impl TestMachine {
             systemd: self.systemd.clone(),
             tools: Tools::in_directory(root),
             directories: Directories::in_directory(root),
+            content_dir: Some(root.join("contents")),
             listeners: sockets::listeners(&self.socket()).await.unwrap(),
         };
         self.daemon = Some(Daemon::start(parts).await.unwrap());

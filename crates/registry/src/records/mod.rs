@@ -29,6 +29,7 @@
 //! | `claim/<unit>` | machine that may be running the unit (`Fence=yes`) | that machine |
 //! | `state/<unit>/<machine>` | state of the unit on the machine | that machine |
 //! | `run/<unit>/<machine>` | last runs of a job; stamp of a timer | that machine |
+//! | `copy/<manifest>/<machine>` | whether the machine has the files of a version | that machine |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
@@ -39,6 +40,7 @@
 mod assignment;
 mod claim;
 mod commit;
+mod copy;
 mod cordon;
 mod destroyed;
 mod duplicate;
@@ -98,6 +100,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Assignment>(),
     Kind::of::<Claim>(),
     Kind::of::<Commit>(),
+    Kind::of::<fleet::content::CopyRecord>(),
     Kind::of::<Cordon>(),
     Kind::of::<Destroyed>(),
     Kind::of::<Duplicate>(),

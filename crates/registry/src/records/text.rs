@@ -1,6 +1,7 @@
 //! The text form of names and ids in keys.
 
 use fleet::MachineId;
+use fleet::content::Digest;
 use unitfile::{Hash, UnitName};
 
 use super::DecodeError;
@@ -28,7 +29,7 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display!(UnitName, MachineId, Hash, String);
+text_by_display!(UnitName, MachineId, Hash, Digest, String);
 
 /// The id of a record that exists once.
 impl Text for () {

@@ -8,8 +8,8 @@ use axum::extract::State;
 use axum::response::Response;
 use fleet::MachineId;
 use fleet::address::address_of_service;
-use fleet::v2::{ClusterStatus, Instability, LeaseBound, Member};
-use futures_util::future::join_all;
+use fleet::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
+use futures_util::future::{OptionFuture, join_all};
 use members::{ClusterHandle, StoreControl, host_and_port};
 use registry::{MemberRecord, RecordKind};
 use tokio::time::timeout;
@@ -43,7 +43,13 @@ pub(crate) async fn get(
             Diagnosis::Recent => Some(api.reports.recent(cluster, &known).await),
         }
     };
-    let (reports, ()) = tokio::join!(reports, complete(&api, cluster, &mut status));
+    let missing = async {
+        let is_asked = diagnosis.is_some() && can_read_records(&known);
+        OptionFuture::from(is_asked.then(|| missing_copies(&api))).await
+    };
+    let (reports, missing, ()) =
+        tokio::join!(reports, missing, complete(&api, cluster, &mut status));
+    status.missing_copies = missing.flatten().unwrap_or_default();
     if let Some(reports) = reports {
         status.add_reports(reports);
     }
@@ -52,6 +58,7 @@ pub(crate) async fn get(
 }
 
 /// The values of the parameter `diagnose`.
+#[derive(Clone, Copy)]
 enum Diagnosis {
     /// The members test their disks and links for this request.
     Now,
@@ -76,6 +83,14 @@ impl Diagnosis {
 fn can_read_records(status: &ClusterStatus) -> bool {
     let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
     status.writable && !status.members.iter().any(is_behind)
+}
+
+/// The files of units that are on too few machines. `None` if the records do not arrive in time.
+async fn missing_copies(api: &Api) -> Option<Vec<ManifestCopies>> {
+    let read = timeout(CONNECT_TIMEOUT, api.manifest_copies());
+    let mut manifests = read.await.ok()?.ok()?;
+    manifests.retain(ManifestCopies::lacks_copies);
+    Some(manifests)
 }
 
 /// Adds what needs the records or other members.

@@ -1,12 +1,21 @@
-//! `fleetctl cluster backup FILE`: writes all records of the cluster to a file.
+//! `fleetctl cluster backup FILE`: writes all records of the cluster and the files of its units
+//! to a file.
 
+use std::collections::BTreeMap;
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use client::Client;
+use client::{Client, ClientError};
+use fleet::content::{Content, Part};
+use fleet::files::Manifest;
+use fleet::resources::format_size;
+use fleet::v2::ManifestCopies;
 use identity::write_private_file;
+use tempfile::NamedTempFile;
 
+use super::backup_file::Writer;
 use crate::output;
 
 /// Write the cluster's store to a file
@@ -18,10 +27,14 @@ pub(crate) struct Options {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
+    /// Leave out the files of units
+    #[arg(long)]
+    no_files: bool,
 }
 
 const HELP: &str = "\
-The file contains the cluster's private key: whoever has it can control every machine.
+The file contains the cluster's private key: whoever has it can control every machine. It also
+contains the files of all versions that the cluster keeps (Files=).
 
 Example:
   fleetctl cluster backup /root/fleet-backup";
@@ -40,8 +53,101 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         directory.is_none_or(Path::is_dir),
         "cannot write {path}: its directory does not exist"
     );
-    let backup = client.backup().await.context("Unable to get a backup")?;
-    write_private_file(&options.file, &backup, options.force)?;
+    let (records, manifests) = read_records(client, options).await?;
+    if manifests.is_empty() {
+        write_private_file(&options.file, &records, options.force)?;
+    } else {
+        let cannot_write = || format!("cannot write {path}");
+        // temporary files have mode 0600
+        let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
+        let file = file.with_context(cannot_write)?;
+        let writer = Writer::new(BufWriter::new(file.as_file()), &records);
+        let mut writer = writer.with_context(cannot_write)?;
+        let added = add_files(client, &manifests, &mut writer).await;
+        output::set_status_line("");
+        added?;
+        writer.finish().with_context(cannot_write)?;
+        file.as_file().sync_all().with_context(cannot_write)?;
+        let persisted = if options.force {
+            file.persist(&options.file)
+        } else {
+            file.persist_noclobber(&options.file)
+        };
+        persisted.with_context(cannot_write)?;
+    }
     output::print(&format!("Backup written to {path}"));
+    Ok(())
+}
+
+/// Returns the records, and the manifests that they name. Warns of those that no machine has.
+async fn read_records(
+    client: &Client,
+    options: &Options,
+) -> anyhow::Result<(Vec<u8>, Vec<ManifestCopies>)> {
+    // a version may be added or dropped while the records are read
+    let before = list_manifests(client, options).await;
+    let records = client.backup().await.context("Unable to get a backup")?;
+    let after = list_manifests(client, options).await;
+    let all = before.unwrap_or_default().into_iter().chain(match after {
+        Ok(manifests) => manifests,
+        // without a leader, the records are all that can be saved
+        Err(ClientError::Api { code: 503, message }) => {
+            output::eprint(&format!(
+                "WARNING: the backup may lack files of units (Files=): {message}."
+            ));
+            Vec::new()
+        }
+        Err(error) => return Err(error).context("Unable to list the files of units"),
+    });
+    let all = BTreeMap::from_iter(all.map(|it| (it.manifest, it))).into_values();
+    let (lost, available): (Vec<_>, _) = all.partition(|it| it.machines.is_empty());
+    for manifest in lost {
+        output::eprint(&format!(
+            "WARNING: the backup lacks the {}: no machine that is online has them.",
+            manifest.subject()
+        ));
+    }
+    Ok((records.into(), available))
+}
+
+async fn list_manifests(
+    client: &Client,
+    options: &Options,
+) -> Result<Vec<ManifestCopies>, ClientError> {
+    if options.no_files {
+        return Ok(Vec::new());
+    }
+    client.manifests().await
+}
+
+async fn add_files(
+    client: &Client,
+    manifests: &[ManifestCopies],
+    writer: &mut Writer<impl Write>,
+) -> anyhow::Result<()> {
+    let mut written = 0;
+    for listed in manifests {
+        let subject = listed.subject();
+        let failed = || format!("Unable to back up the {subject}");
+        let bytes = client
+            .manifest(listed.manifest)
+            .await
+            .with_context(failed)?;
+        let contents = Manifest::parse(&bytes).with_context(failed)?.contents();
+        let new = contents.into_iter().filter(|it| !writer.has(&it.0));
+        let new = Vec::from_iter(new.map(|(digest, size)| Content { digest, size }));
+        let add = |part: Part<'_>| {
+            let before = written >> 20;
+            written += part.bytes.len() as u64;
+            if written >> 20 > before {
+                let size = format_size(written);
+                output::set_status_line(&format!("Backing up the {subject} ({size} in all)"));
+            }
+            writer.add_part(part)
+        };
+        let downloaded = client.download_files(listed.manifest, &new, add).await;
+        downloaded.with_context(failed)?;
+        writer.add_manifest(&bytes).with_context(failed)?;
+    }
     Ok(())
 }

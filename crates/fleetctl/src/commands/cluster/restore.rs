@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use client::Client;
+use client::{Client, UploadProgress};
+use fleet::resources::format_size;
 
+use super::backup_file::Backup;
 use super::new_records;
 use crate::{confirm, output};
 
@@ -28,17 +30,45 @@ Example:
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let path = options.file.display();
-    let backup = std::fs::read(&options.file).with_context(|| format!("cannot read {path}"))?;
+    let backup = Backup::open(&options.file);
+    let mut backup = backup.with_context(|| format!("cannot read {path}"))?;
     let question = format!("Replace the cluster's store with {path}?");
     output::eprint("Users and machines that were removed after the backup return with it.");
     if !options.yes {
         confirm::ask(&question)?;
     }
     client
-        .restore(backup)
+        .restore(std::mem::take(&mut backup.records))
         .await
         .context("Unable to restore the backup")?;
     new_records::wait(client).await?;
+    // after the records: the cluster that they replace may have been unable to take an upload
+    let restored = restore_files(client, &backup).await;
+    output::set_status_line("");
+    restored.context("The records are restored, but not all files of units; repeat the command")?;
     output::print(&format!("Store restored from {path}"));
+    Ok(())
+}
+
+/// Uploads the files that the cluster lacks. Units that need them wait meanwhile.
+async fn restore_files(client: &Client, backup: &Backup) -> anyhow::Result<()> {
+    for (manifest, number) in backup.manifests.iter().zip(1..) {
+        let show = |progress| {
+            let step = match progress {
+                UploadProgress::Sending { sent, total } => {
+                    format!("{} of {}", format_size(sent), format_size(total))
+                }
+                UploadProgress::Copying { copies, required } => {
+                    format!("on {copies} of {required} machines")
+                }
+            };
+            let all = backup.manifests.len();
+            output::set_status_line(&format!(
+                "Restoring files ({number} of {all} versions): {step}"
+            ));
+        };
+        let (bytes, locate) = (backup.read(*manifest)?, |it: &_| backup.locate(it));
+        client.upload_contents(&bytes, locate, show).await?;
+    }
     Ok(())
 }

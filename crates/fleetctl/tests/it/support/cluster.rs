@@ -108,6 +108,7 @@ impl TestCluster {
             systemd: FakeSystemd::boot(&root.join("units")),
             tools: Tools::in_directory(&root),
             directories: Directories::in_directory(&root),
+            content_dir: None,
             listeners: Vec::new(),
         };
         let daemon = Daemon::start(parts).await.unwrap();

@@ -17,6 +17,7 @@ use crate::addresses::Addresses;
 use crate::counters::Counters;
 use crate::credentials::CredentialSource;
 use crate::fence::Fence;
+use crate::fetch::ContentSource;
 use crate::liveness::Liveness;
 use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;
@@ -34,6 +35,8 @@ pub struct Agent<S> {
     pub(crate) files: Arc<UnitFiles>,
     /// `None` if the machine has no certificate of a cluster.
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
+    /// `None` if the machine has no certificate of a cluster.
+    pub(crate) contents: Option<Arc<dyn ContentSource>>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
     pub(crate) in_unit_path: bool,
     pub(crate) own_units: OwnUnitGuard<S>,
@@ -68,6 +71,7 @@ impl<S: Systemd> Agent<S> {
         systemd: S,
         directories: Directories,
         credentials: Option<Arc<dyn CredentialSource>>,
+        contents: Option<Arc<dyn ContentSource>>,
     ) -> Result<Arc<Self>, AgentError> {
         let unit_path = systemd.unit_path().await?;
         let (own_directory, other_unit_directories): (Vec<PathBuf>, Vec<PathBuf>) = unit_path
@@ -99,6 +103,7 @@ impl<S: Systemd> Agent<S> {
             systemd,
             files,
             credentials,
+            contents,
             in_unit_path,
             own_units,
             revision_file,

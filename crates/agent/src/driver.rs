@@ -6,6 +6,7 @@
 
 mod act;
 mod clock;
+mod fetches;
 mod status;
 mod tasks;
 
@@ -24,6 +25,7 @@ use unitfile::{Hash, UnitFile, UnitName};
 use crate::agent::{Agent, AgentError};
 use crate::task_result::TaskResult;
 use clock::Clock;
+use fetches::Fetch;
 use tasks::Tasks;
 
 /// The planner of this machine, and the actions in progress. These end when it is dropped.
@@ -36,6 +38,7 @@ pub(crate) struct Driver<S> {
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
     pub(crate) clock: Clock,
     tasks: Tasks,
+    fetches: BTreeMap<UnitName, Fetch>,
     /// From the latest plan.
     waits: BTreeMap<UnitName, Wait>,
     wake_at: Option<Duration>,
@@ -63,6 +66,7 @@ impl<S: Systemd> Driver<S> {
             known_files: BTreeMap::new(),
             clock: Clock::new(),
             tasks: Tasks::new(),
+            fetches: BTreeMap::new(),
             waits: BTreeMap::new(),
             wake_at: None,
             next_status_check: Instant::now(),
@@ -137,6 +141,7 @@ impl<S: Systemd> Driver<S> {
     fn log(&self, unit: &UnitName, event: &UnitEvent) {
         match event {
             UnitEvent::Prepared(Err(failure))
+            | UnitEvent::Fetched(_, Err(failure))
             | UnitEvent::Stopped(Err(failure))
             | UnitEvent::Changed(_, Outcome::Failed(failure))
             | UnitEvent::StartQueued(Err(failure))

@@ -31,6 +31,9 @@ impl From<FileError> for Failure {
         let problem = with_causes(&error);
         match error.remedy() {
             Some(remedy) => Failure::new(FailureKind::Unwritable, format!("{problem}; {remedy}")),
+            None if matches!(error, FileError::NotFetched(_)) => {
+                Failure::new(FailureKind::NotFetched, problem)
+            }
             None => Failure::transient(problem),
         }
     }

@@ -1,5 +1,6 @@
 //! Changes unit files in batches, so that many changes need one daemon-reload at most.
 
+mod check;
 mod install;
 mod reload;
 mod remove;
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fleet::Assignment;
-use machine::{FileChange, Outcome, UnitEvent, Version};
+use machine::{Outcome, UnitEvent, Version};
 use systemd::Systemd;
 use unitfile::UnitName;
 
@@ -28,7 +29,7 @@ pub(crate) struct FileBatch {
     /// Each with whether other units refer to it.
     pub(crate) removals: Vec<(UnitName, bool)>,
     pub(crate) writes: Vec<Arc<Version>>,
-    pub(crate) checks: Vec<UnitName>,
+    pub(crate) checks: Vec<Arc<Version>>,
     pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
     pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
@@ -67,18 +68,7 @@ impl FileBatch {
         };
         let mut new_links = linker.create_links(&self.writes, &mut results).await;
         agent.own_units.remove_taken_aliases(&mut new_links);
-        for name in &self.checks {
-            // an administrator may have deleted it
-            let exists = files.path(name).exists();
-            results.set_change(
-                name,
-                if exists {
-                    FileChange::Unchanged
-                } else {
-                    FileChange::Uncertain
-                },
-            );
-        }
+        check::check_files(files, &self.checks, &mut results).await;
 
         let claimed = self.claim(agent, &mut results).await;
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `driver` | passes observations to the planner, and starts the actions of its plans |
 //! | `reconciler`, `isolation`, `leave` | drive the planner with the schedule, with the last schedule after a boot without the cluster, and when the machine leaves |
-//! | `lookup`, `file_batch`, `start_stop` | the actions: reads of the records, changes of files, starts and stops |
+//! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
 //! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
@@ -29,6 +29,7 @@ mod driver;
 mod event_queue;
 mod failure;
 mod fence;
+mod fetch;
 mod file_batch;
 mod isolation;
 mod last_schedule;
@@ -49,6 +50,7 @@ mod unit_files;
 pub use agent::{Agent, AgentError};
 pub use counters::Counters;
 pub use credentials::{CredentialResult, CredentialSource};
+pub use fetch::{ContentSource, FetchResult};
 pub use machine::LeaveLimits;
 pub use own_units::OwnUnits;
 pub use unit_files::{Directories, FileError, UnitHistory};

@@ -14,6 +14,8 @@ mod launch_marks;
 mod receipts;
 #[cfg(test)]
 mod tests;
+mod tree_drop_in;
+mod trees;
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -30,6 +32,8 @@ pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
 pub use history::UnitHistory;
+pub(crate) use trees::Reservation;
+use trees::Trees;
 
 /// The directories that an agent uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub struct Directories {
     pub credentials: PathBuf,
     /// The addresses that this machine may have. Must not survive a reboot.
     pub addresses: PathBuf,
+    /// The files that travel with units (`Files=`).
+    pub files: PathBuf,
 }
 
 impl Directories {
@@ -59,6 +65,7 @@ impl Directories {
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
+            files: root.join("files"),
         }
     }
 }
@@ -72,6 +79,7 @@ impl Default for Directories {
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
+            files: fleet::files::DIRECTORY.into(),
         }
     }
 }
@@ -83,6 +91,7 @@ pub(crate) struct UnitFiles {
     /// The drop-ins that bind units to the lease and to their addresses. They survive a reboot if the unit files do.
     lasting_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
+    pub(crate) trees: Trees,
 }
 
 /// The name under which a file is written before it is renamed. systemd ignores it.
@@ -102,6 +111,7 @@ impl UnitFiles {
             runtime_units,
             credentials: _,
             addresses: _,
+            files: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
@@ -115,6 +125,7 @@ impl UnitFiles {
         let mut files = UnitFiles {
             lasting_drop_ins,
             history: UnitHistory::default(),
+            trees: Trees::new(&directories),
             directories,
         };
         files.restore_receipts()?;
@@ -174,6 +185,7 @@ impl UnitFiles {
         let is_fenced = spec.requirements.fence;
         let mut must_reload = is_fenced && self.write_fence(name, file)?;
         must_reload |= self.write_addresses(name, &spec.requirements)?;
+        must_reload |= self.install_tree(version)?;
         replace_file(&path, &file.to_string())?;
         if !is_fenced {
             self.remove_fence(name)?;
@@ -194,6 +206,7 @@ impl UnitFiles {
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
         self.remove_credentials(name)?;
+        self.remove_tree(name)?;
         self.remove_marks(name)?;
         self.remove_receipt(name)?;
         self.history.end(name);
@@ -231,7 +244,9 @@ impl UnitFiles {
         let is_complete = match text {
             None => false,
             Some(text) if Hash::of(&text) == hash => {
-                phase.is_launched() || !self.lacks_credentials(&version.spec)
+                let spec = &version.spec;
+                phase.is_launched()
+                    || !(self.lacks_credentials(spec) || self.trees.is_lacking(spec))
             }
             Some(_) => {
                 tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");

@@ -494,6 +494,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         problem: String::new(),
         failures: 0,
         unwritable: false,
+        fetch_failed: false,
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,

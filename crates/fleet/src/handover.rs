@@ -3,6 +3,8 @@
 //!
 //! The schedule only has the new machine. The old machine keeps the unit running although it is no
 //! longer assigned there, and watches the state on the new machine.
+//!
+//! A unit with files stays on its old machine in the same way, until the new one has fetched them.
 
 use crate::{Activity, Cluster, DesiredState, MachineId, UnitState};
 
@@ -44,6 +46,19 @@ pub fn handover_state(cluster: &Cluster, unit: &str, old_machine: &MachineId) ->
     }
 }
 
+/// Whether a unit that leaves `old_machine` has another machine, which has not fetched its version yet.
+/// A machine writes the unit file after it has fetched everything else.
+pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> bool {
+    let (Some(record), Some(target)) = (cluster.units.get(unit), cluster.targets.get(unit)) else {
+        return false;
+    };
+    let needs_fetch = record.requirements.iter().any(|it| it.needs_fetch());
+    let state = cluster.unit_states.get(unit).and_then(|it| it.get(target));
+    let has_fetched = state
+        .is_some_and(|it| it.hash == record.hash && it.current_state != DesiredState::Inactive);
+    needs_fetch && target != old_machine && !has_fetched
+}
+
 /// Whether the unit was started successfully. A unit that has already ended without an error counts
 /// as well.
 fn has_started(state: &UnitState) -> bool {
@@ -78,6 +93,7 @@ mod tests {
             problem: String::new(),
             failures: 0,
             unwritable: false,
+            fetch_failed: false,
             rejected_hash: None,
             crash: String::new(),
             start_failed: false,

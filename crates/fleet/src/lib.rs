@@ -9,6 +9,7 @@
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
 //! | [`content`] | the contents of the files of units, named by their SHA-256 |
+//! | [`files`] | the files that travel with a unit (`Files=`), and their manifest |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
@@ -36,6 +37,7 @@ pub mod encoding;
 pub mod escape;
 pub mod event;
 pub mod fence;
+pub mod files;
 pub mod glob;
 pub mod handover;
 mod kind;

@@ -61,6 +61,12 @@ limits! {
          takes a multiple of 4,096 bytes";
     /// The name of a credential.
     CREDENTIAL_NAME: "the name of a credential", 128, "bytes", "";
+    /// The entries of a manifest.
+    FILES: "a unit", 200_000, "files", "in `Files=`, including directories and links";
+    /// One file of a unit.
+    FILE: "a file of a unit", (16_usize << 20).saturating_mul(1024), "bytes", "";
+    /// The text of a manifest.
+    MANIFEST: "the list of a unit's files", 32 << 20, "bytes", "a file takes its path and about 75 bytes";
     /// The name of a set of units.
     SET_NAME: "the name of a set", 255, "bytes", "";
     /// The reason of a cordon or a drain.
@@ -173,6 +179,14 @@ pub fn batches<T>(
         batches.push(&items[start..]);
     }
     batches
+}
+
+/// Checks that the cluster can store a file of a unit.
+///
+/// # Errors
+/// It exceeds the limit.
+pub fn check_file(path: &str, size: u64) -> Result<(), LimitExceeded> {
+    FILE.check_of(path, usize::try_from(size).unwrap_or(usize::MAX))
 }
 
 /// Checks that the cluster can store a credential.

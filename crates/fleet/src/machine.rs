@@ -99,6 +99,9 @@ pub struct Machine {
     /// The version of its fleetd.
     #[serde(default)]
     pub version: String,
+    /// The kind of its processor, such as `x86_64`; empty if unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub architecture: String,
     /// The boot in which the machine registered.
     pub boot_id: String,
     /// What tells the machine from a copy of its disk; empty if unknown. Only its claims record it.
@@ -156,6 +159,7 @@ impl Machine {
             hostname: String::new(),
             metadata: BTreeMap::new(),
             version: String::new(),
+            architecture: String::new(),
             boot_id: String::new(),
             hardware_id: String::new(),
             generation: 0,

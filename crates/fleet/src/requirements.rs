@@ -5,6 +5,7 @@
 //! the rule itself.
 
 mod expression;
+mod files;
 mod instances;
 mod option_names;
 mod parse;
@@ -21,11 +22,14 @@ use std::fmt;
 
 use crate::Resources;
 use crate::address::UnitAddress;
+use crate::content::Digest;
 
 pub use expression::{Expression, ExpressionError};
+pub use files::{FilesError, check_named_paths};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use option_names::{
-    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE, has_placement,
+    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE,
+    has_placement,
 };
 pub use port::Port;
 pub use references::TemplateReference;
@@ -86,12 +90,22 @@ pub struct Requirements {
     pub start_first: bool,
     /// `WaitForJobSec=`: how many seconds a running job may continue before it is replaced or moved.
     pub job_wait: Option<u64>,
+    /// `FilesVersion=`: the manifest of the unit's [files](crate::files).
+    pub files: Option<Digest>,
     /// Whether the unit is a [job](crate::Kind::Job).
     pub is_job: bool,
     /// Whether systemd may skip the unit: it has `Condition...=`, `Assert...=` or `ExecCondition=`.
     pub has_conditions: bool,
     /// The templates that systemd instantiates for the unit. The machine must have their files.
     pub templates: Vec<TemplateReference>,
+}
+
+impl Requirements {
+    /// Whether a machine must fetch more than the unit file before it can run the unit. The previous
+    /// copy keeps running meanwhile.
+    pub fn needs_fetch(&self) -> bool {
+        self.files.is_some()
+    }
 }
 
 /// One item of `MachineOf=`.

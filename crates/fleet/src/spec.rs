@@ -26,6 +26,8 @@ pub struct UnitSpec {
     pub starts: Vec<UnitName>,
     /// The units whose stop stops it. They need not exist.
     pub stops_with: Vec<UnitName>,
+    /// The units whose starts precede its own (`After=`). They need not exist.
+    pub after: Vec<UnitName>,
     /// The options of `[X-Fleet]`.
     pub requirements: Requirements,
     /// The cluster's credentials that it reads.
@@ -70,11 +72,13 @@ impl UnitSpec {
             .iter()
             .flat_map(|option| file.values("Unit", option));
         let started = lines.flat_map(str::split_whitespace);
+        let after = file.values("Unit", "After").flat_map(str::split_whitespace);
         UnitSpec {
             names: UnitNames::of(name),
             kind: Kind::of(name, file),
             starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
             stops_with: valid_names(stop_dependencies(name, file)),
+            after: valid_names(after.map(|unit| expand_specifiers(unit, name))),
             requirements: Requirements::from_unit_file(name, file),
             credentials: used_credentials(file),
             refuses_manual_start: file.is_enabled("Unit", "RefuseManualStart"),

@@ -197,6 +197,9 @@ pub struct UnitState {
     /// example because its disk is full.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unwritable: bool,
+    /// Whether the machine could not fetch what the version needs, such as its files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fetch_failed: bool,
     /// The unit file that `problem` is about, if it is not the one that the machine has.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rejected_hash: Option<Hash>,

@@ -148,7 +148,7 @@ impl<S: Systemd> Daemon<S> {
             cluster,
         } = parts;
         let membership = watch::Sender::new(None);
-        let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
+        let agent = Agent::new(registry.clone(), systemd, directories, credentials, None).await?;
         let components = Components::default();
         let liveness = Liveness {
             agent: agent.clone(),

@@ -94,6 +94,7 @@ impl MachineFacts {
             hostname: read(&self.hostname).unwrap_or_default(),
             metadata,
             version: VERSION.into(),
+            architecture: std::env::consts::ARCH.into(),
             boot_id: self.boot_id()?,
             hardware_id: hardware_id(),
             capacity: self.capacity(),

@@ -210,6 +210,7 @@ impl Process {
                 runtime_units: self.paths.runtime_units.clone(),
                 credentials: self.paths.credentials.clone(),
                 addresses: self.paths.addresses.clone(),
+                files: self.paths.files.clone(),
             },
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,

@@ -35,6 +35,7 @@ pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>,
 fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
     let operation = match action {
         Action::Prepare(hash) => Operation::Prepare(*hash),
+        Action::Fetch(version) => Operation::Fetch(version.hash),
         Action::Stop { .. } => {
             unit.advance(Transition::StopRequested);
             Operation::Stop

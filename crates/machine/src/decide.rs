@@ -1,6 +1,7 @@
 //! Decides which of the steps that the units need are taken now, and why the others wait.
 
 mod draft;
+mod fetch;
 mod start;
 mod stop;
 
@@ -48,7 +49,9 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
         })
     };
     let steps: Vec<Step<'_>> = state.units.iter().filter_map(step).collect();
-    let due: Vec<&Step<'_>> = steps.iter().filter(|it| is_due(&mut draft, it)).collect();
+    let mut due: Vec<&Step<'_>> = steps.iter().filter(|it| is_due(&mut draft, it)).collect();
+    fetch::fetch_versions(&mut draft, &steps, &due);
+    fetch::postpone_removals(&mut draft, &mut due);
     let stopping = stop_units(&mut draft, &due);
     change_files(&mut draft, &steps, &due, &stopping);
     start_units(&mut draft, &due);
@@ -130,7 +133,7 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
     stopping
 }
 
-/// Plans what is fetched and asked, and the next batch.
+/// Plans what is read and asked, and the next batch.
 ///
 /// Units that became due together are in one batch, so that systemd finds the files of all and can
 /// order their starts. A unit therefore waits while one that is due for as long is being looked up.
@@ -165,7 +168,7 @@ fn change_files(
                     changes.push((*name, *unit, change, false));
                 }
             },
-            Need::Stop(_) | Need::Start => {}
+            Need::Fetch(_) | Need::Stop(_) | Need::Start => {}
         }
     }
     if draft.state.units.values().any(is_in_batch) {

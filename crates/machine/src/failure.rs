@@ -20,6 +20,8 @@ pub enum FailureKind {
     Transient,
     /// This machine cannot write unit files, which affects other units as well.
     Unwritable,
+    /// The machine lacks something that the version needs, and must fetch it again.
+    NotFetched,
     /// The action needs another unit on this machine, and succeeds as soon as that is there.
     MissingUnit,
     /// The action fails until the unit's intent changes.

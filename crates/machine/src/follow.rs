@@ -91,6 +91,7 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
     }
     unit.next_version
         .take_if(|it| Some(it.hash) != intent.hash());
+    let must_stop = unit.origin.has_lost_claim && unit.may_be_up();
     let attempt = &mut unit.attempt;
     let is_obsolete = attempt.intent != intent;
     if is_obsolete || basis == Basis::Outdated {
@@ -98,6 +99,11 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
             .operation
             .take_if(|it| *it == Operation::ReadyToStart);
     }
+    // a fetch may take long, and must not delay a stop or another version
+    let is_fetch = |it: &mut Operation| matches!(it, Operation::Fetch(_));
+    attempt
+        .operation
+        .take_if(|it| (is_obsolete || must_stop) && is_fetch(it));
     // another intent is another chance
     has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
 }

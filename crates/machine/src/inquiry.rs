@@ -19,6 +19,8 @@ pub enum Question {
     OtherCopy,
     /// Has its next machine started it?
     Handover,
+    /// Must its next machine still fetch its version?
+    Fetch,
     /// Which state does its operator want? A removal looks the same for a move and for `destroy`.
     Desired,
 }
@@ -30,6 +32,8 @@ pub enum Answer {
     OtherCopy(Option<MachineId>),
     /// How far the next machine is.
     Handover(HandoverState),
+    /// Whether the next machine must still fetch the version.
+    AwaitsFetch(bool),
     /// The desired state; inactive for a unit that was destroyed.
     Desired(DesiredState),
     /// The records have no answer, for this reason.
@@ -43,7 +47,7 @@ impl Question {
             longest: first,
         };
         match self {
-            Question::OtherCopy => Pauses::WAITING,
+            Question::OtherCopy | Question::Fetch => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
             Question::Desired => constant(Duration::from_secs(1)),
         }

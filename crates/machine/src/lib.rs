@@ -7,8 +7,8 @@
 //! A unit reaches its intent through these actions; those that it does not need are left out:
 //!
 //! ```text
-//! Prepare ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
-//!            Stop ─▶ RemoveFile ─▶ Release
+//! Prepare ─▶ Fetch ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//!                     Stop ─▶ RemoveFile ─▶ Release
 //! ```
 //!
 //! | stage | question |
@@ -16,7 +16,7 @@
 //! | `observe` | What does an observation say about a unit? |
 //! | `follow` | What follows from new intents and from the time, without an action? |
 //! | `need` | Which step brings a unit closer to its intent? |
-//! | `decide` | May that step be taken now? `stop` and `start` have the reasons to wait. |
+//! | `decide` | May that step be taken now? `fetch`, `stop` and `start` have the reasons to wait. |
 //! | `begin` | Notes the actions as in progress, so that the next plan does not repeat them. |
 //!
 //! A new rule is a [`Wait`] or an [`Action`], in the stage that it belongs to, with a scenario in

@@ -126,6 +126,22 @@ impl Machine {
         self.state.units.get(name)?.file.version()
     }
 
+    /// Returns the version that a unit is about to get.
+    pub fn next_version(&self, name: &UnitName) -> Option<&Arc<Version>> {
+        self.state.units.get(name)?.next_version.as_ref()
+    }
+
+    /// Whether the machine knows the versions of all its units. Until then, it may need whatever it
+    /// has fetched earlier.
+    pub fn knows_all_versions(&self) -> bool {
+        let is_known = |unit: &Unit| {
+            unit.order.intent.hash().is_none()
+                || unit.has_intended_file()
+                || unit.next_version.is_some()
+        };
+        self.state.basis == Basis::Confirmed && self.state.units.values().all(is_known)
+    }
+
     /// Returns the units that have files, with their versions.
     pub fn versions(&self) -> impl Iterator<Item = (&UnitName, &Arc<Version>)> {
         let units = self.state.units.iter();

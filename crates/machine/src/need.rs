@@ -14,6 +14,7 @@ use crate::version::{FileState, Version};
 #[derive(Debug)]
 pub(crate) enum Need {
     Prepare(Hash),
+    Fetch(Arc<Version>),
     Stop(StopReason),
     RemoveFile,
     Change(Change),
@@ -48,7 +49,7 @@ impl Need {
             Need::Change(change) if change.write.is_some() => {
                 unit.file.present_hash().is_some() || (change.restart && unit.may_be_up())
             }
-            Need::Prepare(_) | Need::Change(_) | Need::Start => false,
+            Need::Prepare(_) | Need::Fetch(_) | Need::Change(_) | Need::Start => false,
         }
     }
 
@@ -97,6 +98,14 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     let Some(version) = &unit.next_version else {
         return Need::Prepare(hash);
     };
+    if unit.needs_fetch() {
+        let must_stop = !unit.order.intent.is_run() && unit.phase.is_launched();
+        return if must_stop && unit.may_be_up() {
+            Need::Stop(StopReason::Stopped)
+        } else {
+            Need::Fetch(Arc::clone(version))
+        };
+    }
     let has_other_version = unit.file.version().is_some_and(|it| it.hash != hash);
     if has_other_version && unit.may_be_up() && !is_triggered {
         return Need::Stop(StopReason::Replaced);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::{Ending, Status};
-use unitfile::{UnitFile, UnitName};
+use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::failure::Failure;
 use crate::inquiry::{Answer, Question};
@@ -53,8 +53,10 @@ pub enum UnitEvent {
     Read(Reading),
     /// systemd has restarted it this often since its latest start.
     Restarts(u32),
-    /// The file of the version that was to be fetched.
+    /// The unit file of the version that was to be prepared.
     Prepared(Result<Arc<UnitFile>, Failure>),
+    /// The machine has all that this version needs, or could not get it.
+    Fetched(Hash, Result<(), Failure>),
     /// It is down and has this status, or could not be stopped.
     Stopped(Result<Status, Failure>),
     /// Its actions in a batch have ended.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fleet::{ActiveState, Ending};
 use unitfile::UnitName;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind};
 use crate::observation::{
     FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent,
 };
@@ -65,9 +65,17 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             result = file.map(|file| {
                 if let Some(Operation::Prepare(hash)) = unit.attempt.operation {
                     unit.next_version = Some(Version::new(name, hash, file));
+                    unit.is_fetched = false;
                 }
                 unit.attempt.succeed();
             });
+        }
+        UnitEvent::Fetched(hash, fetched) => {
+            // otherwise the intent has changed meanwhile
+            if unit.attempt.operation == Some(Operation::Fetch(hash)) {
+                unit.is_fetched = fetched.is_ok();
+                result = fetched.map(|()| unit.attempt.succeed());
+            }
         }
         UnitEvent::Stopped(status) => result = status.map(|it| stopped(unit, it.into(), now)),
         UnitEvent::Changed(change, outcome) => result = changed(unit, change, outcome),
@@ -93,6 +101,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     }
     if let Err(failure) = result {
         unit.wait = None;
+        unit.is_fetched &= failure.kind != FailureKind::NotFetched;
         unit.attempt.fail(failure, now.monotonic);
     }
     unit.notice_failure(now.monotonic);

@@ -29,8 +29,12 @@ pub struct Plan {
 /// its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Fetch a version, while the present one still runs. `Prepared`.
+    /// Read the unit file of a version, while the present one still runs. `Prepared`.
     Prepare(Hash),
+    /// Get all else that the version needs, such as its files, while the present one still runs.
+    /// `Fetched`. This may take long, and is abandoned when the version is no longer the unit's
+    /// [next](crate::Machine::next_version).
+    Fetch(Arc<Version>),
     /// Read the cluster's records. `Answered`.
     Ask(Question),
     /// Stop the unit and wait until it is down. `Stopped`.

@@ -30,8 +30,10 @@ pub(crate) type Units = BTreeMap<UnitName, Unit>;
 pub(crate) struct Unit {
     pub(crate) order: Order,
     pub(crate) file: FileState,
-    /// The version that was fetched for the intent, and is not in place yet.
+    /// The version that was prepared for the intent, and is not in place yet.
     pub(crate) next_version: Option<Arc<Version>>,
+    /// Whether the machine has all that the next version needs.
+    pub(crate) is_fetched: bool,
     /// Why the `[Install]` links could not be created.
     pub(crate) install_problem: Option<String>,
     pub(crate) phase: Phase,
@@ -77,6 +79,21 @@ impl Unit {
     /// Returns the version with which the unit starts next.
     pub(crate) fn starting_version(&self) -> Option<&Arc<Version>> {
         self.next_version.as_ref().or(self.file.version())
+    }
+
+    /// Whether the machine lacks something that the next version needs.
+    pub(crate) fn needs_fetch(&self) -> bool {
+        !self.is_fetched && self.has_version_to_fetch()
+    }
+
+    /// Whether the next version is being fetched or put in place after that, without a failure so far.
+    pub(crate) fn is_arriving(&self) -> bool {
+        self.has_version_to_fetch() && self.attempt.failure.is_none()
+    }
+
+    fn has_version_to_fetch(&self) -> bool {
+        let mut next = self.next_version.iter();
+        next.any(|it| it.spec.requirements.needs_fetch())
     }
 
     /// Whether the version of the intent is in place.

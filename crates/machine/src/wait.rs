@@ -43,6 +43,10 @@ pub enum Wait {
     },
     /// Another machine must start the unit first (`MoveOrder=start-first`).
     Handover,
+    /// The machine is fetching what the next version needs.
+    Fetching,
+    /// The next machine of this unit, or of one that moves with it, must fetch its version first.
+    FetchElsewhere(UnitName),
     /// Units that are still stopping may need the file.
     OthersStopping,
     /// The leader has not confirmed the schedule.
@@ -54,7 +58,12 @@ impl Wait {
     pub fn delays_start(&self) -> bool {
         !matches!(
             self,
-            Wait::JobRunning { .. } | Wait::Handover | Wait::OthersStopping | Wait::Confirmation
+            Wait::JobRunning { .. }
+                | Wait::Handover
+                | Wait::Fetching
+                | Wait::FetchElsewhere(_)
+                | Wait::OthersStopping
+                | Wait::Confirmation
         )
     }
 }
@@ -97,6 +106,10 @@ impl fmt::Display for Wait {
             }
             Wait::Handover => {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
+            }
+            Wait::Fetching => f.write_str("fetching its files (Files=)"),
+            Wait::FetchElsewhere(unit) => {
+                write!(f, "waiting until the next machine has the files of {unit} (Files=)")
             }
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
             Wait::Confirmation => {

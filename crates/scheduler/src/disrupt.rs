@@ -5,7 +5,7 @@
 //! 1. an operator requests it (`fleetctl move`, `fleetctl rebalance --apply`);
 //! 2. the machine cannot write the unit's file;
 //! 3. the machine has lost the network of the unit's address (`Address=`);
-//! 4. the unit keeps failing on the machine (`RescheduleAfter=`);
+//! 4. the unit keeps failing on the machine (`RescheduleAfter=`), or cannot be fetched there;
 //! 5. the machine does not meet a condition of the unit, and has never run it;
 //! 6. the machine is being drained.
 //!
@@ -142,12 +142,10 @@ impl Pass<'_> {
         for unit in self.snapshot.units.sorted_by_name(failing) {
             let requirements = self.snapshot.units[unit].requirements();
             let limit = requirements.and_then(|requirements| requirements.reschedule_after);
-            if let Some(from) = self.current_target(unit) {
-                self.reschedule(
-                    unit,
-                    from,
-                    &Refusal::FailedRepeatedly(limit.unwrap_or_default()),
-                );
+            if let Some(from) = self.current_target(unit)
+                && self.view().leaves_after_failure(unit, from)
+            {
+                self.reschedule(unit, from, &Refusal::FailedRepeatedly(limit.unwrap_or(1)));
             }
         }
     }
@@ -264,10 +262,19 @@ impl View<'_> {
         }
         let is_unwritable = snapshot.machines[machine].unwritable_units.contains(&unit)
             && !snapshot.units[unit].is_sticky();
-        (is_unwritable || snapshot.failing_units.contains(&unit)) && {
+        (is_unwritable || self.leaves_after_failure(unit, machine)) && {
             let group = self.affinity_group_of(unit, machine);
             self.best_machine_for_group(&group, Some(machine)).is_some()
         }
+    }
+
+    /// Whether a unit fails on a machine, and is to try another one. Only `RescheduleAfter=` moves the
+    /// units that are tied to it as well: they may be running.
+    fn leaves_after_failure(self, unit: UnitKey, machine: MachineKey) -> bool {
+        let requirements = self.snapshot.units[unit].requirements();
+        self.snapshot.failing_units.contains(&unit)
+            && (requirements.is_some_and(|it| it.reschedule_after.is_some())
+                || self.affinity_group_of(unit, machine).len() == 1)
     }
 
     /// The units that a drain cannot take off a machine, each with the reason.

@@ -13,6 +13,7 @@ pub(crate) struct EquivalenceClass {
     matched_by: SmallVec<[PatternKey; 2]>,
     max_per_machine: Option<(PatternKey, u32)>,
     reservation: Resources,
+    has_files: bool,
 }
 
 impl EquivalenceClass {
@@ -40,6 +41,7 @@ impl EquivalenceClass {
             matched_by: spec.matched_by.clone(),
             max_per_machine: spec.siblings.zip(requirements.max_per_machine),
             reservation: requirements.reservation,
+            has_files: requirements.files.is_some(),
         })
     }
 }

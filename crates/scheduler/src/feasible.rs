@@ -5,8 +5,8 @@
 //!
 //! 1. [`check_identity`](View::check_identity) and [`check_metadata`](View::check_metadata): the
 //!    machine itself (`MachineID=`, `MachineMetadata=`, `Constraint=`)
-//!    and whether the machine has a unit of its own with this name
-//!    ([`check_name`](View::check_name))
+//!    and whether the machine can install the unit
+//!    ([`check_installation`](View::check_installation))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
 //!    network for the addresses of this one, and the unit has not failed there lately
 //! 3. [`check_peers`](View::check_peers): `MachineOf=`
@@ -17,8 +17,8 @@
 //! Placed units must keep fulfilling rules 1, 3 and 4. The others apply to new placements only. Rule 6
 //! does not keep a unit from having a machine: it yields if no machine fulfils it.
 
-use fleet::requirements::{ADDRESS, Peer};
-use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources};
+use fleet::requirements::{ADDRESS, FILES, Peer};
+use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources, protocol};
 
 use crate::placements::Placements;
 use crate::snapshot::{MachineKey, Member, PatternKey, Snapshot, Unit, UnitKey};
@@ -47,7 +47,7 @@ impl<'a> View<'a> {
 
     /// Rules 2 to 5, for a machine that fulfils rule 1.
     pub(crate) fn check_placement(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
-        self.check_name(unit, machine)?;
+        self.check_installation(unit, machine)?;
         self.check_availability(unit, machine)?;
         self.check_peers(unit, machine, &[])?;
         self.check_conflicts(unit, machine)?;
@@ -67,8 +67,20 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the name is free on the machine: its own units are never replaced.
-    pub(crate) fn check_name(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+    /// Whether the machine can install the unit. An earlier release would run it without its files, and
+    /// the machine's own units are never replaced.
+    pub(crate) fn check_installation(
+        self,
+        unit: UnitKey,
+        machine: MachineKey,
+    ) -> Result<(), Refusal> {
+        let requirements = self.snapshot.units[unit].requirements();
+        let member = self.snapshot.machines[machine].member.as_ref();
+        if requirements.is_some_and(|it| it.files.is_some())
+            && member.is_some_and(|it| !it.protocols.include(protocol::FILES))
+        {
+            return Err(Refusal::UnsupportedOption(FILES));
+        }
         let name = &self.snapshot.units[unit].name;
         let own_units = self.snapshot.own_units.get(&machine);
         match own_units.and_then(|units| units.get(name)) {

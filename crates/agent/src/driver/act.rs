@@ -41,6 +41,7 @@ impl<S: Systemd> Driver<S> {
             tracing::warn!(error = %with_causes(&error), "cannot remove mark of expired lease");
         }
         self.start_work(work, intents.basis);
+        self.end_fetches();
         self.log_new_waits(&plan.waits);
         (self.waits, self.wake_at) = (plan.waits, plan.wake_at);
         plan.is_final
@@ -67,6 +68,7 @@ impl<S: Systemd> Driver<S> {
         let version = self.machine.version(&name).cloned();
         match action {
             Action::Prepare(hash) => work.fetches.push((name, hash)),
+            Action::Fetch(version) => self.start_fetch(name, &version),
             Action::Ask(question) => work.questions.entry(question).or_default().push(name),
             Action::Stop { may_return } => {
                 work.stops.extend(version.map(|version| Stop {
@@ -76,7 +78,7 @@ impl<S: Systemd> Driver<S> {
             }
             Action::RemoveFile { is_referenced } => batch.removals.push((name, is_referenced)),
             Action::WriteFile(version) => batch.writes.push(version),
-            Action::CheckFile => batch.checks.push(name),
+            Action::CheckFile => batch.checks.extend(version),
             Action::Claim(version, assignment) => batch.claims.push((version, assignment)),
             Action::Reload => batch.must_reload = true,
             Action::Restart => drop(batch.restarts.insert(name)),

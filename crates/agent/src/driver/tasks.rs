@@ -1,7 +1,7 @@
 //! The background tasks of the driver, and the channel for their results.
 
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 use crate::task_result::TaskResult;
 
@@ -22,8 +22,8 @@ impl Tasks {
         }
     }
 
-    pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.running.spawn(task);
+    pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.running.spawn(task)
     }
 
     /// Returns the channel on which tasks report their results.

@@ -9,6 +9,9 @@ pub enum FileError {
     /// The unit directory has a file of this name that fleetd has not written.
     #[error("{} already exists and is not managed by fleet", .0.display())]
     NotManaged(PathBuf),
+    /// The files of a unit were deleted after they had been fetched.
+    #[error("{} is missing; fleetd fetches it again", .0.display())]
+    NotFetched(PathBuf),
     /// The file system reported an error.
     #[error("cannot {operation} {}", path.display())]
     Io {

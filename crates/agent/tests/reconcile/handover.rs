@@ -119,6 +119,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         problem: String::new(),
         failures: 0,
         unwritable: false,
+        fetch_failed: false,
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,

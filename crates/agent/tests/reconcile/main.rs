@@ -6,6 +6,7 @@ mod adoption;
 mod credentials;
 mod endings;
 mod fencing;
+mod files;
 mod handover;
 mod isolation;
 mod lost_connection;

@@ -1,6 +1,7 @@
 //! A machine with its agent, a fake systemd, an in-memory store, and the leader that decides its
 //! schedule.
 
+mod contents;
 mod credentials;
 mod records;
 
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use unitfile::{UnitFile, UnitName};
 
+use self::contents::TestContents;
 pub(crate) use self::credentials::PANICS;
 use self::credentials::TestCredentials;
 
@@ -39,6 +41,7 @@ pub(crate) struct TestMachine {
     pub(crate) memberships: watch::Sender<Membership>,
     pub(crate) directories: Directories,
     pub(crate) credentials: TestCredentials,
+    pub(crate) contents: TestContents,
     registry: Registry,
     leadership: Leadership,
     mirror: Mirror,
@@ -67,14 +70,16 @@ impl TestMachine {
         let directories = Directories::in_directory(directory.path());
         let systemd = FakeSystemd::boot(&directories.units);
         let credentials = TestCredentials::default();
+        let contents = TestContents::default();
         TestMachine {
-            agent: agent(&registry, &systemd, &directories, &credentials).await,
+            agent: agent(&registry, &systemd, &directories, &credentials, &contents).await,
             leadership: membership.campaign().await.unwrap().unwrap(),
             mirror: registry.mirror().await,
             memberships: watch::Sender::new(membership),
             systemd,
             directories,
             credentials,
+            contents,
             registry,
             agent_task: None,
             store,
@@ -117,9 +122,10 @@ impl TestMachine {
             systemd,
             directories,
             credentials,
+            contents,
             ..
         } = self;
-        self.agent = agent(registry, systemd, directories, credentials).await;
+        self.agent = agent(registry, systemd, directories, credentials, contents).await;
     }
 
     pub(crate) async fn kill_agent(&mut self) {
@@ -510,12 +516,14 @@ async fn agent(
     systemd: &FakeSystemd,
     directories: &Directories,
     credentials: &TestCredentials,
+    contents: &TestContents,
 ) -> Arc<Agent<FakeSystemd>> {
     let agent = Agent::new(
         registry.clone(),
         systemd.clone(),
         directories.clone(),
         Some(Arc::new(credentials.clone())),
+        Some(Arc::new(contents.clone())),
     );
     agent.await.unwrap()
 }

@@ -59,6 +59,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
             metadata: machine
                 .map_or_else(BTreeMap::new, |machine| cluster.effective_metadata(machine)),
             version: machine.map_or_else(String::new, |machine| machine.version.clone()),
+            architecture: machine.map_or_else(String::new, |it| it.architecture.clone()),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
             unstable: v2::Instability::of(cluster, id, clock::unix_time()),

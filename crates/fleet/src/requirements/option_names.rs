@@ -39,11 +39,15 @@ pub(super) const INSTANCES: &str = "Instances";
 pub(super) const UPDATE_PARALLELISM: &str = "UpdateParallelism";
 pub(super) const UPDATE_SETTLE: &str = "UpdateSettleSec";
 pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
+/// See [`files`](crate::files).
+pub const FILES: &str = "Files";
+/// Written by fleetctl; see [`files`](crate::files).
+pub const FILES_VERSION: &str = "FilesVersion";
 /// Written by fleetctl; see [`credentials`](crate::credentials).
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 31] = [
+pub const ALL: [&str; 33] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -75,6 +79,8 @@ pub const ALL: [&str; 31] = [
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
     CREDENTIAL_VERSION,
+    FILES,
+    FILES_VERSION,
 ];
 
 /// The first option of a unit file that is not among them.
@@ -94,12 +100,14 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 5] = [
+const WITHOUT_PLACEMENT: [&str; 7] = [
     PORT,
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
     CREDENTIAL_VERSION,
+    FILES,
+    FILES_VERSION,
 ];
 
 /// Whether a unit file says where the unit runs, or how many copies of it.

@@ -50,6 +50,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     check_patterns(&requirements)?;
     check_booleans(&section)?;
     instances::check(unit, file)?;
+    super::files::check(unit, file)?;
     // The values of a template may contain specifiers, which only its instances expand.
     if section.unit.is_some() {
         check_weights(&section)?;
@@ -120,6 +121,9 @@ pub enum RequirementsError {
     /// `Fence=` in a unit that cannot be fenced.
     #[error(transparent)]
     Fence(#[from] FenceError),
+    /// `Files=` that the unit cannot have.
+    #[error(transparent)]
+    Files(#[from] super::FilesError),
     /// A value that the option does not accept.
     #[error("invalid {option} {}: expected {expected}", quoted(value))]
     Value {

@@ -126,6 +126,9 @@ pub struct MachineSummary {
     /// The version of its fleetd; empty while the machine is not registered.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
+    /// The kind of its processor, such as `x86_64`; empty if unknown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub architecture: String,
     /// Whether the machine is registered. A member of the cluster that is off is not.
     pub live: bool,
     /// The cordon of the machine.

@@ -154,7 +154,7 @@ impl Member {
         let membership = registry.join(&machine, TTL).await.expect("a membership");
         let directories = Directories::in_directory(&root);
         let systemd = FakeSystemd::boot(&directories.units);
-        let agent = Agent::new(registry, systemd, directories, None)
+        let agent = Agent::new(registry, systemd, directories, None, None)
             .await
             .expect("an agent");
         let lease = membership.clone();

@@ -146,6 +146,7 @@ impl TestApi {
                     problem: String::new(),
                     failures: 0,
                     unwritable: false,
+                    fetch_failed: false,
                     rejected_hash: None,
                     crash: String::new(),
                     start_failed: false,

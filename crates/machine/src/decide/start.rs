@@ -10,6 +10,7 @@ use fleet::{ActiveState, Requirements, UnitSpec, glob};
 use unitfile::{UnitName, UnitType};
 
 use super::draft::Draft;
+use super::fetch::dependency_wait;
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent};
 use crate::unit::{Unit, Units};
@@ -34,8 +35,11 @@ pub(super) struct Stopping<'a> {
 }
 
 pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
-    let mut gate = own_gate(draft, stopping, name);
     let units = &draft.state.units;
+    if let Some(wait) = starting_spec(units, name).and_then(|spec| dependency_wait(units, spec)) {
+        return Gate::Closed(wait);
+    }
+    let mut gate = own_gate(draft, stopping, name);
     let mut others = started_together(units, name);
     let timer = draft.interval_timers.get(name).copied();
     others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|it| !it.seen.is_up())));
@@ -63,7 +67,9 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
         Some((Answer::OtherCopy(None), _)) => Gate::Open,
         Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
         Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
-        Some((Answer::Handover(_) | Answer::Desired(_), _)) | None => Gate::Undecided,
+        Some((Answer::Handover(_) | Answer::AwaitsFetch(_) | Answer::Desired(_), _)) | None => {
+            Gate::Undecided
+        }
     }
 }
 

@@ -77,7 +77,7 @@ fn job_wait(
     (!draft.has_come(until)).then_some(Wait::JobRunning { job, until })
 }
 
-fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+pub(super) fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     if unit.order.intent != Intent::Remove {
         return unit.order.is_operator_stop;
     }

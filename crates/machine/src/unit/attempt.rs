@@ -19,6 +19,7 @@ const RETRY_PAUSES: Pauses = Pauses {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
     Prepare(Hash),
+    Fetch(Hash),
     Stop,
     /// The unit is part of the batch.
     Change {
@@ -74,7 +75,10 @@ impl Attempt {
 
     /// Whether an operation changes the unit in systemd or on the disk.
     pub(crate) fn is_changing(&self) -> bool {
-        !matches!(self.operation, None | Some(Operation::Prepare(_)))
+        !matches!(
+            self.operation,
+            None | Some(Operation::Prepare(_) | Operation::Fetch(_))
+        )
     }
 
     /// Whether systemd has been asked for a start, and has not replied yet.
@@ -87,7 +91,7 @@ impl Attempt {
         match self.operation {
             Some(Operation::Change { then_start, .. }) => then_start,
             Some(Operation::ReadyToStart | Operation::Start { .. }) => true,
-            Some(Operation::Prepare(_) | Operation::Stop) | None => false,
+            Some(Operation::Prepare(_) | Operation::Fetch(_) | Operation::Stop) | None => false,
         }
     }
 

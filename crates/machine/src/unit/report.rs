@@ -26,7 +26,9 @@ impl Unit {
                 ([load.as_str(), active, sub], hash, state)
             }
             None => {
-                self.attempt.failure.as_ref()?;
+                if self.attempt.failure.is_none() && !self.is_arriving() {
+                    return None;
+                }
                 let hash = self.order.intent.hash()?;
                 (
                     ["not-found", "inactive", "dead"],
@@ -36,6 +38,7 @@ impl Unit {
             }
         };
         let other_wait = self.wait.as_ref().filter(|wait| !wait.delays_start());
+        let other_wait = other_wait.filter(|wait| self.start_wait() != Some(wait));
         let failed_intent = self.attempt.failure.as_ref().map(|_| self.attempt.intent);
         Some(UnitState {
             load: load.to_owned(),
@@ -47,6 +50,7 @@ impl Unit {
             problem: self.problem().unwrap_or_default(),
             failures: self.restart_backoff.failures(),
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),
+            fetch_failed: self.attempt.failed_with(&FailureKind::NotFetched),
             rejected_hash: failed_intent
                 .and_then(|it| it.hash())
                 .filter(|it| *it != hash),
@@ -75,8 +79,12 @@ impl Unit {
         }
     }
 
-    /// Returns why the start is postponed, once nothing else is missing for it.
+    /// Returns why the start is postponed, once nothing else is missing for it. A fetch counts if
+    /// the unit has no other version.
     fn start_wait(&self) -> Option<&Wait> {
+        if self.is_arriving() && self.effective_file().is_none() {
+            return Some(&Wait::Fetching);
+        }
         let planned = self.wait.as_ref().filter(|wait| wait.delays_start());
         let found = self.attempt.failure.as_ref().and_then(Failure::wait);
         planned.filter(|_| self.has_intended_file()).or(found)

@@ -10,7 +10,10 @@ use unitfile::UnitName;
 
 use crate::world::{World, unit, verb};
 
-const UNITS: [(&str, &str); 8] = [
+const FILES: &str = "[X-Fleet]\nMachineOf=web.service\n\
+    FilesVersion=0000000000000000000000000000000000000000000000000000000000000000";
+
+const UNITS: [(&str, &str); 9] = [
     ("web.service", ""),
     ("helper.service", "[Unit]\nRequires=web.service"),
     ("echo.socket", ""),
@@ -19,6 +22,7 @@ const UNITS: [(&str, &str); 8] = [
     ("job.service", "[Service]\nType=oneshot"),
     ("db.service", "[X-Fleet]\nFence=yes\nConflicts=web.service"),
     ("front.service", "[X-Fleet]\nMoveOrder=start-first"),
+    ("app.service", FILES),
 ];
 
 #[derive(Debug, Clone)]
@@ -49,7 +53,9 @@ fn event() -> impl Strategy<Value = Event> {
         Answer::OtherCopy(MachineId::parse("m2").ok()),
         Answer::Unknown("no leader".to_owned()),
     ];
-    let actions = vec!["prepare", "stop", "write", "remove", "claim", "start"];
+    let actions = vec![
+        "prepare", "fetch", "stop", "write", "remove", "claim", "start",
+    ];
     let bases = vec![
         Basis::Confirmed,
         Basis::Confirmed,

@@ -2,12 +2,12 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service` |
+//! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service`, or `files` |
 //! | `found UNIT V FACT...` | an earlier agent has left it: `launched`, `stopping`, `uncertain`, `outdated`, an active state |
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
-//! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `desired UNIT STATE` | what the records say |
+//! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::MachineId;
+use fleet::content::Digest;
 use fleet::handover::HandoverState;
 use machine::{
     Action, Answer, Basis, Failure, FailureKind, FileState, Found, Intent, Intents, LeaveLimits,
@@ -74,6 +75,10 @@ impl Player {
                 Answer::OtherCopy(MachineId::parse(id).ok()),
             ),
             ("handover", [state]) => answer(Question::Handover, Answer::Handover(handover(state))),
+            ("awaits-fetch", [awaits]) => answer(
+                Question::Fetch,
+                Answer::AwaitsFetch(awaits.parse().unwrap()),
+            ),
             ("desired", [state]) => {
                 answer(Question::Desired, Answer::Desired(state.parse().unwrap()))
             }
@@ -117,7 +122,11 @@ impl Player {
 
     fn define(&mut self, name: &UnitName, label: &str, options: &[&str]) -> Arc<Version> {
         let mut text = format!("[Unit]\nDescription={label}\n");
-        for (section, option) in options.iter().map(|it| it.split_once('.').unwrap()) {
+        let files = format!("X-Fleet.FilesVersion={}", Digest::of(label.as_bytes()));
+        let options = options
+            .iter()
+            .map(|it| if *it == "files" { files.as_str() } else { *it });
+        for (section, option) in options.map(|it| it.split_once('.').unwrap()) {
             text += &format!("[{section}]\n{option}\n");
         }
         let version = self.world.store(name, &text);
@@ -228,7 +237,9 @@ impl Player {
     fn describe(&self, action: &Action) -> String {
         let detail = match action {
             Action::Prepare(hash) => self.label(*hash).to_owned(),
-            Action::WriteFile(version) => self.label(version.hash).to_owned(),
+            Action::Fetch(version) | Action::WriteFile(version) => {
+                self.label(version.hash).to_owned()
+            }
             Action::Ask(question) => format!("{question:?}"),
             Action::Note(note) => format!("{note:?}"),
             Action::Stop { may_return: true } => "(may return)".to_owned(),
@@ -280,6 +291,7 @@ fn failure(kind: &str) -> Failure {
         "transient" => Failure::transient("it failed"),
         "permanent" => Failure::permanent("it was refused"),
         "missing-unit" => Failure::new(FailureKind::MissingUnit, "a unit is missing"),
+        "not-fetched" => Failure::new(FailureKind::NotFetched, "the disk is full"),
         "claimed" => Wait::Claim(MachineId::parse("m2").unwrap()).into(),
         _ => panic!("unknown kind of failure: {kind}"),
     }

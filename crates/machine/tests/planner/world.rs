@@ -27,7 +27,7 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<(UnitName, Question), Answer>,
     /// The actions that fail, by their [`verb`].
     pub(crate) failures: BTreeMap<(UnitName, String), Failure>,
-    /// Units whose stop lasts until they are taken from here.
+    /// Units whose stop or fetch lasts until they are taken from here.
     pub(crate) slow: BTreeSet<UnitName>,
     /// Actions that were planned and have not ended.
     pub(crate) pending: Vec<(UnitName, Action)>,
@@ -40,6 +40,7 @@ pub(crate) fn unit(name: &str) -> UnitName {
 pub(crate) fn verb(action: &Action) -> &'static str {
     match action {
         Action::Prepare(_) => "prepare",
+        Action::Fetch(_) => "fetch",
         Action::Ask(_) => "ask",
         Action::Stop { .. } => "stop",
         Action::RemoveFile { .. } => "remove",
@@ -155,10 +156,10 @@ impl World {
         plan
     }
 
-    /// Carries out the pending actions, apart from slow stops. Returns whether there were any.
+    /// Carries out the pending actions, apart from slow ones. Returns whether there were any.
     pub(crate) fn finish(&mut self) -> bool {
         let is_slow = |(name, action): &(UnitName, Action)| {
-            verb(action) == "stop" && self.slow.contains(name)
+            ["stop", "fetch"].contains(&verb(action)) && self.slow.contains(name)
         };
         let (slow, due): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
@@ -173,6 +174,7 @@ impl World {
                     let file = result.map(|()| self.files[hash].clone());
                     self.tell(name, UnitEvent::Prepared(file));
                 }
+                Action::Fetch(version) => self.tell(name, UnitEvent::Fetched(version.hash, result)),
                 Action::Ask(question) => self.answer(name, *question),
                 Action::Stop { .. } => self.stop(name, result),
                 Action::Start => self.start(name, result),
@@ -201,6 +203,7 @@ impl World {
         let answer = known.unwrap_or(match question {
             Question::OtherCopy => Answer::OtherCopy(None),
             Question::Handover => Answer::Handover(fleet::handover::HandoverState::Complete),
+            Question::Fetch => Answer::AwaitsFetch(false),
             Question::Desired => Answer::Desired(fleet::DesiredState::Launched),
         });
         self.observe(Observation::Answered(name.clone(), question, answer));

@@ -59,6 +59,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         problem: String::new(),
         failures: 0,
         unwritable: false,
+        fetch_failed: false,
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,

@@ -45,7 +45,7 @@ impl Snapshot {
             .flatten()
             .map(|(id, state)| (self.machines.find_or_add(id), id, state));
         let states = States(by_machine.collect());
-        let is_failing = self.is_failing(unit, &states);
+        let is_failing = self.is_failing(unit, &states) || self.cannot_be_fetched(unit, &states);
         set_membership(&mut self.failing_units, unit, is_failing);
         let is_first_run = self.is_first_run(cluster, unit, &states);
         set_membership(&mut self.first_runs, unit, is_first_run);
@@ -152,6 +152,16 @@ impl Snapshot {
             && state.hash == record.hash
             && state.failures >= limit
             && state.active_state() == ActiveState::Failed
+    }
+
+    /// Whether the target of a unit cannot fetch its version, and no machine has one that could stay
+    /// instead. A sticky unit waits for its machine.
+    fn cannot_be_fetched(&self, unit: UnitKey, states: &States<'_>) -> bool {
+        let state = self.placement_of(unit).and_then(|it| states.on(it.0));
+        let mut all = states.0.iter();
+        state.is_some_and(|state| state.fetch_failed)
+            && all.all(|(.., state)| state.current_state == DesiredState::Inactive)
+            && !self.units[unit].is_sticky()
     }
 
     pub(super) fn replace_reports(

@@ -24,6 +24,7 @@ fn state(current: DesiredState) -> UnitState {
         problem: String::new(),
         failures: 0,
         unwritable: false,
+        fetch_failed: false,
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,

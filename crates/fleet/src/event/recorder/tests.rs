@@ -17,6 +17,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         problem: problem.to_owned(),
         failures: 0,
         unwritable: false,
+        fetch_failed: false,
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,

@@ -123,6 +123,7 @@ impl TestCluster {
                 self.apply(RecordChange::Unit(unit(name), Some(record)));
             }
             ["waits-to-start", machine, name] => self.waits_to_start(machine, name),
+            ["cannot-fetch", machine, name] => self.cannot_fetch(machine, name),
             ["unwritable", machine, name] => self.unwritable(machine, name),
             ["unwritable-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
                 self.unwritable(machine, name);
@@ -371,6 +372,22 @@ impl TestCluster {
         ));
     }
 
+    /// A machine reports that it cannot fetch the files of a unit that it does not have yet.
+    fn cannot_fetch(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            current_state: DesiredState::Inactive,
+            problem: "No space left on device".into(),
+            fetch_failed: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
     fn running(&self, name: &str) -> UnitState {
         UnitState {
             load: "loaded".into(),
@@ -386,6 +403,7 @@ impl TestCluster {
             problem: String::new(),
             failures: 0,
             unwritable: false,
+            fetch_failed: false,
             rejected_hash: None,
             crash: String::new(),
             start_failed: false,

@@ -237,6 +237,7 @@ impl TestRollouts {
             problem: String::new(),
             failures: 0,
             unwritable: false,
+            fetch_failed: false,
             rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
             start_failed: false,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fleet::handover::{HandoverState, handover_state};
+use fleet::handover::{HandoverState, awaits_fetch, handover_state};
 use fleet::{DesiredState, MachineId};
 use machine::{Answer, Failure, Observation, Question, UnitEvent};
 use registry::{RecordKind, Registry};
@@ -53,6 +53,7 @@ impl Asker {
         let answers = match question {
             Question::OtherCopy => self.other_copies(&units).await,
             Question::Handover => self.handovers(&units).await,
+            Question::Fetch => self.fetches(&units).await,
             Question::Desired => self.desired_states(&units).await,
         };
         let unknown = |error| vec![Answer::Unknown(with_causes(&error)); units.len()];
@@ -86,6 +87,15 @@ impl Asker {
             state => Answer::Handover(state),
         };
         Ok(units.iter().map(answer).collect())
+    }
+
+    async fn fetches(&self, units: &[UnitName]) -> Answers {
+        let Some(machine) = &self.machine else {
+            return Ok(vec![Answer::AwaitsFetch(false); units.len()]);
+        };
+        let cluster = self.registry.unit_snapshot(units).await?.cluster;
+        let awaits = |unit: &UnitName| awaits_fetch(&cluster, unit.as_str(), machine);
+        Ok(units.iter().map(awaits).map(Answer::AwaitsFetch).collect())
     }
 
     /// Whether another machine leads, and has not recorded that `machine` leaves. It may be dead, and

@@ -82,7 +82,7 @@ impl Paths {
             runtime_units: runtime_dir.join("systemd/user"),
             credentials: runtime_dir.join("fleet/credentials"),
             addresses: runtime_dir.join("fleet/addresses"),
-            files: runtime_dir.join("fleet/files"),
+            files: state_home.join("fleet/files"),
         })
     }
 }

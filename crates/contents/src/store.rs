@@ -17,7 +17,7 @@ mod read;
 mod sweep;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -163,11 +163,11 @@ impl ContentStore {
     /// Returns what the store lacks of the contents of a manifest, and remembers whether that is
     /// anything.
     pub fn missing(&self, digest: Digest, manifest: &Manifest) -> Vec<MissingContent> {
-        let contents = manifest.contents().into_iter();
-        let contents = contents.map(|(digest, size)| Content { digest, size });
         let _shared = self.exclude_sweep();
         let mut index = self.index();
-        let missing = Vec::from_iter(contents.filter_map(|content| index.missing(content)));
+        let mut seen = HashSet::new();
+        let missing = manifest.contents().filter_map(|it| index.missing(it));
+        let missing = Vec::from_iter(missing.filter(|it| seen.insert(it.content())));
         let holding = if !index.contents.contains_key(&digest) {
             Holding::NoManifest
         } else if missing.is_empty() {

@@ -4,6 +4,7 @@
 //! While etcd is unreachable, the API answers 503 and the units keep running.
 
 mod agent;
+mod contents;
 mod engine;
 mod liveness;
 mod membership;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
+use ::contents::Contents;
 use api::{Api, Credentials, EtcdProblems, Listener};
-use contents::Contents;
 use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
 use futures_util::FutureExt;
@@ -30,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
 use self::agent::{release_stopped_units, run_agent};
+use self::contents::AgentContents;
 use self::engine::EngineRunner;
 use self::liveness::Liveness;
 use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
@@ -153,7 +155,7 @@ impl<S: Systemd> Daemon<S> {
         } = parts;
         let membership = watch::Sender::new(None);
         let contents = content_dir.map(|directory| {
-            Contents::new(contents::Options {
+            Contents::new(::contents::Options {
                 machine: machine.id.clone(),
                 directory,
                 quota: config.content_quota_bytes,
@@ -162,7 +164,8 @@ impl<S: Systemd> Daemon<S> {
                 cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
             })
         });
-        let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
+        let source = contents.clone().map(|it| Arc::new(AgentContents(it)) as _);
+        let agent = Agent::new(registry.clone(), systemd, directories, credentials, source).await?;
         let components = Components::default();
         let liveness = Liveness {
             agent: agent.clone(),

@@ -68,7 +68,7 @@ impl ContentStore {
         let mut listed = HashSet::from_iter(manifests.iter().copied());
         for digest in manifests.into_iter().filter(|it| self.find(*it).is_some()) {
             match self.manifest(digest) {
-                Ok(Some(manifest)) => listed.extend(manifest.contents().into_keys()),
+                Ok(Some(manifest)) => listed.extend(manifest.contents().map(|it| it.digest)),
                 Ok(None) => return Ok(None),
                 Err(Error::InvalidManifest { .. }) => {}
                 Err(error) => return Err(error),

@@ -1,7 +1,7 @@
 //! `fleetctl cluster backup FILE`: writes all records of the cluster and the files of its units
 //! to a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
@@ -133,9 +133,10 @@ async fn add_files(
             .manifest(listed.manifest)
             .await
             .with_context(failed)?;
-        let contents = Manifest::parse(&bytes).with_context(failed)?.contents();
-        let new = contents.into_iter().filter(|it| !writer.has(&it.0));
-        let new = Vec::from_iter(new.map(|(digest, size)| Content { digest, size }));
+        let manifest = Manifest::parse(&bytes).with_context(failed)?;
+        let mut seen = HashSet::new();
+        let is_new = |it: &Content| !writer.has(&it.digest) && seen.insert(it.digest);
+        let new = Vec::from_iter(manifest.contents().filter(is_new));
         let add = |part: Part<'_>| {
             let before = written >> 20;
             written += part.bytes.len() as u64;

@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use client::{Client, ClientError};
+use directory::{FileKind, SourceFile};
 use fleet::v2::{CheckRequest, CheckedFile, FileProblem};
 
 use crate::output;
-use crate::unit_directory::{FileKind, SourceFile};
 
 /// The result of a check.
 #[derive(Debug, Default)]

@@ -1,7 +1,6 @@
 //! The commands. The file of each has its options, its help, and a function that returns the exit
 //! code, or an error that `main` prints.
 
-mod activated;
 mod apply;
 mod cat;
 mod check;
@@ -16,7 +15,6 @@ mod export;
 mod fd_forward;
 mod fence;
 mod forget;
-mod handover;
 mod history;
 mod import;
 mod journal;
@@ -25,10 +23,8 @@ mod list_machines;
 mod list_unit_files;
 mod list_units;
 mod load_start;
-mod machine_selection;
 mod man;
 mod move_unit;
-mod planned_changes;
 mod rebalance;
 mod restart;
 mod runs;
@@ -40,7 +36,6 @@ mod submit;
 mod ui;
 mod uncordon;
 mod undo;
-mod unit_changes;
 mod verify;
 mod version;
 mod what_if;

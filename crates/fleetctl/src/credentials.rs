@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, anyhow, bail};
 use client::{Client, ClientError};
+use directory::{PlanOptions, UnitDirectory};
 use fleet::credentials::{UsedCredential, used_credentials, with_credential_versions};
 use fleet::limits::{LimitExceeded, check_credential, check_credentials};
 use fleet::v2::Credential;
 use unitfile::UnitFile;
 
-use crate::apply::PlanOptions;
 use crate::output;
-use crate::unit_directory::UnitDirectory;
 
 /// Stands for the version of a value that is not set yet.
 const NEW_VERSION: &str = "new";

@@ -1,6 +1,6 @@
 //! fleetctl: the command line of a Flotilla cluster.
 
-mod apply;
+mod activated;
 mod args;
 mod check;
 mod color;
@@ -10,23 +10,28 @@ mod confirm;
 mod connect;
 mod credentials;
 mod format;
+mod handover;
 mod journal_format;
 mod known_members;
 mod local_file;
+mod machine_selection;
 mod machines;
 mod orphans;
 mod output;
+mod plan_table;
+mod planned_changes;
 mod remote;
 mod resolve;
 mod server_selection;
 mod similar_units;
+mod source_files;
 mod ssh;
 mod table;
 mod terminal_table;
 mod timestamp;
 mod transfer;
 mod unit_argument;
-mod unit_directory;
+mod unit_changes;
 mod wait;
 
 use std::io::IsTerminal;

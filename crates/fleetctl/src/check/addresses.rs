@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use client::Client;
+use directory::{SourceFile, UnitDirectory, desired_units};
 use fleet::address::conflict_with_unit;
 use fleet::v2::{CheckRequest, CheckedAddress, FileProblem};
 use fleet::{DesiredState, Requirements};
 use unitfile::UnitName;
 
 use super::requirements::find_line;
-use crate::apply::desired_units;
-use crate::unit_directory::{SourceFile, UnitDirectory};
 
 /// The addresses that the cluster would refuse. Invalid files have none: other checks report them.
 pub(super) async fn problems(client: &Client, files: &[SourceFile]) -> BTreeSet<FileProblem> {

@@ -4,12 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
+use directory::{FileKind, SourceFile, UnitDirectory, desired_units};
 use fleet::DesiredState;
 use fleet::limits::CHECKED_FILES;
 use unitfile::UnitName;
-
-use crate::apply::desired_units;
-use crate::unit_directory::{FileKind, SourceFile, UnitDirectory};
 
 /// How many instances of a template are checked that differ only in their names.
 const MAX_ALIKE: usize = 5;

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use directory::{FileKind, SourceFile};
 use fleet::requirements::{OPTIONS, SECTION};
 use fleet::v2::FileProblem;
 use unitfile::{SourceOption, UnitType, parse_source};
-
-use crate::unit_directory::{FileKind, SourceFile};
 
 /// How similar two names must be for a suggestion, from 0 to 1.
 const SIMILAR: f64 = 0.8;

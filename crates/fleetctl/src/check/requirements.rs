@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use directory::{
+    DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
+    drop_in_targets,
+};
 use fleet::requirements::SECTION;
 use fleet::v2::FileProblem;
 use unitfile::{ParseErrorKind, UnitName, parse_source};
 
-use crate::apply::{DesiredUnitError, desired_units};
 use crate::output::error_chain;
-use crate::unit_directory::{DirectoryError, FileKind, SourceFile, UnitDirectory, drop_in_targets};
 
 /// Everything that keeps the files from being applied.
 pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {

@@ -1,26 +1,27 @@
 //! `fleetctl apply DIR`: makes the cluster run what a directory describes.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use client::{CONCURRENT_REQUESTS, Client, ClientError, unit_file};
+use directory::{
+    Change, Plan, PlanOptions, UnitDirectory, desired_units, outdated_instances, plan,
+    separated_units,
+};
 use fleet::v2::UnitSummary;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
-use super::planned_changes::make_changes;
-use crate::apply::{
-    Change, Plan, PlanOptions, desired_units, format_plan, outdated_instances, plan,
-    separated_units, summarize,
-};
 use crate::args::Blocking;
 use crate::check::check;
 use crate::format::MachineAddresses;
-use crate::unit_directory::{UnitDirectory, read_source_files};
+use crate::plan_table::{format_plan, summarize};
+use crate::planned_changes::make_changes;
+use crate::source_files::read_source_files;
 use crate::{credentials, output};
 
 /// Make the cluster run what a directory of unit files describes
@@ -98,7 +99,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         is_set_given: options.set.is_some(),
         prune: options.prune,
         take_over: options.take_over,
-        stored_files: &HashMap::new(),
+        stored_files: &BTreeMap::new(),
     };
     let credentials = credentials::compare(client, &mut directory, plan_options).await?;
     let make_plan = |directory: &UnitDirectory, plan_options| {
@@ -236,7 +237,7 @@ async fn print_plan(
     client: &Client,
     set: &str,
     plan: &Plan,
-    stored_files: &HashMap<String, UnitFile>,
+    stored_files: &BTreeMap<String, UnitFile>,
 ) -> anyhow::Result<()> {
     if !plan.units.is_empty() {
         let machines = client.machines().await;
@@ -249,8 +250,11 @@ async fn print_plan(
 }
 
 /// The present files of the units that get another one, by hash.
-async fn replaced_files(client: &Client, plan: &Plan) -> anyhow::Result<HashMap<String, UnitFile>> {
-    let mut examples: HashMap<&str, &UnitSummary> = HashMap::new();
+async fn replaced_files(
+    client: &Client,
+    plan: &Plan,
+) -> anyhow::Result<BTreeMap<String, UnitFile>> {
+    let mut examples: BTreeMap<&str, &UnitSummary> = BTreeMap::new();
     for unit in &plan.units {
         if let (Change::Put(change), Some(current)) = (&unit.change, &unit.current)
             && change.file.is_some()

@@ -7,11 +7,12 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use client::Client;
+use directory::{FileKind, SourceFile};
 
 use super::exit_code;
 use crate::check::check;
 use crate::output;
-use crate::unit_directory::{FileKind, SourceFile, read_source_files};
+use crate::source_files::{read_source_file, read_source_files};
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
@@ -63,7 +64,7 @@ fn read_paths(paths: &[PathBuf]) -> anyhow::Result<BTreeMap<PathBuf, Vec<SourceF
             continue;
         }
         let parent = path.parent().unwrap_or(Path::new(""));
-        let file = SourceFile::read(path)?;
+        let file = read_source_file(path)?;
         if !matches!(file.kind, FileKind::Unit(_)) {
             bail!("{}: not the name of a unit file", path.display());
         }

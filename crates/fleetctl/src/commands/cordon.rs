@@ -10,8 +10,8 @@ use fleet::format_time_span;
 use fleet::v2::Cordon;
 
 use super::exit_code;
-use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
+use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::{machines, output};
 
 /// Keep new units off machines

@@ -14,9 +14,9 @@ use fleet::v2;
 use unitfile::UnitFile;
 
 use super::exit_code;
-use super::unit_changes::replace_files;
 use crate::args::{Blocking, OutputFormat};
 use crate::format::or_dash;
+use crate::unit_changes::replace_files;
 use crate::{local_file, output, table, timestamp};
 
 /// Manage the configuration files and secrets that units read

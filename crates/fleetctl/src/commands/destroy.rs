@@ -4,13 +4,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use client::{CONCURRENT_REQUESTS, Client, ClientError};
-use futures_util::{StreamExt, stream};
+use client::{Client, ClientError};
 use unitfile::UnitName;
 
 use super::stop_unload::Options;
 use super::{exit_code, unit_arguments};
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
+use crate::unit_changes::destroy_units;
 use crate::{format, output};
 
 /// Stop and delete units
@@ -66,32 +66,4 @@ async fn report_instances(
         ));
     }
     Ok(())
-}
-
-/// Deletes units and reports the results. Returns whether there was any, and whether all requests
-/// succeeded.
-///
-/// # Errors
-/// If the server cannot be reached.
-pub(super) async fn destroy_units<'a>(
-    client: &Client,
-    names: impl Iterator<Item = &'a str>,
-) -> Result<(bool, bool), ClientError> {
-    let deletions = names.map(async |name| (name, client.delete_unit(name).await));
-    let mut results = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
-    let (mut any_found, mut all_succeeded) = (false, true);
-    while let Some((name, result)) = results.next().await {
-        match result {
-            Ok(true) => output::print(&format!("Destroyed {name}")),
-            Ok(false) => continue,
-            Err(error) if error.remedy().is_some() => return Err(error),
-            Err(error) => {
-                let causes = output::error_chain(&error);
-                output::eprint(&format!("Error destroying units: {causes}"));
-                all_succeeded = false;
-            }
-        }
-        any_found = true;
-    }
-    Ok((any_found, all_succeeded))
 }

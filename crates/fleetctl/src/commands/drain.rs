@@ -12,9 +12,9 @@ use tokio::time::{Instant, interval};
 
 use super::cordon::Reason;
 use super::exit_code;
-use super::handover::still_running_note;
-use super::machine_selection::{MachineArguments, report_failure, select};
 use crate::args::values;
+use crate::handover::still_running_note;
+use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::machines::{self, MachineRef};
 use crate::output;
 use crate::wait::{MoveOutcome, drain_outcome};

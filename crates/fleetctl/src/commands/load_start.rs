@@ -8,12 +8,12 @@ use client::Client;
 use fleet::Activity;
 use fleet::v2::{MachineUnitState, UnitStatus};
 
-use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
+use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{Goal, describe};
 
 /// Schedule units without starting them

@@ -11,7 +11,7 @@ use client::{Client, UnitWatch};
 use fleet::v2::{StickyUnit, UnitStatus};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::handover::still_running_note;
+use crate::handover::still_running_note;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::wait::{MoveOutcome, Progress, TrackedUnit, goal_after_move, move_outcome};

@@ -12,13 +12,13 @@ use fleet::DesiredState;
 use fleet::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
-use super::activated::{is_activated, launch};
-use super::unit_changes::{UnitChange, apply_changes, send_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use crate::activated::{is_activated, launch};
 use crate::args::Blocking;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::expand_patterns;
+use crate::unit_changes::{UnitChange, apply_changes, send_changes};
 use crate::wait::Goal;
 
 /// Restart units, one after the other

@@ -6,15 +6,15 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use client::{Client, unit_file};
+use directory::{Change, PlannedUnit, PutChange, instance, instance_number};
 use fleet::v2::UnitSummary;
 use fleet::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
-use super::planned_changes::make_changes;
-use crate::apply::{Change, PlannedUnit, PutChange, instance, instance_number};
 use crate::args::Blocking;
 use crate::output;
+use crate::planned_changes::make_changes;
 use crate::unit_argument::find_argument;
 
 /// Set the number of instances of a template

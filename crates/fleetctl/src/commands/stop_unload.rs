@@ -9,11 +9,11 @@ use fleet::DesiredState;
 use fleet::v2::UnitStatus;
 use unitfile::UnitName;
 
-use super::activated::{is_activated, launch};
-use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use crate::activated::{is_activated, launch};
 use crate::args::Blocking;
 use crate::unit_argument::{UnitArgument, expand_patterns};
+use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{Goal, on_previous_machine};
 use crate::{orphans, output};
 

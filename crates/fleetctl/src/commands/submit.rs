@@ -7,11 +7,11 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 
-use super::unit_changes::{UnitChange, send_changes};
 use super::{exit_code, unit_arguments};
 use crate::args::{FileOptions, IgnoredBlocking};
 use crate::resolve::resolve;
 use crate::unit_argument::resolve_former_names;
+use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
 /// Submit unit files to the cluster

@@ -7,7 +7,7 @@ use clap::Args;
 use client::Client;
 
 use super::exit_code;
-use super::machine_selection::{MachineArguments, report_failure, select};
+use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::{machines, output};
 
 /// Allow new units on machines again

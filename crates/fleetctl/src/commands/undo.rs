@@ -9,11 +9,11 @@ use unitfile::UnitName;
 
 use super::exit_code;
 use super::history::submitted;
-use super::unit_changes::replace_files;
 use crate::args::Blocking;
 use crate::output;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
+use crate::unit_changes::replace_files;
 
 /// Return units to the previous version of their unit file
 #[derive(Debug, Args)]

@@ -9,8 +9,8 @@ use client::Client;
 use fleet::v2::{Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus};
 use fleet::{Activity, DesiredState, format_time_span};
 
-use super::handover::{how_to_keep, previous_machine};
 use crate::args::OutputFormat;
+use crate::handover::{how_to_keep, previous_machine};
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::{format, orphans, output, table};

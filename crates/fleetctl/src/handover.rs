@@ -7,7 +7,7 @@ use fleet::v2::UnitStatus;
 use crate::format;
 
 /// The ID of the previous machine of a unit, if the unit is still active there.
-pub(super) fn previous_machine(status: &UnitStatus) -> Option<&str> {
+pub(crate) fn previous_machine(status: &UnitStatus) -> Option<&str> {
     let previous = status.states.iter().find(|state| {
         state.machine_id != status.machine_id && state.activity() == Activity::Running
     })?;
@@ -16,7 +16,7 @@ pub(super) fn previous_machine(status: &UnitStatus) -> Option<&str> {
 
 /// The end of an error message: whether the unit still runs on its previous machine, and how to
 /// keep it there.
-pub(super) fn still_running_note(status: &UnitStatus) -> String {
+pub(crate) fn still_running_note(status: &UnitStatus) -> String {
     match previous_machine(status) {
         Some(machine) => format!(
             "; it still runs on {}: {}",
@@ -28,7 +28,7 @@ pub(super) fn still_running_note(status: &UnitStatus) -> String {
 }
 
 /// Tells which command keeps a unit on its previous machine.
-pub(super) fn how_to_keep(unit: &str, machine_id: &str) -> String {
+pub(crate) fn how_to_keep(unit: &str, machine_id: &str) -> String {
     let machine = format::short_id(machine_id);
     format!(
         "\"fleetctl move {unit} {machine}\" keeps it there (if {machine} is drained, run \"fleetctl uncordon {machine}\" first)"

@@ -4,7 +4,7 @@ use unitfile::UnitName;
 
 /// The names, without `.d`, of the directories that may hold drop-ins for a unit. The most specific
 /// one comes first: of several files of the same name, only the first applies.
-pub(crate) fn drop_in_targets(unit: &UnitName) -> Vec<String> {
+pub fn drop_in_targets(unit: &UnitName) -> Vec<String> {
     let suffix = unit.suffix();
     let mut targets = vec![unit.to_string()];
     targets.extend(unit.template().map(|template| template.to_string()));

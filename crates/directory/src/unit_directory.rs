@@ -1,17 +1,7 @@
 //! A directory of unit files and drop-ins, as systemd reads `/etc/systemd/system`.
 //!
-//! | file | content |
-//! |---|---|
-//! | `source_file` | reads the files, and tells unit files, drop-ins and others apart |
-//! | `drop_ins` | which drop-in directories apply to a unit |
-//! | `error` | what can be wrong |
-//!
 //! Sub-directories only serve the operator: the units of all of them share their names. Drop-ins are
 //! merged into the unit file by appending their options, which means the same to systemd.
-
-mod drop_ins;
-mod error;
-mod source_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,24 +10,22 @@ use fleet::credentials::{used_credentials, with_credential_versions};
 use fleet::requirements::instance_file;
 use unitfile::{UnitFile, UnitName};
 
-pub(crate) use drop_ins::drop_in_targets;
-pub(crate) use error::DirectoryError;
-pub(crate) use source_file::{FileKind, SourceFile, read_source_files};
+use crate::{DirectoryError, FileKind, SourceFile, drop_in_targets};
 
 /// The unit files and drop-ins of a directory.
 #[derive(Debug, Default)]
-pub(crate) struct UnitDirectory {
+pub struct UnitDirectory {
     /// Unit files by unit, without drop-ins.
     units: BTreeMap<UnitName, ParsedFile>,
     /// The files of drop-in directories, by the name of the directory without `.d`, and by file
     /// name.
     drop_ins: BTreeMap<String, BTreeMap<String, ParsedFile>>,
     /// The values of credentials by name.
-    pub(crate) credentials: BTreeMap<String, Vec<u8>>,
+    pub credentials: BTreeMap<String, Vec<u8>>,
     /// The versions of credentials that the unit files get.
-    pub(crate) credential_versions: BTreeMap<String, String>,
+    pub credential_versions: BTreeMap<String, String>,
     /// Files that systemd would not read.
-    pub(crate) ignored: Vec<PathBuf>,
+    pub ignored: Vec<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -52,7 +40,7 @@ impl UnitDirectory {
     ///
     /// # Errors
     /// Everything that is wrong with the files.
-    pub(crate) fn new(files: &[SourceFile]) -> Result<Self, Vec<DirectoryError>> {
+    pub fn new(files: &[SourceFile]) -> Result<Self, Vec<DirectoryError>> {
         let mut directory = UnitDirectory::default();
         let mut errors = Vec::new();
         for file in files {
@@ -72,12 +60,12 @@ impl UnitDirectory {
     }
 
     /// The units that have a unit file, and the templates.
-    pub(crate) fn units(&self) -> impl Iterator<Item = &UnitName> {
+    pub fn units(&self) -> impl Iterator<Item = &UnitName> {
         self.units.keys()
     }
 
     /// The credentials that its units use.
-    pub(crate) fn used_credentials(&self) -> BTreeSet<String> {
+    pub fn used_credentials(&self) -> BTreeSet<String> {
         let drop_ins = self.drop_ins.values().flat_map(BTreeMap::values);
         let files = self.units.values().chain(drop_ins);
         let used = files.flat_map(|file| used_credentials(&file.file));
@@ -89,7 +77,7 @@ impl UnitDirectory {
     ///
     /// # Errors
     /// If the file and the drop-ins cannot be merged.
-    pub(crate) fn unit_file(&self, name: &UnitName) -> Result<Option<UnitFile>, DirectoryError> {
+    pub fn unit_file(&self, name: &UnitName) -> Result<Option<UnitFile>, DirectoryError> {
         let template = || self.units.get(&name.template()?);
         let Some(source) = self.units.get(name).or_else(template) else {
             return Ok(None);
@@ -114,7 +102,7 @@ impl UnitDirectory {
     }
 
     /// The drop-in directories of single instances that do not exist.
-    pub(crate) fn unused_drop_ins(&self, exists: impl Fn(&UnitName) -> bool) -> Vec<String> {
+    pub fn unused_drop_ins(&self, exists: impl Fn(&UnitName) -> bool) -> Vec<String> {
         let is_unused = |target: &&String| {
             let name = UnitName::parse(target).ok();
             name.is_some_and(|name| name.template().is_some() && !exists(&name))
@@ -241,7 +229,7 @@ mod tests {
     }
 
     fn text(error: &DirectoryError) -> String {
-        crate::output::error_chain(error)
+        crate::error::error_chain(error)
     }
 
     fn file_of(directory: &UnitDirectory, unit: &str) -> String {

@@ -10,18 +10,18 @@ use crate::output;
 
 /// The machine arguments of a command.
 #[derive(Debug, Args)]
-pub(super) struct MachineArguments {
+pub(crate) struct MachineArguments {
     /// Machines: name, ID prefix, address, or metadata such as zone=a
     #[arg(required = true, value_name = "MACHINE")]
     machines: Vec<String>,
 }
 
 /// The machines that arguments select.
-pub(super) struct Selection {
+pub(crate) struct Selection {
     /// Each machine once, in the order of the arguments.
-    pub(super) machines: Vec<MachineRef>,
+    pub(crate) machines: Vec<MachineRef>,
     /// Whether every argument matches a machine.
-    pub(super) complete: bool,
+    pub(crate) complete: bool,
 }
 
 /// Finds the machines for all arguments, and reports arguments that match none. An argument
@@ -29,7 +29,7 @@ pub(super) struct Selection {
 ///
 /// # Errors
 /// If a request fails.
-pub(super) async fn select(
+pub(crate) async fn select(
     client: &Client,
     arguments: &MachineArguments,
     command: &str,
@@ -66,7 +66,7 @@ pub(super) async fn select(
 ///
 /// # Errors
 /// If the server cannot be reached: all other machines would fail, too.
-pub(super) fn report_failure<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+pub(crate) fn report_failure<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if client_error(&error).is_some_and(|cause| cause.remedy().is_some()) => {

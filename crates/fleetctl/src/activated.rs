@@ -9,14 +9,14 @@ use fleet::v2::{MachineUnitState, UnitStatus};
 use fleet::{Activity, DesiredState};
 use tokio::time::timeout;
 
-use super::unit_changes::{UnitChange, send_changes};
+use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
 /// How long a machine may take to report a running unit as launched.
 const LAUNCH_LIMIT: Duration = Duration::from_secs(60);
 
 /// Whether a unit runs on its machine although the cluster has not started it.
-pub(super) fn is_activated(status: &UnitStatus) -> bool {
+pub(crate) fn is_activated(status: &UnitStatus) -> bool {
     let is_running = |state: &MachineUnitState| {
         state.machine_id == status.machine_id
             && state.current_state == DesiredState::Loaded
@@ -31,7 +31,7 @@ pub(super) fn is_activated(status: &UnitStatus) -> bool {
 ///
 /// # Errors
 /// If the server cannot be reached, or the machine does not report the change.
-pub(super) async fn launch(client: &Client, status: &UnitStatus) -> anyhow::Result<()> {
+pub(crate) async fn launch(client: &Client, status: &UnitStatus) -> anyhow::Result<()> {
     let name = &status.name;
     let (_, mut watch) = client.watch_units(vec![name.clone()]).await?;
     let change = UnitChange::set_state(status.clone(), false);

@@ -3,13 +3,13 @@
 use unitfile::UnitName;
 
 /// The instance of a template with this number. `None` if the name would be too long.
-pub(crate) fn instance(template: &UnitName, number: u32) -> Option<UnitName> {
+pub fn instance(template: &UnitName, number: u32) -> Option<UnitName> {
     let (prefix, suffix) = (template.prefix(), template.suffix());
     UnitName::parse(&format!("{prefix}@{number}.{suffix}")).ok()
 }
 
 /// The number of an instance. `None` for other units, and for instances such as `web@01.service`.
-pub(crate) fn instance_number(name: &UnitName) -> Option<u32> {
+pub fn instance_number(name: &UnitName) -> Option<u32> {
     let text = name.instance()?;
     let number: u32 = text.parse().ok()?;
     (number.to_string() == text).then_some(number)

@@ -1,38 +1,38 @@
 //! Decides what changes in the cluster.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::v2::UnitSummary;
 use fleet::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
 
-use super::DesiredUnit;
-use super::instances::instance_number;
-use crate::unit_directory::{DirectoryError, UnitDirectory};
+use crate::DesiredUnit;
+use crate::instances::instance_number;
+use crate::{DirectoryError, UnitDirectory};
 
 /// The difference between a directory and the cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// What happens to each unit that does not stay as it is, ordered by name.
-    pub(crate) units: Vec<PlannedUnit>,
+    pub units: Vec<PlannedUnit>,
     /// The number of units that stay as they are.
-    pub(crate) unchanged: usize,
+    pub unchanged: usize,
 }
 
 /// A unit with what happens to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PlannedUnit {
+pub struct PlannedUnit {
     /// The name of the unit.
-    pub(crate) name: UnitName,
+    pub name: UnitName,
     /// The unit as the cluster has it; `None` if it is new.
-    pub(crate) current: Option<UnitSummary>,
+    pub current: Option<UnitSummary>,
     /// What happens to it.
-    pub(crate) change: Change,
+    pub change: Change,
 }
 
 /// What happens to a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     /// It is created or changed.
     Put(PutChange),
     /// It is destroyed: its template has fewer instances, as `Instances=` says.
@@ -45,37 +45,37 @@ pub(crate) enum Change {
 
 /// A unit to create or to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PutChange {
+pub struct PutChange {
     /// The unit file, unless the cluster has it.
-    pub(crate) file: Option<UnitFile>,
+    pub file: Option<UnitFile>,
     /// The desired state.
-    pub(crate) state: DesiredState,
+    pub state: DesiredState,
     /// Whether the unit is down although it should run, and is started again.
-    pub(crate) is_retry: bool,
+    pub is_retry: bool,
     /// Whether the unit is to belong to the set.
-    pub(crate) in_set: bool,
+    pub in_set: bool,
     /// The timer, socket or path unit that starts it.
-    pub(crate) started_by: Option<UnitName>,
+    pub started_by: Option<UnitName>,
 }
 
 /// How to treat units that are not as the directory has them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PlanOptions<'a> {
+pub struct PlanOptions<'a> {
     /// The name of the set.
-    pub(crate) set: &'a str,
+    pub set: &'a str,
     /// Whether the operator has given the name of the set.
-    pub(crate) is_set_given: bool,
+    pub is_set_given: bool,
     /// Whether to remove units of the set that the directory does not have any more.
-    pub(crate) prune: bool,
+    pub prune: bool,
     /// Whether to take over units of other sets.
-    pub(crate) take_over: bool,
+    pub take_over: bool,
     /// Unit files of the cluster by hash. A unit keeps one that means the same as its new one.
-    pub(crate) stored_files: &'a HashMap<String, UnitFile>,
+    pub stored_files: &'a BTreeMap<String, UnitFile>,
 }
 
 /// Why a directory cannot be applied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PlanError {
+pub enum PlanError {
     /// A unit belongs to another set.
     #[error(
         "{unit} belongs to the set {other:?}, not to {set:?}: remove it from one of the directories, \
@@ -109,7 +109,7 @@ pub(crate) enum PlanError {
 ///
 /// # Errors
 /// Everything that keeps the directory from being applied.
-pub(crate) fn plan(
+pub fn plan(
     directory: &UnitDirectory,
     desired: &BTreeMap<UnitName, DesiredUnit>,
     existing: Vec<UnitSummary>,

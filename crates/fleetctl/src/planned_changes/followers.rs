@@ -8,9 +8,7 @@ use unitfile::UnitFile;
 
 use super::{Put, prepare};
 use crate::args::Blocking;
-use crate::commands::unit_changes::{
-    Sent, UnitChange, replace_files, send_changes, wait_for_changes,
-};
+use crate::unit_changes::{Sent, UnitChange, replace_files, send_changes, wait_for_changes};
 use crate::wait::Goal;
 
 /// Followers whose changes were sent.

@@ -1,24 +1,12 @@
 //! What can be wrong with a directory of unit files.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use unitfile::{NameError, ParseError, ParseErrorKind, UnitName};
 
-/// A problem with one file. Paths are relative to the directory, except in [`Io`](Self::Io).
+/// A problem with one file. Paths are relative to the directory.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DirectoryError {
-    /// A file or directory cannot be read.
-    #[error("cannot read {}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// A link to a directory that contains the link.
-    #[error("{}: the link leads back to a directory that contains it", .0.display())]
-    Loop(PathBuf),
+pub enum DirectoryError {
     /// The file has the suffix of a unit, but no valid name.
     #[error("{}", path.display())]
     Name {
@@ -85,11 +73,9 @@ pub(crate) enum DirectoryError {
 
 impl DirectoryError {
     /// The file with the problem.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         match self {
-            DirectoryError::Io { path, .. }
-            | DirectoryError::Loop(path)
-            | DirectoryError::Name { path, .. }
+            DirectoryError::Name { path, .. }
             | DirectoryError::Parse { path, .. }
             | DirectoryError::Merge { path, .. }
             | DirectoryError::Empty(path)
@@ -100,4 +86,12 @@ impl DirectoryError {
             | DirectoryError::Credential(path) => path,
         }
     }
+}
+
+/// An error and its causes in one line.
+#[cfg(test)]
+pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let texts: Vec<String> = causes.map(ToString::to_string).collect();
+    texts.join(": ")
 }

@@ -8,13 +8,13 @@ use fleet::requirements::{MACHINE_CHOICE, Peer};
 use fleet::{DesiredState, Requirements, glob, requirements};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
 
-use super::DesiredUnit;
+use crate::DesiredUnit;
 
 /// Loads each activated unit beside the unit that starts it, instead of starting it.
 ///
 /// # Errors
 /// If the file of one of them cannot take another option.
-pub(super) fn load_activated_units(
+pub(crate) fn load_activated_units(
     units: &mut BTreeMap<UnitName, DesiredUnit>,
 ) -> Result<(), (UnitName, ParseError)> {
     let pairs: Vec<(UnitName, UnitName)> = units
@@ -37,7 +37,7 @@ pub(super) fn load_activated_units(
 }
 
 /// Loads the units that systemd starts only together with others, instead of starting them.
-pub(super) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
+pub(crate) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
     for unit in units.values_mut().filter(|unit| !unit.name.is_template()) {
         if unit.spec().refuses_manual_start {
             unit.state = DesiredState::Loaded;
@@ -50,7 +50,7 @@ pub(super) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
 ///
 /// # Errors
 /// If the file of a job cannot take another option.
-pub(super) fn load_outcome_jobs(
+pub(crate) fn load_outcome_jobs(
     units: &mut BTreeMap<UnitName, DesiredUnit>,
 ) -> Result<(), (UnitName, ParseError)> {
     let pairs: Vec<(UnitName, UnitName)> = units
@@ -85,7 +85,7 @@ fn is_job(unit: &DesiredUnit) -> bool {
 }
 
 /// Whether only `MachineOf=` brings the two units to the same machine.
-pub(super) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
+pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
     let follows = |follower: &Requirements, unit: &DesiredUnit| {
         let mut peers = follower.peers.iter();
         peers.any(|peer| glob::matches(&peer.pattern(), unit.name.as_str()))

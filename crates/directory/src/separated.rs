@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use unitfile::{UnitName, expand_specifiers};
 
-use super::DesiredUnit;
-use super::activation::needs_tie;
+use crate::DesiredUnit;
+use crate::activation::needs_tie;
 
 /// The options whose units systemd starts.
 const STARTING_OPTIONS: [&str; 6] = [
@@ -19,7 +19,7 @@ const STARTING_OPTIONS: [&str; 6] = [
 ];
 
 /// A warning for each unit that another one names without being tied to it.
-pub(crate) fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<String> {
+pub fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<String> {
     let mut warnings = Vec::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         for option in STARTING_OPTIONS {

@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 
 use unitfile::UnitName;
 
-use super::{Change, DesiredUnit, Plan};
+use crate::{Change, DesiredUnit, Plan};
 
 /// A warning for each such instance that keeps running, and whose template gets another file.
-pub(crate) fn outdated_instances(
-    units: &BTreeMap<UnitName, DesiredUnit>,
-    plan: &Plan,
-) -> Vec<String> {
+pub fn outdated_instances(units: &BTreeMap<UnitName, DesiredUnit>, plan: &Plan) -> Vec<String> {
     let is_replaced = |name: &UnitName| {
         plan.units.iter().any(|unit| {
             let has_file = matches!(&unit.change, Change::Put(put) if put.file.is_some());

@@ -6,11 +6,12 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::Context;
-use client::{Client, UnitWatch, put_error, unit_options};
+use client::{CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options};
 use fleet::requirements::UpdatePolicy;
 use fleet::rollout::DEFAULT_SETTLE_TIME;
 use fleet::v2::{PutResult, PutUnits, UnitStatus};
 use fleet::{DesiredState, v1};
+use futures_util::{StreamExt, stream};
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
@@ -168,7 +169,7 @@ fn replacements(
 }
 
 /// How long a unit must run without a crash to count as started.
-pub(super) fn settle_time(name: &str, file: &UnitFile) -> Duration {
+pub(crate) fn settle_time(name: &str, file: &UnitFile) -> Duration {
     let name = UnitName::parse(name);
     name.map_or(DEFAULT_SETTLE_TIME, |name| {
         UpdatePolicy::from_unit_file(&name, file).settle_time
@@ -197,7 +198,7 @@ pub(crate) async fn apply_changes(
 ///
 /// # Errors
 /// If the server cannot be reached.
-pub(super) async fn wait_for_changes(
+pub(crate) async fn wait_for_changes(
     client: &Client,
     goal: Goal,
     changes: &[UnitChange],
@@ -325,4 +326,32 @@ fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
         let (name, command) = (change.name(), goal.command());
         output::print(&format!("Triggered {kind} {name} {command}"));
     }
+}
+
+/// Deletes units and reports the results. Returns whether there was any, and whether all requests
+/// succeeded.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn destroy_units<'a>(
+    client: &Client,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<(bool, bool), ClientError> {
+    let deletions = names.map(async |name| (name, client.delete_unit(name).await));
+    let mut results = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
+    let (mut any_found, mut all_succeeded) = (false, true);
+    while let Some((name, result)) = results.next().await {
+        match result {
+            Ok(true) => output::print(&format!("Destroyed {name}")),
+            Ok(false) => continue,
+            Err(error) if error.remedy().is_some() => return Err(error),
+            Err(error) => {
+                let causes = output::error_chain(&error);
+                output::eprint(&format!("Error destroying units: {causes}"));
+                all_succeeded = false;
+            }
+        }
+        any_found = true;
+    }
+    Ok((any_found, all_succeeded))
 }

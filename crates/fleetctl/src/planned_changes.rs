@@ -5,16 +5,15 @@ mod followers;
 use std::iter::zip;
 
 use client::{Client, UnitWatch, is_global};
+use directory::{Change, PlannedUnit, PutChange};
 use fleet::rollout::DEFAULT_SETTLE_TIME;
 use fleet::v2::UnitStatus;
 use fleet::{DesiredState, Requirements};
 use unitfile::UnitName;
 
-use super::destroy::destroy_units;
-use super::unit_changes::{UnitChange, apply_changes, send_changes, settle_time};
-use crate::apply::{Change, PlannedUnit, PutChange};
 use crate::args::Blocking;
 use crate::output;
+use crate::unit_changes::{UnitChange, apply_changes, destroy_units, send_changes, settle_time};
 use crate::wait::Goal;
 use followers::Followers;
 
@@ -23,7 +22,7 @@ use followers::Followers;
 ///
 /// # Errors
 /// If the server cannot be reached.
-pub(super) async fn make_changes(
+pub(crate) async fn make_changes(
     client: &Client,
     set: &str,
     units: &[PlannedUnit],

@@ -5,40 +5,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet::{DesiredState, Kind, Requirements, UnitSpec, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
-use super::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
-use super::instances::instance;
-use crate::unit_directory::{DirectoryError, UnitDirectory};
+use crate::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
+use crate::instances::instance;
+use crate::{DirectoryError, UnitDirectory};
 
 /// A unit as the cluster is to have it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DesiredUnit {
+pub struct DesiredUnit {
     /// The name of the unit.
-    pub(crate) name: UnitName,
+    pub name: UnitName,
     /// The unit file, with its drop-ins.
-    pub(crate) file: UnitFile,
+    pub file: UnitFile,
     /// The desired state. A loaded unit may also be launched.
-    pub(crate) state: DesiredState,
+    pub state: DesiredState,
     /// The timer, socket or path unit that starts it.
-    pub(crate) started_by: Option<UnitName>,
+    pub started_by: Option<UnitName>,
 }
 
 impl DesiredUnit {
-    pub(super) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         Kind::of(&self.name, &self.file)
     }
 
-    pub(super) fn spec(&self) -> UnitSpec {
+    pub(crate) fn spec(&self) -> UnitSpec {
         UnitSpec::new(&self.name, &self.file)
     }
 
-    pub(super) fn requirements(&self) -> Requirements {
+    pub(crate) fn requirements(&self) -> Requirements {
         Requirements::from_unit_file(&self.name, &self.file)
     }
 }
 
 /// A unit that the cluster would refuse.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DesiredUnitError {
+pub enum DesiredUnitError {
     /// Its file and drop-ins cannot be merged.
     #[error(transparent)]
     File(#[from] DirectoryError),
@@ -65,7 +65,7 @@ pub(crate) enum DesiredUnitError {
 ///
 /// # Errors
 /// All units that the cluster would refuse.
-pub(crate) fn desired_units(
+pub fn desired_units(
     directory: &UnitDirectory,
 ) -> Result<BTreeMap<UnitName, DesiredUnit>, Vec<DesiredUnitError>> {
     let mut units = BTreeMap::new();

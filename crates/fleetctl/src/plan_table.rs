@@ -1,12 +1,12 @@
 //! The plan as the operator sees it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
+use directory::{Change, Plan, PlannedUnit, PutChange};
 use fleet::DesiredState;
 use fleet::credentials::{UsedCredential, used_credentials, without_credential_versions};
 use unitfile::UnitFile;
 
-use super::{Change, Plan, PlannedUnit, PutChange};
 use crate::format::{MachineAddresses, or_dash};
 use crate::table;
 
@@ -24,7 +24,7 @@ const KEEP: &str = "keep";
 pub(crate) fn format_plan(
     plan: &Plan,
     machines: &MachineAddresses,
-    stored_files: &HashMap<String, UnitFile>,
+    stored_files: &BTreeMap<String, UnitFile>,
 ) -> String {
     let rows = plan.units.iter().map(|unit| {
         [
@@ -79,7 +79,7 @@ fn machine(unit: &PlannedUnit, machines: &MachineAddresses) -> String {
     }
 }
 
-fn reason(unit: &PlannedUnit, stored_files: &HashMap<String, UnitFile>) -> String {
+fn reason(unit: &PlannedUnit, stored_files: &BTreeMap<String, UnitFile>) -> String {
     let change = match &unit.change {
         Change::Put(change) => change,
         Change::RemoveSurplus(count) => return format!("Instances={count}"),

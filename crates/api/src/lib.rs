@@ -5,6 +5,7 @@
 
 mod access;
 mod admission;
+mod ask_machines;
 mod author;
 mod clock;
 mod context;

@@ -110,6 +110,8 @@ fn v2() -> Vec<Route> {
         GET "/runs" Viewer => v2::runs::list;
         /// memory and processor time of the units that have processes
         GET "/usage" Viewer => v2::usage::get;
+        /// the machines' own drop-ins that override options of unit files
+        GET "/overrides" Viewer => v2::overrides::get;
         /// where running units listen; `port=` selects a name or a number
         GET "/endpoints" Viewer => v2::endpoints::list;
 

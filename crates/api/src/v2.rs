@@ -12,6 +12,7 @@ pub(super) mod journal;
 pub(super) mod lost_machines;
 pub(super) mod machines;
 pub(super) mod orphans;
+pub(super) mod overrides;
 pub(super) mod rebalance;
 pub(super) mod revision;
 pub(super) mod rollouts;

@@ -2,7 +2,7 @@
 //!
 //! `units` are names, templates or patterns; none select all units.
 
-use fleet::v2::{Endpoint, UnitRun, Usage};
+use fleet::v2::{Endpoint, Overrides, UnitRun, Usage};
 
 use crate::client::encode_query;
 use crate::{Client, ClientError};
@@ -27,6 +27,14 @@ impl Client {
         machine: Option<&str>,
     ) -> Result<Usage, ClientError> {
         self.get(&path("usage", units, "machine", machine)).await
+    }
+
+    /// Returns the machines' own drop-ins that override the files of these units, or of all.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn overrides(&self, units: &[String]) -> Result<Overrides, ClientError> {
+        self.get(&path("overrides", units, "machine", None)).await
     }
 
     /// Returns where running units listen: on all ports, or on those with this name or number.

@@ -56,12 +56,6 @@ pub enum DirectoryError {
         /// The unit that it links to.
         target: UnitName,
     },
-    /// A directory such as `multi-user.target.wants`.
-    #[error(
-        "{}: links that enable units are not supported; use [Install] in the unit file",
-        .0.display()
-    )]
-    EnablingLink(PathBuf),
     /// A file in the directory `credentials` that cannot be a credential.
     #[error(
         "{}: not the name of a credential; use letters, digits, \".\", \"_\" and \"-\", and no \
@@ -82,7 +76,6 @@ impl DirectoryError {
             | DirectoryError::Duplicate { second: path, .. }
             | DirectoryError::StrayDropIn(path)
             | DirectoryError::Alias { path, .. }
-            | DirectoryError::EnablingLink(path)
             | DirectoryError::Credential(path) => path,
         }
     }

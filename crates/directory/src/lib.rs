@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `source_file` | tells unit files, drop-ins, credentials and other files apart |
 //! | `unit_directory` | the files as systemd reads them: unit files with their drop-ins |
-//! | `drop_ins` | which drop-in directories apply to a unit |
+//! | `variables` | replaces `{{name}}` in the files |
+//! | `enabling_links` | what links in `.wants/` mean |
 //! | `error` | what can be wrong with a file |
 //! | `desired` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
@@ -17,7 +18,7 @@
 
 mod activation;
 mod desired;
-mod drop_ins;
+mod enabling_links;
 mod error;
 mod instances;
 mod plan;
@@ -25,13 +26,15 @@ mod separated;
 mod source_file;
 mod unit_directory;
 mod unmanaged;
+mod variables;
 
 pub use desired::{DesiredUnit, DesiredUnitError, desired_units};
-pub use drop_ins::drop_in_targets;
+pub use enabling_links::resolve_enabling_links;
 pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
 pub use plan::{Change, Plan, PlanError, PlanOptions, PlannedUnit, PutChange, plan};
 pub use separated::separated_units;
-pub use source_file::{FileKind, SourceFile};
+pub use source_file::{CREDENTIALS, FileKind, SourceFile};
 pub use unit_directory::UnitDirectory;
 pub use unmanaged::outdated_instances;
+pub use variables::{AssignmentError, Placeholder, Variables, placeholders};

@@ -6,14 +6,13 @@ use fleet::credentials::is_credential_name;
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use crate::DirectoryError;
+use crate::enabling_links::dependent_unit;
 
 /// The directory whose files are credentials.
-const CREDENTIALS: &str = "credentials";
-/// The endings of directories with links that enable units.
-const ENABLING_LINKS: [&str; 3] = [".wants", ".requires", ".upholds"];
+pub const CREDENTIALS: &str = "credentials";
 
 /// A file below the directory.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct SourceFile {
     /// The path below the directory.
     pub path: PathBuf,
@@ -75,15 +74,18 @@ fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
     let mut components: Vec<String> = path.components().map(name).collect();
     let file_name = components.pop().unwrap_or_default();
     if components.first().is_some_and(|first| first == CREDENTIALS) {
-        return if components.len() == 1 && is_credential_name(&file_name) {
+        return if file_name.ends_with(['~', '#']) {
+            // an editor's copy
+            Ok(FileKind::Other)
+        } else if components.len() == 1 && is_credential_name(&file_name) {
             Ok(FileKind::Credential(file_name))
         } else {
             Err(DirectoryError::Credential(path.to_owned()))
         };
     }
     let parent = components.pop().unwrap_or_default();
-    if enables_units(&parent) {
-        return Err(DirectoryError::EnablingLink(path.to_owned()));
+    if dependent_unit(&parent).is_some() {
+        return Ok(FileKind::Other);
     }
     if let Some(target) = parent.strip_suffix(".d").filter(|name| has_unit_type(name)) {
         return Ok(if file_name.ends_with(".conf") {
@@ -96,7 +98,12 @@ fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
         });
     }
     if !file_name.contains('.') || !has_unit_type(&file_name) {
-        return Ok(FileKind::Other);
+        let is_credential = parent == CREDENTIALS && is_credential_name(&file_name);
+        return Ok(if is_credential {
+            FileKind::Credential(file_name)
+        } else {
+            FileKind::Other
+        });
     }
     match UnitName::parse(&file_name) {
         Ok(name) => Ok(FileKind::Unit(name)),
@@ -105,11 +112,6 @@ fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
             source,
         }),
     }
-}
-
-fn enables_units(directory: &str) -> bool {
-    let mut endings = ENABLING_LINKS.iter();
-    endings.any(|ending| directory.strip_suffix(ending).is_some_and(has_unit_type))
 }
 
 /// Whether a name is a type of unit, such as `service`, or ends in one.
@@ -152,16 +154,14 @@ mod tests {
                 "we b.service",
                 "we b.service: invalid character ' ' in unit name",
             ),
-            (
-                "multi-user.target.wants/web.service",
-                "multi-user.target.wants/web.service: links that enable units are not supported; \
-                 use [Install] in the unit file",
-            ),
+            ("multi-user.target.wants/web.service", "other"),
+            ("credentials/nginx.conf~", "other"),
+            ("credentials/#nginx.conf#", "other"),
         ] {
             assert_eq!(describe(path), expected);
         }
         assert_eq!(describe("credentials/nginx.conf"), "credential nginx.conf");
         assert!(describe("credentials/a/b").contains("not the name of a credential"));
-        assert_eq!(describe("app/credentials/password"), "other");
+        assert_eq!(describe("app/credentials/password"), "credential password");
     }
 }

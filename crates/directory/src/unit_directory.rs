@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use fleet::credentials::{used_credentials, with_credential_versions};
-use fleet::requirements::instance_file;
-use unitfile::{UnitFile, UnitName};
+use fleet::requirements::{SECTION, instance_file};
+use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets};
 
-use crate::{DirectoryError, FileKind, SourceFile, drop_in_targets};
+use crate::{DirectoryError, FileKind, SourceFile};
 
 /// The unit files and drop-ins of a directory.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub struct UnitDirectory {
     drop_ins: BTreeMap<String, BTreeMap<String, ParsedFile>>,
     /// The values of credentials by name.
     pub credentials: BTreeMap<String, Vec<u8>>,
+    /// Their files, since several sub-directories may have one of the same name.
+    credential_paths: BTreeMap<String, PathBuf>,
     /// The versions of credentials that the unit files get.
     pub credential_versions: BTreeMap<String, String>,
     /// Files that systemd would not read.
@@ -66,9 +68,11 @@ impl UnitDirectory {
 
     /// The credentials that its units use.
     pub fn used_credentials(&self) -> BTreeSet<String> {
-        let drop_ins = self.drop_ins.values().flat_map(BTreeMap::values);
-        let files = self.units.values().chain(drop_ins);
-        let used = files.flat_map(|file| used_credentials(&file.file));
+        let with_drop_ins = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));
+        let names = self.units.keys().cloned().chain(with_drop_ins);
+        // a drop-in may reset the list of a unit file
+        let files = names.filter_map(|name| self.unit_file(&name).ok().flatten());
+        let used = files.flat_map(|file| used_credentials(&file));
         used.map(|credential| credential.name).collect()
     }
 
@@ -83,12 +87,12 @@ impl UnitDirectory {
             return Ok(None);
         };
         let drop_ins = self.drop_ins_of(name);
-        if drop_ins.is_empty() {
+        if drop_ins.is_empty() && !source.file.options().iter().any(is_reset) {
             return Ok(Some(self.complete(name, &source.file)));
         }
         let files = std::iter::once(source).chain(drop_ins);
         let options = files.flat_map(|file| file.file.options()).cloned();
-        match UnitFile::from_options(options.collect()) {
+        match UnitFile::from_options(without_resets(options)) {
             Ok(merged) => Ok(Some(self.complete(name, &merged))),
             Err(error) => Err(DirectoryError::Merge {
                 path: source.path.clone(),
@@ -128,6 +132,12 @@ impl UnitDirectory {
                 insert(drop_ins, file_name, path, parsed)
             }
             FileKind::Credential(name) => {
+                if let Some(first) = self.credential_paths.insert(name.clone(), path.clone())
+                    && self.credentials.get(&name) != Some(&source.content)
+                {
+                    let second = path.clone();
+                    return Err(DirectoryError::Duplicate { first, second });
+                }
                 self.credentials.insert(name, source.content.clone());
                 Ok(())
             }
@@ -185,6 +195,24 @@ fn insert<K: Ord>(
     let path = path.to_owned();
     files.insert(key, ParsedFile { path, file });
     Ok(())
+}
+
+/// Carries out the empty assignments of `[X-Fleet]`, which forget the earlier values of their option.
+/// systemd does that for its own sections.
+fn without_resets(options: impl Iterator<Item = UnitOption>) -> Vec<UnitOption> {
+    let mut kept: Vec<UnitOption> = Vec::new();
+    for option in options {
+        if is_reset(&option) {
+            kept.retain(|it| it.section != SECTION || it.name != option.name);
+        } else {
+            kept.push(option);
+        }
+    }
+    kept
+}
+
+fn is_reset(option: &UnitOption) -> bool {
+    option.section == SECTION && option.value.is_empty()
 }
 
 /// `Instances=` belongs to the template, not to its instances.
@@ -279,6 +307,23 @@ mod tests {
             file_of(&directory, "web@2.service"),
             "[Service]; A=0; A=2; B=2"
         );
+    }
+
+    #[test]
+    fn an_empty_assignment_resets_a_list() {
+        let directory = directory(&[
+            (
+                "a.service",
+                "[Service]; LoadCredential=dev; [X-Fleet]; Conflicts=b; Global=yes",
+            ),
+            (
+                "a.service.d/a.conf",
+                "[Service]; LoadCredential=; [X-Fleet]; Conflicts=; Conflicts=c",
+            ),
+        ])
+        .unwrap();
+        assert!(file_of(&directory, "a.service").ends_with("[X-Fleet]; Global=yes; Conflicts=c"));
+        assert_eq!(directory.used_credentials(), BTreeSet::new());
     }
 
     #[test]

@@ -265,7 +265,7 @@ impl Ending {
         match self {
             Ending::Finished => String::new(),
             Ending::Exited => {
-                "the service has exited; a service that is expected to exit needs Type=oneshot"
+                "the service has exited; a program that forks into the background needs Type=forking, and one that is expected to exit Type=oneshot"
                     .to_owned()
             }
             Ending::Skipped(condition) | Ending::AssertionFailed(condition) => {

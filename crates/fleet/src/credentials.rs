@@ -21,11 +21,11 @@ pub struct UsedCredential {
     pub version: Option<String>,
 }
 
-/// Whether a credential may have this name: letters, digits, `.`, `_` and `-`, and no leading dot.
+/// Whether a credential may have this name: letters, digits, `.`, `_` and `-`, but not only dots.
 pub fn is_credential_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     (1..=CREDENTIAL_NAME.max).contains(&name.len())
-        && !name.starts_with('.')
+        && name.chars().any(|c| c != '.')
         && name.chars().all(is_allowed)
 }
 
@@ -54,6 +54,37 @@ pub fn used_credentials(file: &UnitFile) -> Vec<UsedCredential> {
     let used = versions.into_iter();
     used.map(|(name, version)| UsedCredential { name, version })
         .collect()
+}
+
+/// A value of `EnvironmentFile=`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EnvironmentFile {
+    /// `%d/NAME`, with or without a leading `-`. systemd reads environment files before it provides
+    /// credentials, so it needs another path.
+    Credential(String),
+    /// A file of the machine, as it is written.
+    Other(String),
+}
+
+/// Returns the environment files of a service in their order; none unless one is a credential of
+/// the cluster.
+pub fn environment_files(file: &UnitFile, used: &[UsedCredential]) -> Vec<EnvironmentFile> {
+    let mut files = Vec::new();
+    for value in file.values("Service", "EnvironmentFile").map(str::trim) {
+        let name = value.trim_start_matches('-').strip_prefix("%d/");
+        match name.filter(|name| used.iter().any(|it| it.name == *name)) {
+            Some(name) => files.push(EnvironmentFile::Credential(name.to_owned())),
+            None if value.is_empty() => files.clear(),
+            None => files.push(EnvironmentFile::Other(value.to_owned())),
+        }
+    }
+    if files
+        .iter()
+        .all(|it| matches!(it, EnvironmentFile::Other(_)))
+    {
+        files.clear();
+    }
+    files
 }
 
 /// Splits a value of `CredentialVersion=` into the name and the version.
@@ -135,20 +166,10 @@ mod tests {
 
     #[test]
     fn names_are_safe_as_file_names() {
-        for name in ["nginx.conf", "db_password", "A-1"] {
+        for name in ["nginx.conf", "db_password", "A-1", ".env"] {
             assert!(is_credential_name(name), "{name}");
         }
-        for name in [
-            "",
-            ".",
-            "..",
-            ".hidden",
-            "a/b",
-            "a:b",
-            "a b",
-            "ä",
-            &"x".repeat(129),
-        ] {
+        for name in ["", ".", "..", "a/b", "a:b", "a b", "ä", &"x".repeat(129)] {
             assert!(!is_credential_name(name), "{name}");
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
-use crate::credentials::{UsedCredential, used_credentials};
+use crate::credentials::{EnvironmentFile, UsedCredential, environment_files, used_credentials};
 use crate::requirements::stop_dependencies;
 use crate::run::{Stamp, needs_first_run};
 use crate::{Kind, Requirements};
@@ -30,6 +30,8 @@ pub struct UnitSpec {
     pub requirements: Requirements,
     /// The cluster's credentials that it reads.
     pub credentials: Vec<UsedCredential>,
+    /// Its environment files, if one of them is such a credential.
+    pub environment_files: Vec<EnvironmentFile>,
     /// `RefuseManualStart=`: only other units start it.
     pub refuses_manual_start: bool,
     /// Whether it has an `[Install]` section, from which systemd creates links.
@@ -70,13 +72,15 @@ impl UnitSpec {
             .iter()
             .flat_map(|option| file.values("Unit", option));
         let started = lines.flat_map(str::split_whitespace);
+        let credentials = used_credentials(file);
         UnitSpec {
             names: UnitNames::of(name),
             kind: Kind::of(name, file),
             starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
             stops_with: valid_names(stop_dependencies(name, file)),
             requirements: Requirements::from_unit_file(name, file),
-            credentials: used_credentials(file),
+            environment_files: environment_files(file, &credentials),
+            credentials,
             refuses_manual_start: file.is_enabled("Unit", "RefuseManualStart"),
             is_installable: !name.is_template() && file.has_section("Install"),
             stamp: Stamp::of(file),

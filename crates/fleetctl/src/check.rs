@@ -5,12 +5,14 @@
 //! | `requirements` | what the cluster would refuse |
 //! | `addresses` | addresses that two units have, or that belong to a machine |
 //! | `instances` | the instances as which systemd checks templates |
+//! | `batches` | splits many files into several requests |
 //! | `names` | misspelt sections, and options in the wrong section |
 //!
 //! A member of the cluster adds what its systemd says. All problems have the same form:
 //! `shop/web.service:12: warning: Unknown key 'Exec' in section [Service], ignoring.`
 
 mod addresses;
+mod batches;
 mod instances;
 mod names;
 mod requirements;
@@ -61,10 +63,13 @@ pub(crate) async fn check(client: &Client, directory: &Path, files: &[SourceFile
     let (paths, mut request) = request(files);
     request.instances = instances::to_check(client, files).await;
     let mut unchecked = None;
-    if !request.files.is_empty() {
+    for request in batches::split(&request) {
         match client.check(&request).await {
             Ok(result) => add_problems(&mut problems, result.problems, &paths),
-            Err(error) => unchecked = Some(reason(&error)),
+            Err(error) => {
+                unchecked = Some(reason(&error));
+                break;
+            }
         }
     }
     let with_directory = |mut problem: FileProblem| {

@@ -18,6 +18,7 @@ mod machine_selection;
 mod machines;
 mod orphans;
 mod output;
+mod overrides;
 mod plan_table;
 mod planned_changes;
 mod remote;
@@ -32,6 +33,7 @@ mod timestamp;
 mod transfer;
 mod unit_argument;
 mod unit_changes;
+mod variables;
 mod wait;
 
 use std::io::IsTerminal;

@@ -1,16 +1,19 @@
 //! Reads the files below a directory.
 
-use std::ffi::OsString;
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use directory::{DirectoryError, FileKind, SourceFile};
+use directory::{CREDENTIALS, DirectoryError, FileKind, SourceFile, resolve_enabling_links};
+use fleet::credentials::used_credentials;
 use fleet::limits::CREDENTIAL;
 use unitfile::UnitName;
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::variables::VariableOptions;
 
 /// Why the files of a directory cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -31,21 +34,99 @@ pub(crate) enum ReadError {
     Path(#[from] DirectoryError),
 }
 
-/// Reads a single file, as if its directory had no other.
+/// Reads single files of one directory, as if it had no other.
 ///
 /// # Errors
-/// The file cannot be read, or has no valid name.
-pub(crate) fn read_source_file(path: &Path) -> Result<SourceFile, ReadError> {
-    let content = local_file::read(path, MAX_SOURCE_BYTES).map_err(read_error(path))?;
-    let name = path.file_name().unwrap_or(path.as_os_str());
-    let file = SourceFile::new(name.into())?;
-    Ok(SourceFile { content, ..file })
+/// A file cannot be read or has no valid name, or a variable has no value.
+pub(crate) fn read_named_files(
+    directory: &Path,
+    paths: &[&Path],
+    variables: &VariableOptions,
+) -> anyhow::Result<Vec<SourceFile>> {
+    let mut substitution = variables.read()?;
+    let mut files = Vec::new();
+    for path in paths {
+        let content = local_file::read(path, MAX_SOURCE_BYTES).map_err(read_error(path))?;
+        let name = path.file_name().unwrap_or(path.as_os_str());
+        let mut file = SourceFile {
+            content,
+            ..SourceFile::new(name.into())?
+        };
+        substitution.apply_to(&mut file);
+        files.push(file);
+    }
+    substitution.finish(directory)?;
+    Ok(files)
 }
 
-/// Reads all files below a directory, ordered by path. Hidden ones are left out, as by systemd: a
-/// repository has its history there, and editors their copies.
-pub(crate) fn read_source_files(root: &Path) -> Result<Vec<SourceFile>, ReadError> {
+/// Reads the files below a directory, ordered by path, and replaces their variables.
+///
+/// The visible files of `credentials/` are always credentials. Hidden ones and those of a
+/// sub-directory's `credentials/` are read only if a unit names them: they may be `.gitignore`, or
+/// belong to another tool.
+///
+/// # Errors
+/// A file cannot be read or has no valid name, or a variable has no value.
+pub(crate) fn read_source_files(
+    root: &Path,
+    variables: &VariableOptions,
+) -> anyhow::Result<Vec<SourceFile>> {
     let canonical_root = fs::canonicalize(root).map_err(read_error(root))?;
+    let mut substitution = variables.read()?;
+    let mut read = |file: &mut SourceFile| -> Result<(), ReadError> {
+        if let Some(max_bytes) = max_bytes(&file.kind) {
+            let path = root.join(&file.path);
+            file.content = local_file::read_found(&path, max_bytes).map_err(read_error(&path))?;
+            file.link_target = link_target(&path, &canonical_root);
+            substitution.apply_to(file);
+        }
+        Ok(())
+    };
+    let (optional, mut files): (Vec<_>, Vec<_>) =
+        find_files(root)?.into_iter().partition(is_optional);
+    files.iter_mut().try_for_each(&mut read)?;
+    let lacking = if optional.is_empty() {
+        BTreeSet::new()
+    } else {
+        lacking_credentials(&files)
+    };
+    for mut file in optional {
+        if matches!(&file.kind, FileKind::Credential(name) if lacking.contains(name)) {
+            read(&mut file)?;
+            files.push(file);
+        } else if !file.path.file_name().is_some_and(is_hidden) {
+            let kind = FileKind::Other;
+            files.push(SourceFile { kind, ..file });
+        }
+    }
+    substitution.finish(root)?;
+    resolve_enabling_links(&mut files);
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(files)
+}
+
+fn is_optional(file: &SourceFile) -> bool {
+    matches!(&file.kind, FileKind::Credential(name)
+        if name.starts_with('.') || file.path.parent() != Some(Path::new(CREDENTIALS)))
+}
+
+/// The credentials that some of the files name, and that are not among them.
+fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
+    let (mut named, mut present) = (BTreeSet::new(), BTreeSet::new());
+    for file in files {
+        match &file.kind {
+            FileKind::Credential(name) => drop(present.insert(name.clone())),
+            _ => {
+                let used = file.parse().map(|it| used_credentials(&it));
+                named.extend(used.into_iter().flatten().map(|it| it.name));
+            }
+        }
+    }
+    &named - &present
+}
+
+/// Lists the files below a directory, without their content.
+fn find_files(root: &Path) -> Result<Vec<SourceFile>, ReadError> {
     let mut files = Vec::new();
     // the directory that is being read, after those that contain it
     let mut directories = vec![OpenDirectory::read(root, PathBuf::new())?];
@@ -54,27 +135,28 @@ pub(crate) fn read_source_files(root: &Path) -> Result<Vec<SourceFile>, ReadErro
             directories.pop();
             continue;
         };
-        let path = directory.below.join(name);
-        let full_path = root.join(&path);
-        let metadata = fs::metadata(&full_path).map_err(read_error(&full_path))?;
-        if metadata.is_dir() {
+        let path = directory.below.join(&name);
+        // a link without a target is an error only if the file's content is needed
+        let is_directory = root.join(&path).is_dir();
+        if is_hidden(&name) {
+            // as by systemd: a repository has its history there, and editors their copies
+            let file = SourceFile::new(path).ok().filter(|_| !is_directory);
+            files.extend(file.filter(is_optional));
+        } else if is_directory {
             let opened = OpenDirectory::read(root, path)?;
             if directories.iter().any(|it| it.identity == opened.identity) {
                 return Err(ReadError::Loop(opened.below));
             }
             directories.push(opened);
-            continue;
+        } else {
+            files.push(SourceFile::new(path)?);
         }
-        let mut file = SourceFile::new(path)?;
-        if let Some(max_bytes) = max_bytes(&file.kind) {
-            let content = local_file::read_found(&full_path, max_bytes);
-            file.content = content.map_err(read_error(&full_path))?;
-            file.link_target = link_target(&full_path, &canonical_root);
-        }
-        files.push(file);
     }
-    files.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(files)
+}
+
+fn is_hidden(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".")
 }
 
 /// A directory of which some files are not read yet.
@@ -84,7 +166,6 @@ struct OpenDirectory {
     /// The device and the number. Links to the directory have the same, unlike its path, and deep paths
     /// are expensive to resolve.
     identity: (u64, u64),
-    /// The names of the files that are not hidden.
     names: Vec<OsString>,
 }
 
@@ -94,10 +175,7 @@ impl OpenDirectory {
         let path: PathBuf = root.join(&below).components().collect();
         let metadata = fs::metadata(&path).map_err(read_error(&path))?;
         let entries = fs::read_dir(&path).map_err(read_error(&path))?;
-        let names: io::Result<Vec<OsString>> = entries
-            .map(|entry| Ok(entry?.file_name()))
-            .filter(|name| !matches!(name, Ok(name) if name.as_encoded_bytes().starts_with(b".")))
-            .collect();
+        let names: io::Result<Vec<OsString>> = entries.map(|it| Ok(it?.file_name())).collect();
         Ok(OpenDirectory {
             below,
             identity: (metadata.dev(), metadata.ino()),
@@ -151,7 +229,7 @@ mod tests {
         fs::write(at("app/web@.service"), "y").unwrap();
         symlink("app/web@.service", at("web@1.service")).unwrap();
         symlink("/dev/null", at("null.service")).unwrap();
-        let files = read_source_files(root.path()).unwrap();
+        let files = read(root.path()).unwrap();
         let found: Vec<_> = files
             .iter()
             .map(|file| (file.path.to_str().unwrap(), file.content.len()))
@@ -170,10 +248,59 @@ mod tests {
         let deep = "d/".repeat(900);
         fs::create_dir_all(at(&deep)).unwrap();
         fs::write(at(&format!("{deep}deep.service")), "z").unwrap();
-        assert_eq!(read_source_files(root.path()).unwrap().len(), 4);
+        assert_eq!(read(root.path()).unwrap().len(), 4);
 
         symlink("..", at("app/loop")).unwrap();
-        let error = read_source_files(root.path()).unwrap_err();
-        assert!(matches!(error, ReadError::Loop(path) if path == Path::new("app/loop")));
+        let error = read(root.path()).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .starts_with("app/loop: the link leads back")
+        );
+    }
+
+    #[test]
+    fn a_repository_has_files_that_mean_nothing_to_the_cluster() {
+        let root = tempfile::tempdir().unwrap();
+        let unit = "[Service]\nLoadCredential=.env\nLoadCredential=key\n";
+        for (path, content) in [
+            ("app/web@.service", Some(unit)),
+            ("app/credentials/key", Some("a")),
+            ("app/credentials/unused", Some("b")),
+            ("credentials/.env", Some("c")),
+            ("credentials/.gitignore", Some("d")),
+            ("credentials/key~", Some("e")),
+            ("db.service", Some("[Service]\nA=1\n")),
+            ("README.md", None),
+            ("db.service.requires/data.mount", None),
+            ("multi-user.target.wants/db.service", None),
+            ("multi-user.target.wants/web@1.service", None),
+        ] {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            match content {
+                Some(content) => fs::write(path, content).unwrap(),
+                None => symlink("/gone", path).unwrap(),
+            }
+        }
+        let files = read(root.path()).unwrap();
+        let (ignored, used): (Vec<_>, Vec<_>) =
+            files.iter().partition(|it| it.kind == FileKind::Other);
+        let paths = |files: Vec<&SourceFile>| {
+            Vec::from_iter(files.iter().map(|it| it.path.display().to_string())).join(" ")
+        };
+        assert_eq!(
+            paths(used),
+            "app/credentials/key app/web@.service app/web@1.service credentials/.env db.service \
+             db.service.d/requires-data.mount.conf"
+        );
+        assert_eq!(
+            paths(ignored),
+            "README.md app/credentials/unused credentials/key~ multi-user.target.wants/db.service"
+        );
+    }
+
+    fn read(root: &Path) -> anyhow::Result<Vec<SourceFile>> {
+        read_source_files(root, &VariableOptions::default())
     }
 }

@@ -16,6 +16,7 @@ use crate::{Bus, ResourceUsage, control_groups, instance_pattern};
 
 /// Maximum time for `systemctl status`. systemd answers nothing while it reloads many units.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::drop_ins::DropIns;
 
 /// Runs systemd's programs on this machine.
 #[derive(Debug, Clone)]
@@ -28,6 +29,8 @@ pub struct Tools {
     runtime_directory: PathBuf,
     /// The control group that has those of all units.
     control_groups: Option<PathBuf>,
+    /// The directory that has `etc` and `run`.
+    root: PathBuf,
 }
 
 /// Selects entries of this machine's journal.
@@ -69,6 +72,7 @@ impl Tools {
             systemd_run: "systemd-run".into(),
             runtime_directory: "/run/fleet".into(),
             control_groups: control_groups::root(bus),
+            root: "/".into(),
         }
     }
 
@@ -81,6 +85,7 @@ impl Tools {
             systemd_run: directory.join("systemd-run"),
             runtime_directory: directory.to_owned(),
             control_groups: Some(directory.join("cgroup")),
+            root: directory.to_owned(),
         }
     }
 
@@ -98,6 +103,11 @@ impl Tools {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
+    }
+
+    /// Lists the directories in which the machine's administrator may have drop-ins. Blocks.
+    pub fn drop_ins(&self) -> DropIns {
+        DropIns::list(&self.root)
     }
 
     /// Returns the usage of the selected units that have processes, by name. Blocks while it reads

@@ -9,6 +9,7 @@
 //! The crate has no I/O.
 
 mod canonical;
+mod drop_ins;
 mod encoding;
 mod file;
 mod hash;
@@ -20,6 +21,7 @@ mod specifiers;
 mod syntax;
 mod unit_type;
 
+pub use drop_ins::drop_in_targets;
 pub use encoding::{decode, decode_lossy};
 pub use file::{UnitFile, UnitOption};
 pub use hash::{Hash, HashError};

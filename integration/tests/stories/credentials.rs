@@ -67,3 +67,31 @@ fn a_changed_configuration_reaches_running_units() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn an_environment_file_reaches_a_service_that_the_machine_overrides() -> Result<()> {
+    run_story("environment-s", 1, Backing::EmbeddedStore, |cluster| {
+        let m1 = cluster.machine("m1")?;
+        let web = "[Service]\nLoadCredential=.env\nEnvironmentFile=%d/.env\nNice=1\n\
+                   ExecStart=/bin/sleep infinity\n[X-Fleet]\nUpdateSettleSec=0\n";
+        cluster.write_unit("app/web.service", web)?;
+        cluster.write_unit("app/credentials/.env", "PASSWORD=ab$cd\nTAG={{tag}}\n")?;
+        let drop_in = "/etc/systemd/system/web.service.d/override.conf";
+        m1.write_file(drop_in, "[Service]\nNice=2\n")?;
+        for tag in ["1", "2"] {
+            let applied = cluster.try_fleetctl(&format!("apply --var tag={tag} app"))?;
+            let stderr = stderr_of(&applied);
+            ensure!(
+                applied.status.success() && stderr.contains(drop_in),
+                "{stderr}"
+            );
+            let path = format!("/proc/{}/environ", m1.main_pid("web.service")?);
+            let environment = m1.read(["cat", &path])?;
+            let expected = format!("PASSWORD=ab$cd\0TAG={tag}\0");
+            ensure!(environment.contains(&expected), "{environment}");
+        }
+        let why = cluster.fleetctl("why web")?;
+        ensure!(why.contains("overrides Nice= of web.service"), "{why}");
+        Ok(())
+    })
+}

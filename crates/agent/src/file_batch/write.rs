@@ -97,6 +97,7 @@ fn write_file(
     tracing::info!(unit = %name, hash = %version.hash, "writing unit file");
     // if this process ends before the unit is started, the next agent must not take it for started
     files.remove_launch_mark(name)?;
-    let has_new_credentials = files.write_credentials(name, credentials)?;
-    Ok(files.write(version)? || has_new_credentials)
+    let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
+    must_reload |= files.write_credentials(name, credentials)?;
+    Ok(files.write(version)? || must_reload)
 }

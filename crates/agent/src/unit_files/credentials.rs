@@ -12,6 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use fleet::UnitSpec;
+use fleet::credentials::EnvironmentFile;
 use unitfile::UnitName;
 
 use super::error::OrFileError as _;
@@ -20,6 +21,10 @@ use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_
 /// The drop-in with the paths of the credentials.
 const DROP_IN: &str = "zz-fleet-credentials.conf";
 
+/// The drop-in with the environment files. It replaces the list of the unit file, so it comes before
+/// the drop-ins of the machine.
+const ENVIRONMENT_DROP_IN: &str = "00-fleet-environment.conf";
+
 /// Where systemd looks for a credential without a path, from version 251 on.
 const SYSTEMD_DIRECTORIES: [&str; 4] = [
     "/etc/credstore",
@@ -27,6 +32,8 @@ const SYSTEMD_DIRECTORIES: [&str; 4] = [
     "/usr/local/lib/credstore",
     "/usr/lib/credstore",
 ];
+/// Where systemd keeps those that it has received at boot.
+const RECEIVED_CREDENTIALS: &str = "/run/credentials/@system";
 /// Beside the copies of the credentials: a list of those that systemd has received at boot, such as
 /// from a hypervisor. fleet.service writes it, because fleetd cannot read their directory.
 const SYSTEM_CREDENTIALS: &str = "system-credentials";
@@ -77,9 +84,39 @@ impl UnitFiles {
         write_if_changed(&self.drop_in_directory(name).join(DROP_IN), &drop_in)
     }
 
+    /// Lets systemd read the credentials among a unit's environment files. Returns whether it must
+    /// reload its files.
+    pub(crate) fn write_environment_files(
+        &self,
+        spec: &UnitSpec,
+        credentials: &Credentials,
+    ) -> Result<bool, FileError> {
+        let name = &spec.names.record;
+        if spec.environment_files.is_empty() {
+            return self.remove_drop_in(name, ENVIRONMENT_DROP_IN);
+        }
+        let mut drop_in = "# written by fleetd\n[Service]\nEnvironmentFile=\n".to_owned();
+        for file in &spec.environment_files {
+            let value = match file {
+                EnvironmentFile::Other(value) => value.clone(),
+                EnvironmentFile::Credential(credential) => match credentials.get(credential) {
+                    Some(Credential::Machine(path)) => {
+                        escape_specifiers(&Path::new(RECEIVED_CREDENTIALS).join(path))
+                    }
+                    _ => escape_specifiers(&self.credential_directory(name).join(credential)),
+                },
+            };
+            drop_in.extend(["EnvironmentFile=", &value, "\n"]);
+        }
+        let directory = self.drop_in_directory(name);
+        create_directory(&directory, 0o755)?;
+        write_if_changed(&directory.join(ENVIRONMENT_DROP_IN), &drop_in)
+    }
+
     /// Removes the credentials of a unit.
     pub(super) fn remove_credentials(&self, name: &UnitName) -> Result<(), FileError> {
         self.remove_credential_values(name)?;
+        self.remove_drop_in(name, ENVIRONMENT_DROP_IN)?;
         self.remove_drop_in(name, DROP_IN).map(drop)
     }
 

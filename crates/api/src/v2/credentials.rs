@@ -102,7 +102,7 @@ fn check_name(name: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::bad_request(format!(
-        "invalid name {name:?}: use up to 128 letters, digits, \".\", \"_\" and \"-\", without a leading dot"
+        "invalid name {name:?}: use up to 128 letters, digits, \".\", \"_\" and \"-\""
     )))
 }
 

@@ -4,28 +4,19 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{Request, Uri};
+use axum::http::Uri;
 use axum::response::Response;
 use fleet::v2::{UnitUsage, Usage};
 use fleet::{Cluster, MachineId};
-use futures_util::{StreamExt, stream};
-use tokio::time::timeout;
 use unitfile::UnitName;
 
+use crate::ask_machines::ask_machines;
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, json, worker};
-
-/// How many machines are asked at a time.
-const CONCURRENT_REQUESTS: usize = 64;
-/// Maximum time for the answer of another machine.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum size of that answer.
-const MAX_BYTES: usize = 8 << 20;
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
@@ -34,26 +25,28 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
     let (this_machine, _) = api.this_machine()?;
-    let machines = if let Some(machine) = &selection.machine {
+    let mut machines = if let Some(machine) = &selection.machine {
         BTreeSet::from([machine.clone()])
     } else {
         let units = selection.clone();
         api.query(move |it| machines_of(it.cluster(), &units))
             .await?
     };
-    let (api, selection, query) = (&api, &selection, uri.query().unwrap_or_default());
-    let answers = stream::iter(machines).map(|machine| async move {
-        let units = if machine == *this_machine {
-            measure(api, selection.clone()).await
-        } else {
-            let answer = timeout(MEMBER_TIMEOUT, ask_member(api, &machine, query)).await;
-            answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        };
+    let query = uri.query().unwrap_or_default();
+    let own = if machines.remove(this_machine) {
+        Some((this_machine.clone(), measure(&api, selection).await))
+    } else {
+        None
+    };
+    let others = ask_machines(&api, machines, "usage", query)
+        .await
+        .into_iter();
+    let others = others.map(|(machine, answer)| {
+        let units = answer.and_then(|usage| units_of(&machine, usage));
         (machine, units)
     });
-    let mut answers = answers.buffer_unordered(CONCURRENT_REQUESTS);
     let mut usage = Usage::default();
-    while let Some((machine, units)) = answers.next().await {
+    for (machine, units) in others.chain(own) {
         match units {
             Ok(units) => usage.units.extend(units),
             Err(error) => drop(usage.errors.insert(machine.to_string(), error.to_string())),
@@ -95,13 +88,7 @@ pub(crate) async fn measure(api: &Api, selection: Selection) -> io::Result<Vec<U
     Ok(units.collect())
 }
 
-async fn ask_member(api: &Api, machine: &MachineId, query: &str) -> io::Result<Vec<UnitUsage>> {
-    let Some(cluster) = &api.cluster else {
-        return Err(io::Error::other(ApiError::cannot_forward().message));
-    };
-    let request = Request::get(format!("/fleet/v2/usage?machine={machine}&{query}"));
-    let response = cluster.request(machine, request, Vec::new()).await?;
-    let mut usage: Usage = response.json(MAX_BYTES).await?;
+fn units_of(machine: &MachineId, mut usage: Usage) -> io::Result<Vec<UnitUsage>> {
     if let Some(error) = usage.errors.remove(machine.as_str()) {
         return Err(io::Error::other(error));
     }

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Client;
 use directory::{FileKind, SourceFile, UnitDirectory, desired_units};
 use fleet::DesiredState;
-use fleet::limits::CHECKED_FILES;
 use unitfile::UnitName;
 
 /// How many instances of a template are checked that differ only in their names.
@@ -37,7 +36,7 @@ pub(super) async fn to_check(client: &Client, files: &[SourceFile]) -> Vec<Strin
             .into_iter()
             .chain(alike.into_iter().take(MAX_ALIKE))
     });
-    selected.take(CHECKED_FILES.max).collect()
+    selected.collect()
 }
 
 /// The units that are instances of these templates, by template.

@@ -4,25 +4,79 @@ use std::collections::BTreeSet;
 
 use directory::{
     DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
-    drop_in_targets,
 };
 use fleet::requirements::SECTION;
 use fleet::v2::FileProblem;
-use unitfile::{ParseErrorKind, UnitName, parse_source};
+use unitfile::{ParseErrorKind, UnitName, drop_in_targets, parse_source};
 
 use crate::output::error_chain;
 
+/// How many problems of one file are reported.
+const MAX_PER_FILE: usize = 20;
+
 /// Everything that keeps the files from being applied.
+///
+/// The parser and the rules stop at the first problem of a file. The files are therefore checked again
+/// without the lines that have a problem, until no further one appears.
 pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
-    let directory = match UnitDirectory::new(files) {
-        Ok(directory) => directory,
-        Err(errors) => return errors.iter().map(directory_problem).collect(),
+    let mut files = files.to_vec();
+    let (mut problems, mut is_complete) = (BTreeSet::new(), true);
+    for _ in 0..MAX_PER_FILE {
+        let found = first_problems(&files, is_complete);
+        let known = problems.len();
+        problems.extend(found.iter().cloned());
+        if problems.len() == known {
+            break;
+        }
+        for problem in &found {
+            let is_concerned = |file: &SourceFile| file.path.as_os_str() == problem.path.as_str();
+            if problem.line == 0 {
+                files.retain(|file| !is_concerned(file));
+            } else if let Some(file) = files.iter_mut().find(|file| is_concerned(file)) {
+                remove_line(file, problem.line);
+            }
+        }
+        is_complete = false;
+    }
+    problems
+}
+
+/// The first problem of each file. `is_complete`: nothing has been removed from the files.
+fn first_problems(files: &[SourceFile], is_complete: bool) -> BTreeSet<FileProblem> {
+    match UnitDirectory::new(files) {
+        Ok(directory) => {
+            let errors = desired_units(&directory).err().unwrap_or_default();
+            errors.iter().map(|it| unit_problem(it, files)).collect()
+        }
+        Err(errors) => {
+            let follows_from_removal = |error: &&DirectoryError| {
+                matches!(
+                    error,
+                    DirectoryError::Empty(_) | DirectoryError::StrayDropIn(_)
+                )
+            };
+            let real = errors
+                .iter()
+                .filter(|it| is_complete || !follows_from_removal(it));
+            real.map(directory_problem).collect()
+        }
+    }
+}
+
+/// Empties a line, so that the others keep their numbers.
+fn remove_line(file: &mut SourceFile, number: usize) {
+    let text = unitfile::decode_lossy(&file.content);
+    let mut lines: Vec<&str> = text.split('\n').collect();
+    let Some(line) = lines.get_mut(number - 1) else {
+        return;
     };
-    let errors = desired_units(&directory).err().unwrap_or_default();
-    errors
-        .iter()
-        .map(|error| unit_problem(error, files))
-        .collect()
+    // the options after a broken header belong to no section that is checked
+    *line = if line.trim_start().starts_with('[') {
+        "[X-Removed]"
+    } else {
+        ""
+    };
+    file.content = lines.join("\n").into_bytes();
 }
 
 fn directory_problem(error: &DirectoryError) -> FileProblem {
@@ -73,7 +127,9 @@ pub(super) fn find_line(unit: &UnitName, message: &str, files: &[SourceFile]) ->
     for file in files.iter().filter(|file| belongs_to(file, unit)) {
         for line in parse_source(&file.content).unwrap_or_default() {
             let option = &line.option;
-            let is_named = message.contains(&option.name);
+            let is_named = message
+                .split(|c: char| !c.is_alphanumeric() && c != '-')
+                .any(|word| word == option.name);
             let has_value = !option.value.is_empty() && message.contains(&option.value);
             let score = 1 + 2 * usize::from(is_named) + usize::from(has_value);
             if option.section == SECTION && score >= best.0 {

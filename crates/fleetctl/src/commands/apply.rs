@@ -22,7 +22,8 @@ use crate::format::MachineAddresses;
 use crate::plan_table::{format_plan, summarize};
 use crate::planned_changes::make_changes;
 use crate::source_files::read_source_files;
-use crate::{credentials, output};
+use crate::variables::VariableOptions;
+use crate::{credentials, output, overrides};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
@@ -43,6 +44,9 @@ pub(crate) struct Options {
     /// Also change units that belong to another set, and move them to this one
     #[arg(long)]
     take_over: bool,
+    /// The values for `{{NAME}}`.
+    #[command(flatten)]
+    variables: VariableOptions,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -78,7 +82,10 @@ const MAX_IGNORED: usize = 20;
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
-    let files = report_all(path, read_source_files(path).map_err(|error| vec![error]))?;
+    let files = read_source_files(path, &options.variables).map_err(|error| {
+        output::eprint(&format!("{error:#}"));
+        not_applied(path)
+    })?;
     let check = check(client, path, &files).await;
     output::eprint(&check.to_text());
     if check.has_errors() {
@@ -147,6 +154,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let succeeded = make_changes(client, &set, &plan.units, &options.blocking).await?
         && (options.blocking.no_block || others_have_survived(client, &set, &plan).await?);
+    let changed = plan.units.iter().map(|it| it.name.as_str());
+    overrides::warn(client, &changed.collect()).await;
     if succeeded {
         credentials::delete_surplus(client, &credentials.surplus).await?;
     }

@@ -1,6 +1,6 @@
 //! `fleetctl check DIR|FILE...`: finds mistakes in unit files, and changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -12,7 +12,8 @@ use directory::{FileKind, SourceFile};
 use super::exit_code;
 use crate::check::check;
 use crate::output;
-use crate::source_files::{read_source_file, read_source_files};
+use crate::source_files::{read_named_files, read_source_files};
+use crate::variables::VariableOptions;
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
@@ -21,6 +22,9 @@ pub(crate) struct Options {
     /// Directories for `fleetctl apply`, or single unit files
     #[arg(value_name = "DIR|FILE", required = true)]
     paths: Vec<PathBuf>,
+    /// The values for `{{NAME}}`.
+    #[command(flatten)]
+    variables: VariableOptions,
 }
 
 const HELP: &str = "\
@@ -41,8 +45,8 @@ Examples:
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let mut is_clean = true;
     let mut unchecked = None;
-    for (directory, files) in read_paths(&options.paths)? {
-        let result = check(client, &directory, &files).await;
+    for (directory, files) in read_paths(options)? {
+        let result = check(client, directory, &files).await;
         output::print(&result.to_text());
         is_clean &= result.problems.is_empty();
         if result.unchecked.is_some() {
@@ -56,22 +60,27 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 /// Reads the files by their directories. Single files of one directory are checked together.
-fn read_paths(paths: &[PathBuf]) -> anyhow::Result<BTreeMap<PathBuf, Vec<SourceFile>>> {
-    let mut directories: BTreeMap<PathBuf, Vec<SourceFile>> = BTreeMap::new();
-    for path in paths {
+fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFile>>> {
+    let (mut directories, variables) = (BTreeMap::new(), &options.variables);
+    let mut named: BTreeMap<&Path, Vec<&Path>> = BTreeMap::new();
+    for path in BTreeSet::from_iter(options.paths.iter().map(PathBuf::as_path)) {
         if path.is_dir() {
-            directories.insert(path.clone(), read_source_files(path)?);
-            continue;
+            directories.insert(path, read_source_files(path, variables)?);
+        } else {
+            let parent = path.parent().unwrap_or(Path::new(""));
+            named.entry(parent).or_default().push(path);
         }
-        let parent = path.parent().unwrap_or(Path::new(""));
-        let file = read_source_file(path)?;
-        if !matches!(file.kind, FileKind::Unit(_)) {
+    }
+    for (directory, paths) in named {
+        let files = read_named_files(directory, &paths, variables)?;
+        if let Some(file) = files
+            .iter()
+            .find(|it| !matches!(it.kind, FileKind::Unit(_)))
+        {
+            let path = directory.join(&file.path);
             bail!("{}: not the name of a unit file", path.display());
         }
-        let files = directories.entry(parent.to_owned()).or_default();
-        if files.iter().all(|known| known.path != file.path) {
-            files.push(file);
-        }
+        directories.entry(directory).or_insert(files);
     }
     Ok(directories)
 }

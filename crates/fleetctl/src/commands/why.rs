@@ -13,7 +13,7 @@ use crate::args::OutputFormat;
 use crate::handover::{how_to_keep, previous_machine};
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::{format, orphans, output, table};
+use crate::{format, orphans, output, overrides, table};
 
 /// Explain why a unit runs on its machine, or why it is pending
 #[derive(Debug, Args)]
@@ -53,7 +53,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     output::print(&match options.output {
         OutputFormat::Json => serde_json::to_string_pretty(&explanation)? + "\n",
-        OutputFormat::Text => format_explanation(&explanation, options.full),
+        OutputFormat::Text => {
+            let overrides = overrides::describe(client, &name, options.full).await;
+            format_explanation(&explanation, options.full) + &overrides
+        }
     });
     Ok(ExitCode::SUCCESS)
 }

@@ -1,6 +1,6 @@
 //! Which drop-in directories apply to a unit. The order is that of systemd 252; see systemd.unit(5).
 
-use unitfile::UnitName;
+use crate::UnitName;
 
 /// The names, without `.d`, of the directories that may hold drop-ins for a unit. The most specific
 /// one comes first: of several files of the same name, only the first applies.

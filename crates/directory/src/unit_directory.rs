@@ -1,43 +1,33 @@
 //! A directory of unit files and drop-ins, as systemd reads `/etc/systemd/system`.
 //!
-//! | file | content |
-//! |---|---|
-//! | `source_file` | reads the files, and tells unit files, drop-ins and others apart |
-//! | `drop_ins` | which drop-in directories apply to a unit |
-//! | `error` | what can be wrong |
-//!
 //! Sub-directories only serve the operator: the units of all of them share their names. Drop-ins are
 //! merged into the unit file by appending their options, which means the same to systemd.
-
-mod drop_ins;
-mod error;
-mod source_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use fleet::credentials::{used_credentials, with_credential_versions};
-use fleet::requirements::instance_file;
-use unitfile::{UnitFile, UnitName};
+use fleet::requirements::{SECTION, instance_file};
+use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets};
 
-pub(crate) use drop_ins::drop_in_targets;
-pub(crate) use error::DirectoryError;
-pub(crate) use source_file::{FileKind, SourceFile, read_source_files};
+use crate::{DirectoryError, FileKind, SourceFile};
 
 /// The unit files and drop-ins of a directory.
 #[derive(Debug, Default)]
-pub(crate) struct UnitDirectory {
+pub struct UnitDirectory {
     /// Unit files by unit, without drop-ins.
     units: BTreeMap<UnitName, ParsedFile>,
     /// The files of drop-in directories, by the name of the directory without `.d`, and by file
     /// name.
     drop_ins: BTreeMap<String, BTreeMap<String, ParsedFile>>,
     /// The values of credentials by name.
-    pub(crate) credentials: BTreeMap<String, Vec<u8>>,
+    pub credentials: BTreeMap<String, Vec<u8>>,
+    /// Their files, since several sub-directories may have one of the same name.
+    credential_paths: BTreeMap<String, PathBuf>,
     /// The versions of credentials that the unit files get.
-    pub(crate) credential_versions: BTreeMap<String, String>,
+    pub credential_versions: BTreeMap<String, String>,
     /// Files that systemd would not read.
-    pub(crate) ignored: Vec<PathBuf>,
+    pub ignored: Vec<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -52,7 +42,7 @@ impl UnitDirectory {
     ///
     /// # Errors
     /// Everything that is wrong with the files.
-    pub(crate) fn new(files: &[SourceFile]) -> Result<Self, Vec<DirectoryError>> {
+    pub fn new(files: &[SourceFile]) -> Result<Self, Vec<DirectoryError>> {
         let mut directory = UnitDirectory::default();
         let mut errors = Vec::new();
         for file in files {
@@ -72,15 +62,17 @@ impl UnitDirectory {
     }
 
     /// The units that have a unit file, and the templates.
-    pub(crate) fn units(&self) -> impl Iterator<Item = &UnitName> {
+    pub fn units(&self) -> impl Iterator<Item = &UnitName> {
         self.units.keys()
     }
 
     /// The credentials that its units use.
-    pub(crate) fn used_credentials(&self) -> BTreeSet<String> {
-        let drop_ins = self.drop_ins.values().flat_map(BTreeMap::values);
-        let files = self.units.values().chain(drop_ins);
-        let used = files.flat_map(|file| used_credentials(&file.file));
+    pub fn used_credentials(&self) -> BTreeSet<String> {
+        let with_drop_ins = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));
+        let names = self.units.keys().cloned().chain(with_drop_ins);
+        // a drop-in may reset the list of a unit file
+        let files = names.filter_map(|name| self.unit_file(&name).ok().flatten());
+        let used = files.flat_map(|file| used_credentials(&file));
         used.map(|credential| credential.name).collect()
     }
 
@@ -89,18 +81,18 @@ impl UnitDirectory {
     ///
     /// # Errors
     /// If the file and the drop-ins cannot be merged.
-    pub(crate) fn unit_file(&self, name: &UnitName) -> Result<Option<UnitFile>, DirectoryError> {
+    pub fn unit_file(&self, name: &UnitName) -> Result<Option<UnitFile>, DirectoryError> {
         let template = || self.units.get(&name.template()?);
         let Some(source) = self.units.get(name).or_else(template) else {
             return Ok(None);
         };
         let drop_ins = self.drop_ins_of(name);
-        if drop_ins.is_empty() {
+        if drop_ins.is_empty() && !source.file.options().iter().any(is_reset) {
             return Ok(Some(self.complete(name, &source.file)));
         }
         let files = std::iter::once(source).chain(drop_ins);
         let options = files.flat_map(|file| file.file.options()).cloned();
-        match UnitFile::from_options(options.collect()) {
+        match UnitFile::from_options(without_resets(options)) {
             Ok(merged) => Ok(Some(self.complete(name, &merged))),
             Err(error) => Err(DirectoryError::Merge {
                 path: source.path.clone(),
@@ -114,7 +106,7 @@ impl UnitDirectory {
     }
 
     /// The drop-in directories of single instances that do not exist.
-    pub(crate) fn unused_drop_ins(&self, exists: impl Fn(&UnitName) -> bool) -> Vec<String> {
+    pub fn unused_drop_ins(&self, exists: impl Fn(&UnitName) -> bool) -> Vec<String> {
         let is_unused = |target: &&String| {
             let name = UnitName::parse(target).ok();
             name.is_some_and(|name| name.template().is_some() && !exists(&name))
@@ -140,6 +132,12 @@ impl UnitDirectory {
                 insert(drop_ins, file_name, path, parsed)
             }
             FileKind::Credential(name) => {
+                if let Some(first) = self.credential_paths.insert(name.clone(), path.clone())
+                    && self.credentials.get(&name) != Some(&source.content)
+                {
+                    let second = path.clone();
+                    return Err(DirectoryError::Duplicate { first, second });
+                }
                 self.credentials.insert(name, source.content.clone());
                 Ok(())
             }
@@ -199,6 +197,24 @@ fn insert<K: Ord>(
     Ok(())
 }
 
+/// Carries out the empty assignments of `[X-Fleet]`, which forget the earlier values of their option.
+/// systemd does that for its own sections.
+fn without_resets(options: impl Iterator<Item = UnitOption>) -> Vec<UnitOption> {
+    let mut kept: Vec<UnitOption> = Vec::new();
+    for option in options {
+        if is_reset(&option) {
+            kept.retain(|it| it.section != SECTION || it.name != option.name);
+        } else {
+            kept.push(option);
+        }
+    }
+    kept
+}
+
+fn is_reset(option: &UnitOption) -> bool {
+    option.section == SECTION && option.value.is_empty()
+}
+
 /// `Instances=` belongs to the template, not to its instances.
 fn without_instances(name: &UnitName, file: &UnitFile) -> UnitFile {
     if name.is_template() {
@@ -241,7 +257,7 @@ mod tests {
     }
 
     fn text(error: &DirectoryError) -> String {
-        crate::output::error_chain(error)
+        crate::error::error_chain(error)
     }
 
     fn file_of(directory: &UnitDirectory, unit: &str) -> String {
@@ -291,6 +307,23 @@ mod tests {
             file_of(&directory, "web@2.service"),
             "[Service]; A=0; A=2; B=2"
         );
+    }
+
+    #[test]
+    fn an_empty_assignment_resets_a_list() {
+        let directory = directory(&[
+            (
+                "a.service",
+                "[Service]; LoadCredential=dev; [X-Fleet]; Conflicts=b; Global=yes",
+            ),
+            (
+                "a.service.d/a.conf",
+                "[Service]; LoadCredential=; [X-Fleet]; Conflicts=; Conflicts=c",
+            ),
+        ])
+        .unwrap();
+        assert!(file_of(&directory, "a.service").ends_with("[X-Fleet]; Global=yes; Conflicts=c"));
+        assert_eq!(directory.used_credentials(), BTreeSet::new());
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl Retry {
             }
             Interrupted => PATIENCE,
             // the report may be older than the remedy: machines try again every 5 s
-            Blocked(_) => Duration::from_secs(6),
+            Blocked(_) => Duration::from_secs(8),
             _ => return Err(error),
         };
         if self

@@ -21,6 +21,9 @@ use crate::{Contents, Error, Holding};
 /// Interval at which failed steps are repeated, timers are compared and files are checked.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// Interval at which the reconciler looks at the timers and the progress of failed fetches.
+const FAILURE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The number of manifests that are fetched at a time, apart from those that units wait for.
 const MAX_FETCHES: usize = 4;
 
@@ -38,7 +41,8 @@ struct Reconciler {
 struct Tracked {
     last_needed: Instant,
     was_named: bool,
-    is_fetching: bool,
+    /// The bytes in the store when the running fetch began.
+    fetching: Option<u64>,
     /// Why and when the last fetch has failed.
     failure: Option<(String, Instant)>,
 }
@@ -63,12 +67,18 @@ impl Contents {
         loop {
             let membership = memberships.borrow_and_update().clone();
             reconciler.reconcile(membership).await;
+            let has_failure = reconciler.manifests.values().any(|it| it.failure.is_some());
+            let interval = if has_failure {
+                FAILURE_INTERVAL
+            } else {
+                INTERVAL
+            };
             tokio::select! {
                 () = reconciler.watch.changed() => {}
                 () = self.0.wake.notified() => {}
                 Ok(()) = memberships.changed() => {}
                 Some((manifest, result)) = reconciler.fetches.next() => reconciler.fetched(manifest, result),
-                () = sleep(INTERVAL), if !reconciler.manifests.is_empty() => {}
+                () = sleep(interval), if !reconciler.manifests.is_empty() => {}
             }
         }
     }
@@ -145,13 +155,13 @@ impl Reconciler {
         let records = copies.records.keys();
         let known = BTreeSet::from_iter(records.chain(holdings.keys()).chain(reservations.keys()));
         self.manifests
-            .retain(|manifest, tracked| tracked.is_fetching || known.contains(manifest));
-        let mut local = BTreeMap::new();
+            .retain(|manifest, tracked| tracked.fetching.is_some() || known.contains(manifest));
+        let (mut local, stored) = (BTreeMap::new(), self.contents.usage().bytes);
         for manifest in known {
             let tracked = self.manifests.entry(*manifest).or_insert(Tracked {
                 last_needed: now,
                 was_named: false,
-                is_fetching: false,
+                fetching: None,
                 failure: None,
             });
             tracked.was_named |= copies.named.contains(manifest);
@@ -162,7 +172,9 @@ impl Reconciler {
                 tracked.last_needed = now;
             }
             let holding = holdings.get(manifest).copied();
-            if holding == Some(Holding::Complete) {
+            // a fetch that stores contents has overcome the failure, however long it takes
+            let is_receiving = tracked.fetching.is_some_and(|before| stored > before);
+            if is_receiving || holding == Some(Holding::Complete) {
                 tracked.failure = None;
             }
             let described = Local {
@@ -183,11 +195,12 @@ impl Reconciler {
                 continue;
             };
             let mut failure = tracked.failure.iter();
-            let is_due = !tracked.is_fetching && failure.all(|(_, at)| at.elapsed() >= INTERVAL);
+            let is_due =
+                tracked.fetching.is_none() && failure.all(|(_, at)| at.elapsed() >= INTERVAL);
             if !is_due || self.fetches.len() >= MAX_FETCHES {
                 continue;
             }
-            tracked.is_fetching = true;
+            tracked.fetching = Some(self.contents.usage().bytes);
             let contents = self.contents.clone();
             let fetch = async move { contents.fetch(manifest).await.map(drop) };
             let task = AbortOnDropHandle::new(tokio::spawn(fetch));
@@ -206,7 +219,7 @@ impl Reconciler {
         if let (Err(error), None) = (&result, &tracked.failure) {
             tracing::warn!(%manifest, error, "cannot get a copy of files: retrying");
         }
-        tracked.is_fetching = false;
+        tracked.fetching = None;
         tracked.failure = result.err().map(|error| (error, Instant::now()));
     }
 

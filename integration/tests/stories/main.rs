@@ -12,6 +12,7 @@ mod busy_sockets;
 mod configuration;
 mod conformance;
 mod container_engine;
+mod contents;
 mod credentials;
 mod duplicate_machine_id;
 mod eventually;

@@ -186,7 +186,8 @@ fn named(cluster: &Cluster) -> Vec<ManifestCopies> {
         .map(|manifest| (*manifest, Default::default()))
         .collect();
     for unit in cluster.units.values().filter(|_| !manifests.is_empty()) {
-        let earlier = unit.versions.earlier.iter().map(|version| version.hash);
+        let earlier = unit.versions.iter().flat_map(|versions| &versions.earlier);
+        let earlier = earlier.map(|version| version.hash);
         for (age, hash) in std::iter::once(unit.hash).chain(earlier).enumerate() {
             if let Some(manifest) = manifests.get(&hash) {
                 let services = &mut services.entry(*manifest).or_default()[age.min(1)];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use client::{Client, ClientOptions, TransferError, UploadProgress};
+use client::{Client, ClientOptions, Endpoint, TransferError, UploadProgress};
 use fleet::content::{Content, Digest};
 use fleet::files::{Entry, Manifest};
 use fleet::v2::Role;
@@ -96,7 +96,7 @@ impl Files {
 
 fn client(machine: &TestMachine) -> Client {
     let endpoint = format!("unix://{}", machine.socket().display());
-    let mut options = ClientOptions::new(endpoint.parse().unwrap());
+    let mut options = ClientOptions::new(Endpoint::parse(&endpoint).unwrap());
     options.timeout = Duration::from_secs(120);
     Client::new(options).unwrap()
 }

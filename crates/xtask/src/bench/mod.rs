@@ -4,6 +4,7 @@ mod address;
 mod apply;
 mod cpu;
 mod detect;
+mod files;
 mod idle;
 mod journal;
 mod phases;
@@ -45,6 +46,8 @@ enum Benchmark {
     Start(start::Options),
     /// Time to apply a directory with 1,000 units that all run already
     Apply(apply::Options),
+    /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
+    Files(files::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
     /// A cluster of thousands of simulated machines, with the real store, engine and agents
@@ -78,6 +81,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
+        Benchmark::Files(files_options) => files::run(&boot_cluster(options)?, files_options),
         Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
         Benchmark::Journal(journal_options) => {
             journal::run(&boot_cluster(options)?, journal_options)

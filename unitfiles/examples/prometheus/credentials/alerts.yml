@@ -84,6 +84,14 @@ groups:
           summary: "The cluster may stop taking changes when the next machine fails"
           command: "fleetctl cluster status"
 
+      - alert: FleetFilesLackCopies
+        expr: max(fleet_cluster_files_lacking_copies) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The files of some units are on too few machines"
+          command: "fleetctl cluster status"
+
       - alert: FleetBackupOverdue
         expr: min(fleet_store_backup_age_seconds) > 25 * 3600
         for: 15m

@@ -40,6 +40,9 @@ pub fn files_version(file: &UnitFile) -> Option<Digest> {
 /// Returns the file with the digest of a manifest.
 #[must_use]
 pub fn with_files_version(file: &UnitFile, manifest: Digest) -> UnitFile {
+    if files_version(file) == Some(manifest) {
+        return file.clone();
+    }
     let mut options = without_files_version(file).options().to_vec();
     options.push(UnitOption {
         section: SECTION.to_owned(),
@@ -63,7 +66,7 @@ pub fn only_files_differ(old: &UnitFile, new: &UnitFile) -> bool {
 }
 
 /// Splits a line at the white space outside of quotes, and removes the quotes.
-pub fn words(line: &str) -> Vec<String> {
+fn words(line: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut quote = None;
     for c in line.chars() {

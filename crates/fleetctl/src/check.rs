@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `requirements` | what the cluster would refuse |
 //! | `addresses` | addresses that two units have, or that belong to a machine |
+//! | `files` | the files that `Files=` names, and the paths that lead to them |
 //! | `instances` | the instances as which systemd checks templates |
 //! | `batches` | splits many files into several requests |
 //! | `names` | misspelt sections, and options in the wrong section |
@@ -13,6 +14,7 @@
 
 mod addresses;
 mod batches;
+mod files;
 mod instances;
 mod names;
 mod requirements;
@@ -24,6 +26,7 @@ use client::{Client, ClientError};
 use directory::{FileKind, SourceFile};
 use fleet::v2::{CheckRequest, CheckedFile, FileProblem};
 
+use crate::files::{DirectoryFiles, is_added_drop_in};
 use crate::output;
 
 /// The result of a check.
@@ -55,11 +58,17 @@ impl Check {
     }
 }
 
-/// Checks the files of a directory. The cluster stores nothing.
-pub(crate) async fn check(client: &Client, directory: &Path, files: &[SourceFile]) -> Check {
+/// Checks the files of a directory, and those that its units name. The cluster stores nothing.
+pub(crate) async fn check(
+    client: &Client,
+    directory: &Path,
+    files: &[SourceFile],
+    named: &DirectoryFiles,
+) -> Check {
     let mut problems = requirements::problems(files);
     problems.extend(files.iter().flat_map(names::problems));
     problems.extend(addresses::problems(client, files).await);
+    problems.extend(files::problems(client, files, named).await);
     let (paths, mut request) = request(files);
     request.instances = instances::to_check(client, files).await;
     let mut unchecked = None;
@@ -87,7 +96,7 @@ pub(crate) async fn check(client: &Client, directory: &Path, files: &[SourceFile
 fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
     let mut paths = BTreeMap::new();
     let mut request = CheckRequest::default();
-    for file in files {
+    for file in files.iter().filter(|file| !is_added_drop_in(file)) {
         let path = match &file.kind {
             FileKind::Unit(name) => name.to_string(),
             FileKind::DropIn { target, file_name } => format!("{target}.d/{file_name}"),

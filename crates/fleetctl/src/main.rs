@@ -9,6 +9,7 @@ mod commands;
 mod confirm;
 mod connect;
 mod credentials;
+mod files;
 mod format;
 mod handover;
 mod journal_format;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use directory::{Change, Plan, PlannedUnit, PutChange};
 use fleet::DesiredState;
 use fleet::credentials::{UsedCredential, used_credentials, without_credential_versions};
+use fleet::files::{files_version, without_files_version};
 use unitfile::UnitFile;
 
 use crate::format::{MachineAddresses, or_dash};
@@ -113,8 +114,8 @@ fn reason(unit: &PlannedUnit, stored_files: &BTreeMap<String, UnitFile>) -> Stri
 /// Names what differs: `ExecStart= Restart=, credential web.conf`.
 fn difference(old: &UnitFile, new: &UnitFile) -> String {
     let options = changed_options(
-        &without_credential_versions(old),
-        &without_credential_versions(new),
+        &without_files_version(&without_credential_versions(old)),
+        &without_files_version(&without_credential_versions(new)),
     );
     let old_credentials = used_credentials(old);
     let credentials = used_credentials(new).into_iter().filter(|credential| {
@@ -123,7 +124,12 @@ fn difference(old: &UnitFile, new: &UnitFile) -> String {
         old_credentials.iter().any(has_other_version)
     });
     let credentials = credentials.map(|credential| format!("credential {}", credential.name));
-    let parts: Vec<String> = options.into_iter().chain(credentials).collect();
+    let files = (files_version(old) != files_version(new)).then(|| "files".to_owned());
+    let parts: Vec<String> = options
+        .into_iter()
+        .chain(files)
+        .chain(credentials)
+        .collect();
     if parts.is_empty() {
         "order of options".to_owned()
     } else {

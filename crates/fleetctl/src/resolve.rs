@@ -15,6 +15,7 @@ use fleet::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
 
 use crate::credentials::CredentialVersions;
+use crate::files::LocalTrees;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 use crate::unit_argument::UnitArgument;
@@ -43,8 +44,9 @@ pub(crate) enum FileAction {
     CannotReplace,
 }
 
-/// Resolves all arguments, and opens a watch on the units. `replace_up_to` is the highest desired
-/// state in which a unit file may be replaced; with `None`, a differing file only causes a warning.
+/// Resolves all arguments, sends the files of the units that are to be submitted (`Files=`), and opens
+/// a watch on the units. `replace_up_to` is the highest desired state in which a unit file may be
+/// replaced; with `None`, a differing file only causes a warning.
 ///
 /// # Errors
 /// If one argument cannot be resolved.
@@ -52,6 +54,26 @@ pub(crate) async fn resolve(
     client: &Client,
     arguments: &[UnitArgument],
     replace_up_to: Option<DesiredState>,
+) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
+    let mut trees = LocalTrees::default();
+    let (units, watch) = find_units(client, arguments, replace_up_to, &mut trees).await?;
+    let submitted = units.iter().filter_map(|unit| match &unit.file {
+        FileAction::Submit(file) => Some(file),
+        FileAction::Keep | FileAction::CannotReplace => None,
+    });
+    trees.upload(client, submitted).await?;
+    Ok((units, watch))
+}
+
+/// As [`resolve`], but only reads the files of the units into `trees`.
+///
+/// # Errors
+/// If one argument cannot be resolved.
+pub(crate) async fn find_units(
+    client: &Client,
+    arguments: &[UnitArgument],
+    replace_up_to: Option<DesiredState>,
+    trees: &mut LocalTrees,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     arguments.iter().try_for_each(refuse_directory)?;
     let names: Vec<UnitName> = arguments.iter().map(parse_name).collect::<Result<_, _>>()?;
@@ -64,6 +86,7 @@ pub(crate) async fn resolve(
         replace_up_to,
         templates: HashMap::new(),
         credentials: CredentialVersions::new(client),
+        trees,
     };
     let mut units = Vec::with_capacity(names.len());
     for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
@@ -85,6 +108,7 @@ struct Resolver<'a> {
     /// Templates that have been requested.
     templates: HashMap<UnitName, Option<UnitFile>>,
     credentials: CredentialVersions<'a>,
+    trees: &'a mut LocalTrees,
 }
 
 impl Resolver<'_> {
@@ -206,8 +230,8 @@ impl Resolver<'_> {
         }
     }
 
-    /// Reads a local unit file, and adds the versions of its credentials. `None` if it does not
-    /// exist.
+    /// Reads a local unit file, and adds the versions of its files and credentials. `None` if it
+    /// does not exist.
     async fn read_file(
         &mut self,
         argument: &UnitArgument,
@@ -217,6 +241,8 @@ impl Resolver<'_> {
         let Some(file) = read_file(path).with_context(failed)? else {
             return Ok(None);
         };
+        let pinned = self.trees.pin_beside(&parse_name(argument)?, file, path);
+        let file = pinned.with_context(failed)?;
         let with_versions = self.credentials.add_to(file).await.with_context(failed)?;
         Ok(Some(with_versions))
     }

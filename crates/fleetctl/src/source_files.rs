@@ -12,8 +12,9 @@ use fleet::credentials::used_credentials;
 use fleet::limits::CREDENTIAL;
 use unitfile::UnitName;
 
+use crate::files::{is_drop_in_directory, named_by_units};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::variables::VariableOptions;
+use crate::variables::{Substitution, VariableOptions};
 
 /// Why the files of a directory cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +74,7 @@ pub(crate) fn read_source_files(
 ) -> anyhow::Result<Vec<SourceFile>> {
     let canonical_root = fs::canonicalize(root).map_err(read_error(root))?;
     let mut substitution = variables.read()?;
+    let found = find_files(root, substitution.clone())?;
     let mut read = |file: &mut SourceFile| -> Result<(), ReadError> {
         if let Some(max_bytes) = max_bytes(&file.kind) {
             let path = root.join(&file.path);
@@ -82,8 +84,7 @@ pub(crate) fn read_source_files(
         }
         Ok(())
     };
-    let (optional, mut files): (Vec<_>, Vec<_>) =
-        find_files(root)?.into_iter().partition(is_optional);
+    let (optional, mut files): (Vec<_>, Vec<_>) = found.into_iter().partition(is_optional);
     files.iter_mut().try_for_each(&mut read)?;
     let lacking = if optional.is_empty() {
         BTreeSet::new()
@@ -125,9 +126,11 @@ fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
     &named - &present
 }
 
-/// Lists the files below a directory, without their content.
-fn find_files(root: &Path) -> Result<Vec<SourceFile>, ReadError> {
-    let mut files = Vec::new();
+/// Lists the files below a directory, without their content. Leaves out the directories that `Files=`
+/// names: whatever they contain is data.
+fn find_files(root: &Path, mut substitution: Substitution) -> Result<Vec<SourceFile>, ReadError> {
+    let (mut files, mut data) = (Vec::new(), BTreeSet::new());
+    let mut searched = BTreeSet::new();
     // the directory that is being read, after those that contain it
     let mut directories = vec![OpenDirectory::read(root, PathBuf::new())?];
     while let Some(directory) = directories.last_mut() {
@@ -143,6 +146,12 @@ fn find_files(root: &Path) -> Result<Vec<SourceFile>, ReadError> {
             let file = SourceFile::new(path).ok().filter(|_| !is_directory);
             files.extend(file.filter(is_optional));
         } else if is_directory {
+            if !is_drop_in_directory(&path) && searched.insert(directory.below.clone()) {
+                data.extend(named_by_units(root, &directory.below, &mut substitution));
+            }
+            if data.contains(&path) && !path.ends_with(CREDENTIALS) {
+                continue;
+            }
             let opened = OpenDirectory::read(root, path)?;
             if directories.iter().any(|it| it.identity == opened.identity) {
                 return Err(ReadError::Loop(opened.below));

@@ -1,6 +1,7 @@
 //! Transfers units between clusters, and between a cluster and a directory.
 
 pub(crate) mod export_dir;
+pub(crate) mod export_files;
 mod import_plan;
 
 use client::unit_file;

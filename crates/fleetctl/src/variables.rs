@@ -25,6 +25,7 @@ pub(crate) struct VariableOptions {
 }
 
 /// Replaces the variables in the files of one directory.
+#[derive(Clone)]
 pub(crate) struct Substitution {
     /// None if the files are taken literally.
     variables: Option<Variables>,

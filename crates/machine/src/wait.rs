@@ -107,9 +107,9 @@ impl fmt::Display for Wait {
             Wait::Handover => {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
             }
-            Wait::Fetching => f.write_str("fetching its files (Files=)"),
+            Wait::Fetching => f.write_str("fetching its files"),
             Wait::FetchElsewhere(unit) => {
-                write!(f, "waiting until the next machine has the files of {unit} (Files=)")
+                write!(f, "waiting until the next machine has fetched {unit}")
             }
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
             Wait::Confirmation => {

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use directory::{
     DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
 };
-use fleet::requirements::SECTION;
+use fleet::requirements::{FilesError, SECTION};
 use fleet::v2::FileProblem;
 use unitfile::{ParseErrorKind, UnitName, drop_in_targets, parse_source};
 
+use crate::files::is_added_drop_in;
 use crate::output::error_chain;
 
 /// How many problems of one file are reported.
@@ -38,6 +39,9 @@ pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
         }
         is_complete = false;
     }
+    // the files of a unit are not read while it has other problems
+    let follows_from_others = FilesError::NoVersion.to_string();
+    problems.retain(|problem| problem.message != follows_from_others);
     problems
 }
 
@@ -143,6 +147,7 @@ pub(super) fn find_line(unit: &UnitName, message: &str, files: &[SourceFile]) ->
 fn belongs_to(file: &SourceFile, unit: &UnitName) -> bool {
     match &file.kind {
         FileKind::Unit(name) => name == unit || unit.template().as_ref() == Some(name),
+        FileKind::DropIn { .. } if is_added_drop_in(file) => false,
         FileKind::DropIn { target, .. } => drop_in_targets(unit).contains(target),
         FileKind::Credential(_) | FileKind::Other => false,
     }

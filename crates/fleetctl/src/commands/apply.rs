@@ -18,6 +18,7 @@ use unitfile::{UnitFile, UnitName};
 use super::exit_code;
 use crate::args::Blocking;
 use crate::check::check;
+use crate::files::DirectoryFiles;
 use crate::format::MachineAddresses;
 use crate::plan_table::{format_plan, summarize};
 use crate::planned_changes::make_changes;
@@ -82,11 +83,12 @@ const MAX_IGNORED: usize = 20;
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
-    let files = read_source_files(path, &options.variables).map_err(|error| {
+    let mut files = read_source_files(path, &options.variables).map_err(|error| {
         output::eprint(&format!("{error:#}"));
         not_applied(path)
     })?;
-    let check = check(client, path, &files).await;
+    let named = DirectoryFiles::pin(path, &mut files);
+    let check = check(client, path, &files, &named).await;
     output::eprint(&check.to_text());
     if check.has_errors() {
         return Err(not_applied(path));
@@ -148,6 +150,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             ExitCode::SUCCESS
         });
     }
+    named.upload(client).await?;
     if !credentials.new.is_empty() {
         credentials::set(client, &mut directory, &credentials.new, &set).await?;
         plan = make_plan(&directory, plan_options)?.0;

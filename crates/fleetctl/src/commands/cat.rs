@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use client::{Client, unit_file};
 use fleet::credentials::without_credential_versions;
+use fleet::files::without_files_version;
 
 use crate::output;
 use crate::similar_units::with_similar_units;
@@ -37,6 +38,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let file = unit_file(&unit)
         .with_context(|| format!("The cluster's store has a malformed unit file for {name}"))?;
+    let file = without_files_version(&file);
     output::print_file(&without_credential_versions(&file).to_string());
     Ok(ExitCode::SUCCESS)
 }

@@ -11,6 +11,7 @@ use directory::{FileKind, SourceFile};
 
 use super::exit_code;
 use crate::check::check;
+use crate::files::DirectoryFiles;
 use crate::output;
 use crate::source_files::{read_named_files, read_source_files};
 use crate::variables::VariableOptions;
@@ -45,8 +46,9 @@ Examples:
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let mut is_clean = true;
     let mut unchecked = None;
-    for (directory, files) in read_paths(options)? {
-        let result = check(client, directory, &files).await;
+    for (directory, mut files) in read_paths(options)? {
+        let named = DirectoryFiles::pin(directory, &mut files);
+        let result = check(client, directory, &files, &named).await;
         output::print(&result.to_text());
         is_clean &= result.problems.is_empty();
         if result.unchecked.is_some() {

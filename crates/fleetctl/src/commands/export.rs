@@ -8,9 +8,10 @@ use clap::Args;
 use client::Client;
 
 use super::exit_code;
+use crate::files::LocalTrees;
 use crate::format::unit_count;
 use crate::output;
-use crate::transfer::{ImportCandidate, export_dir};
+use crate::transfer::{ImportCandidate, export_dir, export_files};
 
 /// Export all unit files and desired states to a directory
 #[derive(Debug, Args)]
@@ -22,6 +23,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
+The files that units name with Files= are written to DIR/fleet-files. Credentials are not exported.
+
 Example:
   fleetctl export backup && fleetctl import --dry-run backup";
 
@@ -31,9 +34,16 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .context("Error retrieving list of units from repository")?;
     let mut exported = Vec::with_capacity(units.len());
+    export_dir::check_destination(&options.directory).context("Error exporting units")?;
+    let mut trees = LocalTrees::default();
     for candidate in units.iter().map(ImportCandidate::new) {
         match candidate.unit {
-            Ok(unit) => exported.push(unit),
+            Ok(unit) => {
+                export_files::write(client, &options.directory, &unit.file, &mut trees)
+                    .await
+                    .with_context(|| format!("Error exporting the files of {}", unit.name))?;
+                exported.push(unit);
+            }
             Err(reason) => {
                 let name = candidate.name;
                 output::eprint(&format!("Unit {name} cannot be exported: {reason}"));

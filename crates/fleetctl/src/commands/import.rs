@@ -11,8 +11,9 @@ use fleet::{DesiredState, v1};
 use super::exit_code;
 use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
+use crate::files::LocalTrees;
 use crate::server_selection::Servers;
-use crate::transfer::{ImportCandidate, PlannedImport, export_dir, plan};
+use crate::transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
 use crate::{orphans, output, table};
 
@@ -64,7 +65,7 @@ Examples:
 
 pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<ExitCode> {
     let cluster = connect::connect(global).await?;
-    let candidates = candidates(global, &cluster, options).await?;
+    let (candidates, files) = candidates(global, &cluster, options).await?;
     if options.from_machines && candidates.is_empty() {
         output::print("No orphaned units");
         return Ok(ExitCode::SUCCESS);
@@ -88,9 +89,24 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         output::eprint(&summary(&planned, "would be imported"));
         return Ok(exit_code(!any_skipped));
     }
+    let new_files = Vec::from_iter(planned.iter().filter_map(PlannedImport::new_file));
+    match files {
+        FileSource::ThisCluster => {}
+        FileSource::OtherCluster(source) => {
+            export_files::copy(&source, &cluster.client, &new_files).await?;
+        }
+        FileSource::Export(trees) => trees.upload(&cluster.client, new_files).await?,
+    }
     let all_accepted = send(&cluster.client, &planned).await?;
     output::eprint(&summary(&planned, "imported"));
     Ok(exit_code(all_accepted && !any_skipped))
+}
+
+/// Where the files of the imported units are (`Files=`).
+enum FileSource {
+    ThisCluster,
+    OtherCluster(Client),
+    Export(LocalTrees),
 }
 
 /// The units of the source that the arguments select.
@@ -98,26 +114,34 @@ async fn candidates(
     global: &GlobalOptions,
     cluster: &Connection,
     options: &Options,
-) -> anyhow::Result<Vec<ImportCandidate>> {
-    let arguments = options.arguments.as_slice();
-    let (all, selected) = match (&options.from, arguments) {
-        _ if options.from_machines => {
+) -> anyhow::Result<(Vec<ImportCandidate>, FileSource)> {
+    match (&options.from, options.arguments.as_slice()) {
+        (_, selected) if options.from_machines => {
             let orphans = cluster
                 .client
                 .orphans()
                 .await
                 .context("Error retrieving orphaned units")?;
-            (orphans::import_candidates(orphans), arguments)
+            let units = select(orphans::import_candidates(orphans), selected)?;
+            Ok((units, FileSource::ThisCluster))
         }
-        (Some(endpoint), _) => {
-            let units = units_of_other_cluster(global, cluster, endpoint).await?;
-            (units, arguments)
+        (Some(endpoint), selected) => {
+            let (source, units) = units_of_other_cluster(global, cluster, endpoint).await?;
+            Ok((select(units, selected)?, FileSource::OtherCluster(source)))
         }
-        (None, [directory, selected @ ..]) => (export_dir::read(Path::new(directory))?, selected),
+        (None, [directory, selected @ ..]) => {
+            let directory = Path::new(directory);
+            let mut units = select(export_dir::read(directory)?, selected)?;
+            let trees = export_files::read(directory, &mut units);
+            Ok((units, FileSource::Export(trees)))
+        }
         (None, []) => bail!(
             "Nothing to import: use --from, --from-machines or a directory written by \"fleetctl export\""
         ),
-    };
+    }
+}
+
+fn select(all: Vec<ImportCandidate>, selected: &[String]) -> anyhow::Result<Vec<ImportCandidate>> {
     if selected.is_empty() {
         return Ok(all);
     }
@@ -138,7 +162,7 @@ async fn units_of_other_cluster(
     global: &GlobalOptions,
     cluster: &Connection,
     endpoint: &str,
-) -> anyhow::Result<Vec<ImportCandidate>> {
+) -> anyhow::Result<(Client, Vec<ImportCandidate>)> {
     let source = Servers::at(global, endpoint)
         .and_then(|servers| Ok(connect::new_client(global, servers, cluster.ssh.clone())?))
         .context("Unable to initialize client of --from")?;
@@ -146,10 +170,8 @@ async fn units_of_other_cluster(
         .units()
         .await
         .context("Error retrieving list of units of --from")?;
-    Ok(units
-        .iter()
-        .map(ImportCandidate::from_other_cluster)
-        .collect())
+    let candidates = units.iter().map(ImportCandidate::from_other_cluster);
+    Ok((source, candidates.collect()))
 }
 
 /// Names the units whose files systemd reads in another way than the lists of their options suggest.

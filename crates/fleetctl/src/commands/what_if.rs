@@ -9,13 +9,14 @@ use client::{Client, unit_file, unit_options};
 use fleet::format_time_span;
 use fleet::v1;
 use fleet::v2::{Simulation, SimulationRequest};
-use unitfile::UnitFile;
+use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
 use crate::args::OutputFormat;
+use crate::files::LocalTrees;
 use crate::format::{self, MachineAddresses};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::resolve::{FileAction, resolve};
+use crate::resolve::{FileAction, find_units};
 use crate::unit_argument::{UnitArgument, find_arguments};
 use crate::{machines, output, table};
 
@@ -148,9 +149,9 @@ async fn warn_if_lost(client: &Client, id: &str) -> anyhow::Result<()> {
 
 /// The units as `fleetctl start --replace` would submit them.
 async fn units(client: &Client, texts: &[String]) -> anyhow::Result<Vec<v1::Unit>> {
-    let mut units = Vec::new();
+    let (mut units, mut trees) = (Vec::new(), LocalTrees::default());
     for argument in find_arguments(client, texts).await {
-        let file = find_file(client, &argument).await?;
+        let file = find_file(client, &argument, &mut trees).await?;
         units.push(v1::Unit {
             options: unit_options(&file),
             name: argument.name,
@@ -162,14 +163,26 @@ async fn units(client: &Client, texts: &[String]) -> anyhow::Result<Vec<v1::Unit
 }
 
 /// Finds a unit file: first a local one, then that of the cluster, then a template.
-async fn find_file(client: &Client, argument: &UnitArgument) -> anyhow::Result<UnitFile> {
+async fn find_file(
+    client: &Client,
+    argument: &UnitArgument,
+    trees: &mut LocalTrees,
+) -> anyhow::Result<UnitFile> {
     if let Ok(bytes) = local_file::read(&argument.path, MAX_SOURCE_BYTES) {
-        return UnitFile::parse(&bytes).with_context(|| argument.path.display().to_string());
+        let place = || argument.path.display().to_string();
+        let file = UnitFile::parse(&bytes).with_context(place)?;
+        return match UnitName::parse(&argument.name) {
+            Ok(name) => trees
+                .pin_beside(&name, file, &argument.path)
+                .with_context(place),
+            // the cluster refuses the name
+            Err(_) => Ok(file),
+        };
     }
     if let Some(unit) = client.unit(&argument.name).await? {
         return unit_file(&unit).with_context(|| format!("Unit {}", unit.name));
     }
-    let (mut resolved, _) = resolve(client, std::slice::from_ref(argument), None).await?;
+    let (mut resolved, _) = find_units(client, std::slice::from_ref(argument), None, trees).await?;
     match resolved.pop().map(|unit| unit.file) {
         Some(FileAction::Submit(file)) => Ok(file),
         _ => bail!("Unit {} does not exist.", argument.name),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempPath};
 use unitfile::{UnitFile, UnitName};
 
-use super::{ImportCandidate, TransferredUnit};
+use super::{ImportCandidate, TransferredUnit, export_files};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 /// Name of the manifest. It is not a valid unit name.
@@ -48,15 +48,10 @@ struct ManifestEntry {
 /// # Errors
 /// If the directory has other files, or cannot be written.
 pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
+    check_destination(directory)?;
     let previous = read_manifest(directory)?;
-    let files = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
-    // left by an export that was killed
-    let abandoned: Vec<&PathBuf> = files.iter().filter(|path| is_staged(path)).collect();
-    ensure!(
-        previous.is_some() || files.is_empty() || !abandoned.is_empty(),
-        "{directory:?} is not empty and does not contain an export; use a new directory"
-    );
+    let mut abandoned = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
+    abandoned.retain(|path| is_staged(path));
     let texts = units
         .iter()
         .map(|unit| (unit.name.as_str(), unit.file.to_string()));
@@ -68,7 +63,25 @@ pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
             remove(&directory.join(entry.name))?;
         }
     }
-    abandoned.into_iter().try_for_each(|path| remove(path))
+    export_files::remove_others(directory, units)
+        .with_context(|| format!("cannot delete the files of earlier versions in {directory:?}"))?;
+    abandoned.iter().try_for_each(|path| remove(path))
+}
+
+/// Creates the directory of an export, if it is missing.
+///
+/// # Errors
+/// If the directory has other files, or cannot be read.
+pub(crate) fn check_destination(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
+    let files = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
+    let is_unfinished = files.iter().any(|path| is_staged(path))
+        || files.iter().all(|path| path.ends_with(export_files::FILES));
+    ensure!(
+        read_manifest(directory)?.is_some() || is_unfinished,
+        "{directory:?} is not empty and does not contain an export; use a new directory"
+    );
+    Ok(())
 }
 
 /// Reads the units of an export.

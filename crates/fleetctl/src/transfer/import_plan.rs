@@ -20,6 +20,14 @@ pub(crate) struct PlannedImport {
 }
 
 impl PlannedImport {
+    /// The unit file that the cluster gets.
+    pub(crate) fn new_file(&self) -> Option<&UnitFile> {
+        match &self.action {
+            ImportAction::Create(file, _) | ImportAction::Replace(file, _) => Some(file),
+            _ => None,
+        }
+    }
+
     /// The request that carries out the action. `None` if nothing changes.
     pub(crate) fn request(&self) -> Option<v1::Unit> {
         let (options, desired_state) = match &self.action {

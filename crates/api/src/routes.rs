@@ -128,7 +128,7 @@ fn v2() -> Vec<Route> {
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 
-        /// all machines with their hostnames, versions, cordons and instability, also members that are off
+        /// all machines with their hostnames, versions, architectures, cordons and instability, also members that are off
         GET "/machines" Viewer => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there
         GET "/machines/{id}" Viewer => v2::machines::get;

@@ -21,6 +21,7 @@ mod failing_units;
 mod failover_examples;
 mod failure_detection;
 mod fencing;
+mod files;
 mod half_dead;
 mod handover;
 mod isolated_machines;

@@ -18,7 +18,8 @@ impl UnitFiles {
         let Some(manifest) = version.spec.requirements.files else {
             return self.remove_tree(name);
         };
-        self.trees.link(name, manifest)?;
+        let keeps_running = self.marked_phase(name).is_launched();
+        self.trees.link(name, manifest, keeps_running)?;
         let root = escape_specifiers(&self.directories.files);
         let options = if name.is_template() {
             // The instances that systemd creates have no link. One that the cluster has replaces this

@@ -3,6 +3,7 @@
 //! ```text
 //! /opt/fleet/web@1                       link to the tree of the unit's version
 //! /opt/fleet/.previous/web@1             link to its previous tree, for the way back
+//! /opt/fleet/.started/web@1              link to the tree that it was started with, after a reload
 //! /opt/fleet/.versions/DIGEST/           a tree: the files of one manifest, shared by all units
 //! /opt/fleet/.versions/DIGEST.manifest
 //! ```
@@ -31,6 +32,8 @@ pub(crate) use tree::Tree;
 
 const VERSIONS: &str = ".versions";
 const PREVIOUS: &str = ".previous";
+/// A process may have resolved the link at its start, and read that tree for as long as it runs.
+const STARTED: &str = ".started";
 /// The name under which a link is created before it is renamed.
 const NEW_LINK: &str = ".new";
 /// The extension of a tree that is being deleted.
@@ -99,23 +102,39 @@ impl Trees {
     }
 
     /// Gives a unit the tree of a manifest, in one step.
-    pub(super) fn link(&self, unit: &UnitName, manifest: Digest) -> Result<(), FileError> {
+    pub(super) fn link(
+        &self,
+        unit: &UnitName,
+        manifest: Digest,
+        keeps_running: bool,
+    ) -> Result<(), FileError> {
         let _lock = self.lock();
         let (path, tree) = (self.link_path(unit), self.tree(manifest));
         if !tree.is_verified() {
             return Err(FileError::NotFetched(tree.path));
         }
         self.check_place(unit)?;
+        let started = self.earlier_link_path(STARTED, unit);
+        if !keeps_running {
+            remove_file(&started)?;
+        }
         match linked_manifest(&path) {
             Some(present) if present == manifest => return Ok(()),
             Some(present) => {
-                create_directory(&self.root.join(PREVIOUS), 0o755)?;
-                let target = format!("../{VERSIONS}/{present}");
-                replace_link(&self.previous_link_path(unit), &target)?;
+                self.keep_earlier(PREVIOUS, unit, present)?;
+                if keeps_running && linked_manifest(&started).is_none() {
+                    self.keep_earlier(STARTED, unit, present)?;
+                }
             }
             None => {}
         }
         replace_link(&path, &format!("{VERSIONS}/{manifest}"))
+    }
+
+    fn keep_earlier(&self, kind: &str, unit: &UnitName, manifest: Digest) -> Result<(), FileError> {
+        create_directory(&self.root.join(kind), 0o755)?;
+        let target = format!("../{VERSIONS}/{manifest}");
+        replace_link(&self.earlier_link_path(kind, unit), &target)
     }
 
     /// Removes the links of a unit, if it has any.
@@ -124,7 +143,8 @@ impl Trees {
         if unit.unit_type() != UnitType::Service {
             return Ok(());
         }
-        for path in [self.previous_link_path(unit), self.link_path(unit)] {
+        let earlier = [PREVIOUS, STARTED].map(|kind| self.earlier_link_path(kind, unit));
+        for path in earlier.into_iter().chain([self.link_path(unit)]) {
             if linked_manifest(&path).is_some() {
                 remove_file(&path)?;
                 self.note_unused();
@@ -158,7 +178,11 @@ impl Trees {
         let mut reservations = self.lock();
         reservations.retain(|_, reservation| reservation.strong_count() > 0);
         let mut used: BTreeSet<Digest> = reservations.keys().copied().collect();
-        for directory in [&self.root, &self.root.join(PREVIOUS)] {
+        for directory in [
+            &self.root,
+            &self.root.join(PREVIOUS),
+            &self.root.join(STARTED),
+        ] {
             used.extend(list(directory)?.iter().filter_map(|it| linked_manifest(it)));
         }
         let present = list(versions)?;
@@ -174,8 +198,8 @@ impl Trees {
         self.root.join(unit.stem())
     }
 
-    fn previous_link_path(&self, unit: &UnitName) -> PathBuf {
-        self.root.join(PREVIOUS).join(unit.stem())
+    fn earlier_link_path(&self, kind: &str, unit: &UnitName) -> PathBuf {
+        self.root.join(kind).join(unit.stem())
     }
 
     fn lock(&self) -> MutexGuard<'_, Reservations> {

@@ -160,9 +160,11 @@ fn plan(world: &mut World) {
             continue;
         }
         let context = format!("{} {name}", verb(action));
+        // these change nothing that the unit has, and are abandoned for another intent
+        let is_harmless = |it| matches!(verb(it), "ask" | "explain" | "prepare" | "fetch");
         let is_busy = in_progress
             .iter()
-            .any(|(unit, it)| unit == name && !matches!(verb(it), "ask" | "explain" | "prepare"));
+            .any(|(unit, it)| unit == name && !is_harmless(it));
         assert!(!is_busy, "{context}: two operations");
         assert_ne!(world.intents.basis, Basis::Outdated, "{context}");
         let is_confirmed = world.intents.basis == Basis::Confirmed;

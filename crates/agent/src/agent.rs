@@ -35,7 +35,7 @@ pub struct Agent<S> {
     pub(crate) files: Arc<UnitFiles>,
     /// `None` if the machine has no certificate of a cluster.
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
-    /// `None` if the machine has no certificate of a cluster.
+    /// `None` if the machine keeps no contents.
     pub(crate) contents: Option<Arc<dyn ContentSource>>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
     pub(crate) in_unit_path: bool,

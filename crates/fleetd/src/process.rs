@@ -212,6 +212,7 @@ impl Process {
                 addresses: self.paths.addresses.clone(),
                 files: self.paths.files.clone(),
             },
+            content_dir: Some(config.content_dir.clone()),
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,
         };

@@ -190,6 +190,9 @@ impl Reconciler {
     }
 
     fn start_fetches(&mut self, manifests: &BTreeSet<Digest>) {
+        for (manifest, tracked) in &mut self.manifests {
+            tracked.failure.take_if(|_| !manifests.contains(manifest));
+        }
         for &manifest in manifests {
             let Some(tracked) = self.manifests.get_mut(&manifest) else {
                 continue;

@@ -85,15 +85,15 @@ impl Situation<'_> {
                 }
                 continue;
             }
-            // until a damaged manifest is replaced, its contents look unused
-            if is_named && local.holding == Some(Holding::NoManifest) && !self.needs_space {
-                plan.sweep = false;
-            }
             let complete = local.holding == Some(Holding::Complete);
-            let repairs = is_named && local.holding.is_some();
+            // without any complete copy, the damaged ones may add up to one
+            let is_lost = is_named && self.copies.holders(manifest).all(|it| it == self.machine);
+            let repairs = is_lost && local.holding.is_some();
             let fetches = !complete && (repairs || self.is_chosen(manifest, &ranking));
             if fetches {
                 plan.fetch.insert(*manifest);
+                // until a damaged manifest is replaced, its contents look unused
+                plan.sweep &= local.holding != Some(Holding::NoManifest) || self.needs_space;
             }
             let record = CopyRecord {
                 complete: complete && self.publishes_copy(manifest),

@@ -100,11 +100,8 @@ impl World {
             let works = !self.full.contains(machine) && self.copies.holders(&manifest).count() > 0;
             let local = self.local.get_mut(machine).unwrap();
             let local = local.entry(manifest).or_default();
-            local.holding = Some(if works {
-                Holding::Complete
-            } else {
-                Holding::Incomplete
-            });
+            let holding = local.holding.unwrap_or(Holding::Incomplete);
+            local.holding = Some(if works { Holding::Complete } else { holding });
             local.problem = (!works).then(|| "failed".to_owned());
         }
         for records in self.copies.records.values_mut() {

@@ -28,7 +28,7 @@ use crate::output;
 pub(crate) use directory::{
     DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,
 };
-pub(crate) use download::{download, read_manifest};
+pub(crate) use download::download;
 pub(crate) use scan::ScanError;
 pub(crate) use summary::FileType;
 use summary::Summaries;

@@ -1,5 +1,5 @@
 //! Units that keep running on their previous machine until they are active on the new one
-//! (`MoveOrder=start-first`).
+//! (`MoveOrder=start-first`), or until that has fetched their files.
 
 use fleet::Activity;
 use fleet::v2::UnitStatus;

@@ -65,6 +65,7 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
     text += &postponed_steps(status, full);
+    text += &problems_of_global_unit(status, full);
     for address in &status.addresses {
         text += &describe_address(address, status, full);
     }
@@ -155,6 +156,22 @@ fn postponed_steps(status: &UnitStatus, full: bool) -> String {
         format!("Machine {machine} is {}.\n", state.wait)
     };
     waiting.map(line).collect()
+}
+
+/// Why machines cannot run a global unit, a line for each cause.
+fn problems_of_global_unit(status: &UnitStatus, full: bool) -> String {
+    let mut machines: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let states = status.states.iter();
+    for state in states.filter(|state| status.global && !state.problem.is_empty()) {
+        let machine = format::machine_id(&state.machine_id, full);
+        let cause = state.problem.trim_end_matches('.');
+        machines.entry(cause).or_default().push(machine);
+    }
+    let line = |(cause, machines): (&str, Vec<String>)| {
+        let names = Vec::from_iter(machines.iter().map(String::as_str));
+        format!("On {}: {cause}.\n", format::names(&names))
+    };
+    machines.into_iter().map(line).collect()
 }
 
 /// Which machine has an address of the unit, if any.

@@ -89,7 +89,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         println!("  {work:26} {apply:11.0} ms {reference:11.0} ms  {ratio:.2}");
     }
     for machine in cluster.lab.machines() {
-        let compare = "for name in program tree; do diff -r /root/copy/$name /opt/fleet/app/$name || exit; done";
+        let compare = "for name in program tree; do diff -r /home/core/copy/$name /opt/fleet/app/$name || exit; done";
         run_script(machine, compare).context("comparing the files with those of rsync")?;
         let peak = peak_memory(fleetd_pid(machine)?).context("reading the memory of fleetd")?;
         let (name, peak) = (machine.name(), peak as f64 / 1024.0);
@@ -102,8 +102,8 @@ fn rsync_script(cluster: &Cluster) -> String {
     let machines = cluster.lab.machines().iter();
     let addresses = Vec::from_iter(machines.map(|machine| machine.address().to_string()));
     format!(
-        "printf '%s\\n' {} | xargs -P0 -I@ rsync -a --delete \
-         -e 'ssh -o UserKnownHostsFile=/root/.fleetctl/known_hosts' /root/app/ @:/root/copy/",
+        "printf '%s\\n' {} | xargs -P0 -I% rsync -a --delete \
+         -e 'ssh -o UserKnownHostsFile=/root/.fleetctl/known_hosts' /root/app/ core@%:copy/",
         addresses.join(" ")
     )
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use unitfile::{Hash, UnitName};
 
+use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
@@ -62,6 +63,10 @@ pub struct Cluster {
     pub ran_on: BTreeMap<UnitName, RanOn>,
     /// The latest rollout of each service: a template, or a unit that is no instance.
     pub rollouts: BTreeMap<UnitName, Rollout>,
+    /// The latest deployments of each set.
+    pub sets: BTreeMap<Arc<str>, SetRecord>,
+    /// The contents of deployments.
+    pub deployment_parts: Parts,
     /// The claims of units with `Fence=yes`.
     pub claims: BTreeMap<UnitName, Claim>,
     /// The state of each unit, as each machine reports it.
@@ -145,6 +150,12 @@ impl Cluster {
             RecordChange::RanOn(unit, record) => set(&mut self.ran_on, unit, record),
             RecordChange::Rollout(service, rollout) => {
                 self.apply_rollout(&service, rollout, changes);
+            }
+            RecordChange::Set(name, record) => set(&mut self.sets, name, record),
+            RecordChange::DeploymentPart(id, part) => {
+                for file in self.deployment_parts.set(id, part) {
+                    changes.add(ChangedItem::File(file));
+                }
             }
             RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),
             RecordChange::Leader(machine) => self.leader = machine,

@@ -12,6 +12,7 @@
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
+//! | [`deployment`] | how a directory becomes one change of a set |
 //! | [`rollout`] | how a new version reaches the units of a service |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
@@ -30,6 +31,7 @@ mod change_set;
 mod claim_expiry;
 pub mod cluster;
 pub mod credentials;
+pub mod deployment;
 pub mod encoding;
 pub mod escape;
 pub mod event;

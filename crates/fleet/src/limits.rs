@@ -63,6 +63,13 @@ limits! {
     CREDENTIAL_NAME: "the name of a credential", 128, "bytes", "";
     /// The name of a set of units.
     SET_NAME: "the name of a set", 255, "bytes", "";
+    /// The units of a deployment. The record of the set has a byte for each service.
+    SET_UNITS: "a set", 100_000, "units", "including those that a deployment removes";
+    /// The deployments that a set keeps.
+    DEPLOYMENTS: "the history of a set", 20, "deployments",
+        "the oldest one is deleted, unless it is the last that succeeded";
+    /// The message of a deployment.
+    MESSAGE: "the message of a deployment", 1024, "bytes", "";
     /// The reason of a cordon or a drain.
     CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::change_set::ChangedItem;
+use crate::deployment::{Content, PartId, SetRecord};
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::{
@@ -52,6 +53,10 @@ pub enum RecordChange {
     RanOn(UnitName, Option<RanOn>),
     /// `rollout/<service>`
     Rollout(UnitName, Option<Rollout>),
+    /// `set/<set>`
+    Set(Arc<str>, Option<SetRecord>),
+    /// `deployment/<id>/<index>`
+    DeploymentPart(PartId, Option<Arc<Content>>),
     /// `claim/<unit>`
     Claim(UnitName, Option<Claim>),
     /// `leader`
@@ -107,10 +112,12 @@ impl RecordChange {
             RecordChange::UnitState(unit, machine, _) => {
                 ChangedItem::UnitState(unit.clone(), machine.clone())
             }
-            // `Cluster` adds what a rollout affects
-            RecordChange::Leader(_) | RecordChange::Claim(..) | RecordChange::Rollout(..) => {
-                return None;
-            }
+            // `Cluster` adds what a rollout or a deployment affects
+            RecordChange::Leader(_)
+            | RecordChange::Claim(..)
+            | RecordChange::Rollout(..)
+            | RecordChange::Set(..)
+            | RecordChange::DeploymentPart(..) => return None,
         })
     }
 }

@@ -1,5 +1,6 @@
 //! The comparisons that guard transactions.
 
+use etcd::Range;
 use etcd_client::{Compare, CompareOp, KeyValue};
 
 /// The record exists.
@@ -20,4 +21,9 @@ pub(crate) fn written_at(key: String, revision: i64) -> Compare {
 /// The record has not changed since it was read.
 pub(crate) fn unchanged(record: &KeyValue) -> Compare {
     Compare::mod_revision(record.key(), CompareOp::Equal, record.mod_revision())
+}
+
+/// No record in the range was written after `revision`.
+pub(crate) fn unchanged_since(range: Range, revision: i64) -> Compare {
+    Compare::mod_revision(range.start, CompareOp::Less, revision + 1).with_range(range.end)
 }

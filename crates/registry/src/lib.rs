@@ -10,6 +10,7 @@
 //! | follow the whole cluster | [`Registry::mirror`] |
 //! | follow one machine's schedule | [`Registry::watch_schedule`] |
 //! | read selected records once | [`Registry::snapshot`], [`Registry::unit_snapshot`] |
+//! | record and carry out deployments | [`Registry::record_deployment`], [`Leadership::advance_deployment`] |
 //! | request and carry out rollouts | [`Registry::put_rollout`], [`Leadership::advance_rollout`] |
 //! | submit units, cordon machines | [`Registry::put_units`], [`Registry::cordon`] |
 //! | manage members, users and join tokens | [`Registry::identity_records`] |
@@ -26,6 +27,7 @@
 mod claims;
 mod commit;
 mod compare;
+mod deployments;
 mod duplicates;
 mod early_expiry;
 mod epoch;
@@ -55,6 +57,7 @@ use std::time::Duration;
 
 pub use claims::ClaimOutcome;
 pub use commit::CommitSummary;
+pub use deployments::DEPLOYMENT_KINDS;
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,
@@ -62,8 +65,8 @@ pub use etcd::{
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};
 pub use identity::{
-    AccessList, AccessListWatch, AuthorityRecord, CredentialRecord, CredentialWrite,
-    IdentityRecords, JoinCheck, JoinPermit, MemberRecord, UserRecord,
+    AccessList, AccessListWatch, AuthorityRecord, CredentialRecord, CredentialValue,
+    CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord, UserRecord,
 };
 pub use leadership::Leadership;
 pub use membership::Membership;

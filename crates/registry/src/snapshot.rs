@@ -21,6 +21,8 @@ pub enum RecordKind {
     Claims,
     /// Machines that get no new units.
     Cordons,
+    /// The contents of deployments.
+    DeploymentParts,
     /// Units that were destroyed and whose removal has not been ordered yet.
     Destroyed,
     /// Unit files. Without them, the units in the snapshot have no requirements.
@@ -39,6 +41,8 @@ pub enum RecordKind {
     Rollouts,
     /// Schedules of all machines.
     Schedule,
+    /// The latest deployments of each set.
+    Sets,
     /// States of units on their machines.
     States,
     /// Machines of the units that are not global.
@@ -194,6 +198,7 @@ impl Registry {
             RecordKind::LostMachines => keyspace.range::<records::Lost>(),
             RecordKind::Claims => keyspace.range::<records::Claim>(),
             RecordKind::Cordons => keyspace.range::<records::Cordon>(),
+            RecordKind::DeploymentParts => keyspace.range::<fleet::deployment::Content>(),
             RecordKind::Destroyed => keyspace.range::<records::Destroyed>(),
             RecordKind::Files => keyspace.range::<records::File>(),
             RecordKind::ForgottenMachines => keyspace.range::<records::Forgotten>(),
@@ -204,6 +209,7 @@ impl Registry {
             RecordKind::Rollouts => keyspace.range::<records::Rollout>(),
             // includes the headers
             RecordKind::Schedule => keyspace.range::<records::Assignment>(),
+            RecordKind::Sets => keyspace.range::<fleet::deployment::SetRecord>(),
             RecordKind::States => keyspace.range::<records::UnitState>(),
             RecordKind::Targets => keyspace.range::<records::Target>(),
             RecordKind::Units => keyspace.range::<records::Unit>(),

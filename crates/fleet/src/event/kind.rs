@@ -45,6 +45,12 @@ pub enum EventKind {
     RolloutFailed,
     /// All units of a service have the previous version again.
     RolloutRestored,
+    /// The leader has begun a deployment of a set.
+    DeploymentStarted,
+    /// A set is as its latest deployment describes it.
+    DeploymentFinished,
+    /// A deployment has ended without success.
+    DeploymentFailed,
     // Recorded by agents, except for `Pending`, which the leader records as well.
     /// A unit has started.
     Started,
@@ -86,7 +92,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 34] = [
+    pub const ALL: [EventKind; 37] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -106,6 +112,9 @@ impl EventKind {
         EventKind::RolloutFinished,
         EventKind::RolloutFailed,
         EventKind::RolloutRestored,
+        EventKind::DeploymentStarted,
+        EventKind::DeploymentFinished,
+        EventKind::DeploymentFailed,
         EventKind::Started,
         EventKind::Exited,
         EventKind::Stopped,
@@ -145,6 +154,9 @@ impl EventKind {
             EventKind::RolloutFinished => "rollout-finished",
             EventKind::RolloutFailed => "rollout-failed",
             EventKind::RolloutRestored => "rollout-restored",
+            EventKind::DeploymentStarted => "deployment-started",
+            EventKind::DeploymentFinished => "deployment-finished",
+            EventKind::DeploymentFailed => "deployment-failed",
             EventKind::Started => "started",
             EventKind::Exited => "exited",
             EventKind::Stopped => "stopped",

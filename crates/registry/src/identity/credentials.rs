@@ -1,8 +1,11 @@
 //! Credentials: values that units read at their start. They are encrypted before they get here.
 
+use std::collections::BTreeMap;
+
 use etcd::{Error, Range};
 use etcd_client::{DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use fleet::UnknownFields;
+use fleet::deployment::{CredentialAction, DeployedCredential, Deployment};
 use fleet::limits::batches;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +39,17 @@ pub struct CredentialWrite {
     pub name: String,
     /// What is known without the value.
     pub record: CredentialRecord,
+    /// The encrypted value.
+    pub value: Vec<u8>,
+}
+
+/// The value of a version that is not the latest one yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CredentialValue {
+    /// The name of the credential.
+    pub name: String,
+    /// The version.
+    pub version: String,
     /// The encrypted value.
     pub value: Vec<u8>,
 }
@@ -132,6 +146,56 @@ impl IdentityRecords {
             self.etcd.txn("writing credentials", txn).await?;
         }
         Ok(())
+    }
+
+    /// Writes values without making them the latest ones.
+    pub(crate) async fn put_values(&self, values: &[CredentialValue]) -> Result<(), Error> {
+        for batch in batches(values, MAX_TXN_OPS, MAX_TXN_BYTES, |it| it.value.len()) {
+            let puts = batch.iter().map(|it| {
+                let key = self.credential_value_key(&it.name, &it.version);
+                TxnOp::put(key, it.value.clone(), None)
+            });
+            let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
+            self.etcd.txn("writing credentials", txn).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the operations that set or delete credentials at the end of a deployment. The values
+    /// of a deleted one stay for as long as a deployment is kept that has them.
+    pub(crate) async fn deployment_writes(
+        &self,
+        set: &str,
+        deployment: &Deployment,
+        credentials: &[DeployedCredential],
+    ) -> Result<Vec<TxnOp>, Error> {
+        if credentials.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut latest: BTreeMap<_, _> = self.credentials().await?.into_iter().collect();
+        let write = |credential: &DeployedCredential| {
+            let key = self.credential_key(&credential.name);
+            let latest = latest.remove(&credential.name);
+            match credential.action {
+                CredentialAction::Unchanged => None,
+                CredentialAction::Delete => {
+                    let is_own = latest.is_some_and(|latest| latest.set == set);
+                    is_own.then(|| TxnOp::delete(key, None))
+                }
+                CredentialAction::Set => {
+                    let record = CredentialRecord {
+                        version: credential.version.clone(),
+                        time: deployment.time,
+                        author: deployment.author.to_string(),
+                        size: credential.size,
+                        set: set.to_owned(),
+                        unknown_fields: latest.map(|it| it.unknown_fields).unwrap_or_default(),
+                    };
+                    Some(put(key, &record))
+                }
+            }
+        };
+        Ok(credentials.iter().filter_map(write).collect())
     }
 
     /// Returns the versions of all credentials whose values exist, by name.

@@ -7,8 +7,8 @@
 //! | `member/<machine>` | certificate and address of a machine | it joins or changes its address |
 //! | `user/<name>` | fingerprint of the user's certificate, role | an admin adds the user |
 //! | `token/<hash>` | when the join token expires | an admin makes a token |
-//! | `credential/<name>` | version, time and author of a credential | it is set |
-//! | `credential-value/<name>/<version>` | an encrypted value | likewise |
+//! | `credential/<name>` | version, time and author of a credential | it is set, or a deployment ends |
+//! | `credential-value/<name>/<version>` | an encrypted value | it is set, or a deployment is recorded |
 //!
 //! A certificate of the CA counts only while a record has its fingerprint. Deleting the record
 //! revokes it.
@@ -30,7 +30,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use access_list::{AccessList, AccessListWatch};
-pub use credentials::{CredentialRecord, CredentialWrite};
+pub use credentials::{CredentialRecord, CredentialValue, CredentialWrite};
 pub use members::{JoinCheck, JoinPermit};
 pub use values::{AuthorityRecord, MemberRecord, UserRecord};
 
@@ -67,6 +67,15 @@ impl Registry {
         IdentityRecords {
             etcd: self.etcd.clone(),
             prefix: HIDDEN_PREFIX.into(),
+        }
+    }
+
+    /// Returns the identity records of this kind of store, for the credentials of deployments.
+    pub(crate) fn credential_records(&self) -> IdentityRecords {
+        if self.is_external() {
+            self.identity_records()
+        } else {
+            self.hidden_identity_records()
         }
     }
 }

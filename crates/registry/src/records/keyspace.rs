@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use etcd::Range;
 use etcd_client::{KeyValue, PutOptions, TxnOp};
+use fleet::deployment::Content;
 use fleet::run::RunLog;
 use fleet::{Cluster, MachineId, RecordChange};
 use unitfile::UnitName;
@@ -110,6 +111,11 @@ impl Keyspace {
     /// Returns the range of a unit's run logs on all machines.
     pub(crate) fn runs_of(&self, unit: &UnitName) -> Range {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))
+    }
+
+    /// Returns the range of the parts of a deployment.
+    pub(crate) fn parts_of(&self, id: &str) -> Range {
+        Range::prefix(&format!("{}{}{id}/", self.prefix, Content::PREFIX))
     }
 
     /// Returns the operation that writes a record.

@@ -6,9 +6,11 @@
 //! | key | value | writer |
 //! |---|---|---|
 //! | `file/<hash>` | unit file; immutable | API; machines, to restore it |
-//! | `unit/<unit>` | hash of the unit file, desired state, earlier versions, set | API; leader, to update or restore it |
+//! | `unit/<unit>` | hash of the unit file, desired state, earlier versions, set | API; leader, to deploy, update or restore it |
 //! | `rollout/<service>` | latest update of a service: versions and progress | API; leader |
-//! | `destroyed/<unit>` | none: the unit was destroyed | API |
+//! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
+//! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
+//! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment |
 //! | `move/<unit>` | machine that an operator wants the unit on | API |
 //! | `machine/<machine>` | registration: address, metadata, version, boot | that machine |
 //! | `metadata/<machine>/<key>` | metadata set through the API | API |
@@ -40,6 +42,7 @@ mod assignment;
 mod claim;
 mod commit;
 mod cordon;
+mod deployment;
 mod destroyed;
 mod duplicate;
 mod epoch;
@@ -60,6 +63,7 @@ mod rollout;
 mod run_log;
 mod schedule_header;
 mod sequence;
+mod set;
 mod target;
 mod text;
 mod unit;
@@ -99,6 +103,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Claim>(),
     Kind::of::<Commit>(),
     Kind::of::<Cordon>(),
+    Kind::of::<fleet::deployment::Content>(),
     Kind::of::<Destroyed>(),
     Kind::of::<Duplicate>(),
     Kind::of::<Epoch>(),
@@ -118,6 +123,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<fleet::run::RunLog>(),
     Kind::of::<ScheduleHeader>(),
     Kind::of::<Sequence>(),
+    Kind::of::<fleet::deployment::SetRecord>(),
     Kind::of::<Target>(),
     Kind::of::<Unit>(),
     Kind::of::<UnitState>(),

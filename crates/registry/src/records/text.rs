@@ -28,7 +28,7 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display!(UnitName, MachineId, Hash, String);
+text_by_display!(UnitName, MachineId, Hash, String, u32);
 
 /// The id of a record that exists once.
 impl Text for () {

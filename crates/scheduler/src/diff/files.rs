@@ -14,7 +14,9 @@ impl Pass<'_> {
         let mut candidates = std::mem::take(&mut self.work.unit_files);
         let changed = self.work.units.iter();
         candidates.extend(changed.flat_map(|&unit| self.snapshot.units[unit].unit_files()));
-        candidates.retain(|file| cluster.files.contains_key(file));
+        candidates.retain(|file| {
+            cluster.files.contains_key(file) && !cluster.deployment_parts.keeps_file(file)
+        });
         for file in cluster.rollouts.values().flat_map(Rollout::unit_files) {
             candidates.remove(&file);
         }

@@ -1,0 +1,287 @@
+//! The record of a set: its latest deployments, and how far they are.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use unitfile::{Hash, UnitName};
+
+use crate::encoding::{is_default, shared};
+use crate::{UnknownFields, limits};
+
+/// The first failure of a service in a deployment.
+pub type Failure = crate::rollout::RolloutFailure;
+
+/// How many failures a deployment records.
+pub const MAX_FAILURES: usize = 20;
+
+/// The record `set/<set>`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRecord {
+    /// The kept deployments, latest first. Only the latest one can be in progress.
+    pub deployments: Vec<Deployment>,
+    /// The latest request, if it was refused and has changed nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub refused: Option<Refused>,
+    /// The revision of the record's last write. A write that is based on an earlier one fails.
+    #[serde(skip)]
+    pub revision: i64,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+/// A request that did not become a deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refused {
+    /// When it was refused, in seconds since the Unix epoch.
+    pub time: u64,
+    /// Who sent it.
+    #[serde(with = "shared")]
+    pub author: Arc<str>,
+}
+
+/// A deployment without its [`Content`](super::Content).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployment {
+    /// Counts the deployments of the set, from 1.
+    pub number: u64,
+    /// Unique in the cluster. Names the records of the content, and the rollouts.
+    #[serde(with = "shared")]
+    pub id: Arc<str>,
+    /// When it was requested, in seconds since the Unix epoch.
+    pub time: u64,
+    /// Who requested it.
+    #[serde(with = "shared")]
+    pub author: Arc<str>,
+    /// The author's description; may be empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub message: String,
+    /// The git commit of the directory; may be empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub commit: String,
+    /// Whether one failure withdraws all changes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub atomic: bool,
+    /// The earlier deployment to which this one returns.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undoes: Option<u64>,
+    /// Equal for requests that ask for the same.
+    pub fingerprint: Hash,
+    /// The number of records that hold the content.
+    pub parts: u32,
+    /// How far the deployment is.
+    pub phase: Phase,
+    /// When it ended, in seconds since the Unix epoch; 0 until then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ended: u64,
+    /// The first [`MAX_FAILURES`] failures.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failures: Vec<Failure>,
+    /// How far each [`Group`](super::Group) is. Empty before the leader has begun, and for all but
+    /// the two latest deployments.
+    #[serde(with = "letters", default, skip_serializing_if = "is_default")]
+    pub groups: Vec<GroupState>,
+    /// Pruned services that were stopped for the second attempt of a group, with its index.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub displaced: BTreeMap<UnitName, usize>,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+/// How far a deployment is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// New units that others need on their machines are being loaded.
+    Preparing,
+    /// The services change, or are withdrawn.
+    Running,
+    /// Units that the set no longer has are being removed.
+    Pruning,
+    /// The cluster is as the deployment describes it.
+    Succeeded,
+    /// A service has failed.
+    Failed,
+    /// A later deployment has taken over before the end.
+    Replaced,
+    /// The records were restored from a backup, or have lost the content, before the end.
+    Cancelled,
+}
+
+/// How far a [`Group`](super::Group) is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupState {
+    /// An earlier group has not succeeded yet.
+    Waiting,
+    /// Its predecessors are being stopped.
+    TakingOver,
+    /// Its records and rollouts are being written.
+    Starting,
+    /// It is not healthy yet.
+    Checking,
+    /// It is healthy with the new version.
+    Succeeded,
+    /// It has failed, and keeps the new version: no working one came before.
+    Failed,
+    /// It gets its previous version back.
+    Withdrawing,
+    /// It has its previous version again.
+    Withdrawn,
+    /// It keeps its version, because another group has failed.
+    Skipped,
+}
+
+impl SetRecord {
+    /// The latest deployment.
+    pub fn latest(&self) -> Option<&Deployment> {
+        self.deployments.first()
+    }
+
+    /// The deployment that is in progress.
+    pub fn active(&self) -> Option<&Deployment> {
+        self.latest().filter(|latest| latest.phase.is_active())
+    }
+
+    /// The kept deployment with this number.
+    pub fn get(&self, number: u64) -> Option<&Deployment> {
+        self.deployments.iter().find(|it| it.number == number)
+    }
+
+    /// The latest deployment that has succeeded.
+    pub fn last_succeeded(&self) -> Option<&Deployment> {
+        let mut deployments = self.deployments.iter();
+        deployments.find(|it| it.phase == Phase::Succeeded)
+    }
+
+    /// Adds the next deployment, which replaces one in progress. Returns the deployment that is no
+    /// longer kept: the oldest one, apart from the last that succeeded.
+    pub fn push(&mut self, deployment: Deployment) -> Option<Deployment> {
+        self.refused = None;
+        if let Some(previous) = self.deployments.first_mut()
+            && previous.phase.is_active()
+        {
+            (previous.phase, previous.ended) = (Phase::Replaced, deployment.time);
+        }
+        for earlier in self.deployments.iter_mut().skip(1) {
+            earlier.groups.clear();
+            earlier.displaced.clear();
+        }
+        self.deployments.insert(0, deployment);
+        if self.deployments.len() <= limits::DEPLOYMENTS.max {
+            return None;
+        }
+        let needed = self.last_succeeded().map(|it| it.number);
+        let mut deployments = self.deployments.iter();
+        let oldest = deployments.rposition(|it| Some(it.number) != needed)?;
+        Some(self.deployments.remove(oldest))
+    }
+}
+
+impl Deployment {
+    /// How far the group with this index is.
+    pub fn group_state(&self, group: usize) -> GroupState {
+        let state = self.groups.get(group).copied();
+        state.unwrap_or(match self.phase {
+            Phase::Succeeded => GroupState::Succeeded,
+            _ => GroupState::Waiting,
+        })
+    }
+
+    /// The id of the rollouts that withdraw services. Those that update them have [`id`](Self::id).
+    pub fn withdrawal_id(&self) -> Arc<str> {
+        format!("{}-back", self.id).into()
+    }
+}
+
+impl Phase {
+    /// All phases.
+    pub const ALL: [Phase; 7] = [
+        Phase::Preparing,
+        Phase::Running,
+        Phase::Pruning,
+        Phase::Succeeded,
+        Phase::Failed,
+        Phase::Replaced,
+        Phase::Cancelled,
+    ];
+
+    /// Whether the deployment still changes units.
+    pub fn is_active(self) -> bool {
+        matches!(self, Phase::Preparing | Phase::Running | Phase::Pruning)
+    }
+
+    /// The name in records and in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Phase::Preparing => "preparing",
+            Phase::Running => "running",
+            Phase::Pruning => "pruning",
+            Phase::Succeeded => "succeeded",
+            Phase::Failed => "failed",
+            Phase::Replaced => "replaced",
+            Phase::Cancelled => "cancelled",
+        }
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl GroupState {
+    /// Whether the group has its outcome. One that has succeeded may still be withdrawn together with
+    /// another.
+    pub fn has_ended(self) -> bool {
+        self == GroupState::Succeeded || (self.is_unsuccessful() && self != GroupState::Withdrawing)
+    }
+
+    /// Whether the group will not succeed.
+    pub fn is_unsuccessful(self) -> bool {
+        use GroupState::{Failed, Skipped, Withdrawing, Withdrawn};
+        matches!(self, Failed | Withdrawing | Withdrawn | Skipped)
+    }
+}
+
+/// Stores one letter for each group: a set can have tens of thousands, and each step writes all.
+mod letters {
+    use serde::de::Error as _;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::GroupState;
+
+    /// In the order of the variants.
+    const LETTERS: [(GroupState, char); 9] = [
+        (GroupState::Waiting, '.'),
+        (GroupState::TakingOver, 't'),
+        (GroupState::Starting, 's'),
+        (GroupState::Checking, 'c'),
+        (GroupState::Succeeded, 'S'),
+        (GroupState::Failed, 'F'),
+        (GroupState::Withdrawing, 'w'),
+        (GroupState::Withdrawn, 'W'),
+        (GroupState::Skipped, '-'),
+    ];
+
+    pub(super) fn serialize<S: Serializer>(
+        states: &[GroupState],
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let letters = states.iter().map(|state| LETTERS[*state as usize].1);
+        to.serialize_str(&letters.collect::<String>())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Vec<GroupState>, D::Error> {
+        let state = |letter| match LETTERS.iter().find(|(_, known)| *known == letter) {
+            Some((state, _)) => Ok(*state),
+            None => Err(D::Error::custom(format!("unknown state {letter:?}"))),
+        };
+        String::deserialize(from)?.chars().map(state).collect()
+    }
+}

@@ -1,0 +1,51 @@
+//! What the leader writes to carry out a deployment.
+
+use std::sync::Arc;
+
+use unitfile::UnitName;
+
+use super::{DeployedCredential, SetRecord};
+use crate::{Event, MachineId, Rollout, UnitRecord};
+
+/// One step of a deployment. Its parts are written in the order of the fields, in as many
+/// transactions as they need. The next plan repeats what was not written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeploymentStep {
+    /// The name of the set.
+    pub set: Arc<str>,
+    /// The revision of the set's record that the step is based on.
+    pub revision: i64,
+    /// Credentials to set or to delete.
+    pub credentials: Vec<DeployedCredential>,
+    /// The record of the set after the step.
+    pub record: SetRecord,
+    /// What to report.
+    pub events: Vec<Event>,
+    /// Changes of units.
+    pub writes: Vec<Write>,
+}
+
+/// A change of a unit. It is omitted if another client has changed the record since the plan.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Write {
+    /// Creates, changes or destroys a unit.
+    Unit {
+        /// The unit.
+        name: UnitName,
+        /// Its present record; none if it is new.
+        from: Option<UnitRecord>,
+        /// Its next record; none to destroy it.
+        to: Option<UnitRecord>,
+        /// The machine on which a new unit starts, if that is suitable.
+        machine: Option<MachineId>,
+    },
+    /// Requests or withdraws a rollout.
+    Rollout {
+        /// The service.
+        service: UnitName,
+        /// The revision of its present rollout; 0 if it has none.
+        revision: i64,
+        /// The rollout.
+        rollout: Rollout,
+    },
+}

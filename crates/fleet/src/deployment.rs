@@ -17,6 +17,7 @@
 mod compare;
 mod content;
 mod graph;
+mod names;
 mod order;
 mod plan;
 mod predecessors;
@@ -30,6 +31,7 @@ pub use content::{
     Action, Before, Content, CredentialAction, DeployedCredential, DeployedUnit, Group, PartId,
     Parts,
 };
+pub use names::UnknownName;
 pub use order::{Circle, circles};
 pub use plan::{Effect, Plan, PlanError, plan};
 pub use progress::Progress;

@@ -82,16 +82,17 @@ pub struct Before {
 }
 
 /// What a deployment does with a unit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
     /// Nothing.
     #[default]
     Unchanged,
     /// It is created.
     Add,
-    /// It gets another file, and is not started for that.
+    /// It gets another file, and is not started or restarted for that.
     Change,
+    /// It is launched, and reloads with another file.
+    Reload,
     /// It is launched, and restarts with another file.
     Restart,
     /// It is a job, and runs once with another file.
@@ -138,8 +139,7 @@ pub struct DeployedCredential {
 }
 
 /// What a deployment does with a credential, at its end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CredentialAction {
     /// Nothing: the version is the latest one.
     Unchanged,

@@ -1,13 +1,10 @@
 //! How far each unit of a deployment is.
 
-use serde::{Deserialize, Serialize};
-
 use super::{Action, DeployedUnit, Deployment, GroupState, Phase};
 use crate::Rollout;
 
 /// How far a unit of a deployment is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
     /// The deployment does not change it.
     Unchanged,

@@ -1,7 +1,6 @@
 //! The record of a set: its latest deployments, and how far they are.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -92,8 +91,7 @@ pub struct Deployment {
 }
 
 /// How far a deployment is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// New units that others need on their machines are being loaded.
     Preparing,
@@ -197,39 +195,9 @@ impl Deployment {
 }
 
 impl Phase {
-    /// All phases.
-    pub const ALL: [Phase; 7] = [
-        Phase::Preparing,
-        Phase::Running,
-        Phase::Pruning,
-        Phase::Succeeded,
-        Phase::Failed,
-        Phase::Replaced,
-        Phase::Cancelled,
-    ];
-
     /// Whether the deployment still changes units.
     pub fn is_active(self) -> bool {
         matches!(self, Phase::Preparing | Phase::Running | Phase::Pruning)
-    }
-
-    /// The name in records and in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Phase::Preparing => "preparing",
-            Phase::Running => "running",
-            Phase::Pruning => "pruning",
-            Phase::Succeeded => "succeeded",
-            Phase::Failed => "failed",
-            Phase::Replaced => "replaced",
-            Phase::Cancelled => "cancelled",
-        }
-    }
-}
-
-impl fmt::Display for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 

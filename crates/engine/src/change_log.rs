@@ -1,6 +1,7 @@
 //! Logs the changes that the leader has committed.
 
 use fleet::Change;
+use fleet::deployment::DeploymentStep;
 use fleet::rollout::{RolloutStep, VersionChange};
 
 pub(crate) fn log_change(change: &Change) {
@@ -56,6 +57,12 @@ pub(crate) fn log_change(change: &Change) {
             machine,
             generation,
         } => tracing::info!(%machine, generation, "confirmed schedule"),
+    }
+}
+
+pub(crate) fn log_deployment_step(step: &DeploymentStep) {
+    for event in &step.events {
+        tracing::info!(set = %step.set, reason = event.reason, "{}", event.kind);
     }
 }
 

@@ -10,10 +10,11 @@ use std::time::Duration;
 use fleet::rollout::RolloutStep;
 use fleet::{Cluster, Machine, UnitRecord};
 use registry::{Leadership, Mirror, Precondition, Registry, UnitWrite, WriteOutcome};
-use scheduler::{Recovery, recover};
+use scheduler::{Recovery, cancel_deployment, recover};
 use tokio::time::{Instant, timeout_at};
 use unitfile::UnitName;
 
+use crate::clock::Clock;
 use crate::end_reason::EndReason;
 
 /// After a restore, each fleetd must find the new store, restart and copy it, however short its lease is.
@@ -55,6 +56,7 @@ pub(crate) async fn begin(
     for (unit, record) in &units {
         restore_unit(registry, mirror.cluster(), unit, record, noticed_at).await?;
     }
+    cancel_deployments(leadership, mirror.cluster(), noticed_at).await?;
     cancel_rollouts(leadership, mirror.cluster(), noticed_at).await?;
     leadership.commit(&changes).await?;
     leadership.begin_epoch(epoch).await?;
@@ -67,6 +69,22 @@ pub(crate) async fn begin(
         );
     }
     tracing::info!(epoch, restored = units.len(), "new epoch has begun");
+    Ok(())
+}
+
+/// Ends the unfinished deployments of the restored records: they may have ended long ago, and would
+/// undo later ones.
+async fn cancel_deployments(
+    leadership: &Leadership,
+    cluster: &Cluster,
+    noticed_at: i64,
+) -> Result<(), EndReason> {
+    let (reason, now) = ("the cluster's store was restored", Clock::start().now());
+    let restored = cluster.sets.iter().filter(|it| it.1.revision <= noticed_at);
+    for step in restored.filter_map(|(set, record)| cancel_deployment(set, record, reason, now)) {
+        Box::pin(leadership.advance_deployment(&step)).await?;
+        tracing::warn!(set = %step.set, "cancelled a deployment of the restored store");
+    }
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fleet::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
 use registry::{Leadership, Membership, Mirror, Registry};
-use scheduler::{Plan, PlanContext, PlanEvents, Planner, RolloutPlanner};
+use scheduler::{DeploymentPlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
@@ -39,6 +39,7 @@ pub(crate) async fn lead(
         changes: ChangeSet::All,
         unresponsive: BTreeSet::new(),
         planner: Planner::default(),
+        deployment_planner: DeploymentPlanner::default(),
         rollout_planner: RolloutPlanner::default(),
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
@@ -62,6 +63,7 @@ struct Leader<'a> {
     /// Machines that have not renewed their leases lately.
     unresponsive: BTreeSet<MachineId>,
     planner: Planner,
+    deployment_planner: DeploymentPlanner,
     rollout_planner: RolloutPlanner,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
@@ -95,9 +97,13 @@ impl Leader<'_> {
             self.event_trimmer
                 .update(self.mirror.event_records_written());
             self.delete_expired_claims().await;
+            let revision = self.mirror.cluster().revision;
+            let next_deployment_step = Box::pin(self.advance_deployments()).await?;
             let next_rollout_step = self.advance_rollouts().await?;
-            if self.changes.is_empty() {
-                self.wait(&plan, next_rollout_step, &mut reconcile_timer)
+            // `changes` does not list the records of sets, which only deployments depend on
+            if self.changes.is_empty() && self.mirror.cluster().revision == revision {
+                let next_step = next_deployment_step.into_iter().chain(next_rollout_step);
+                self.wait(&plan, next_step.min(), &mut reconcile_timer)
                     .await;
             }
         }
@@ -189,6 +195,36 @@ impl Leader<'_> {
         Ok(())
     }
 
+    /// Writes the next steps of all deployments. Returns when to look at them again even if no record
+    /// changes.
+    async fn advance_deployments(&mut self) -> Result<Option<Duration>, EndReason> {
+        let context = self.plan_context();
+        let cluster = self.mirror.cluster();
+        let plan = self.deployment_planner.plan(cluster, &context);
+        for id in &plan.abandoned {
+            let deletion = self
+                .leadership
+                .delete_abandoned_deployment(id, cluster.revision);
+            if let Err(error) = deletion.await {
+                tracing::warn!(%id, %error, "cannot delete an abandoned deployment");
+            }
+        }
+        for step in &plan.steps {
+            match self.leadership.advance_deployment(step).await {
+                Ok(Some(revision)) => {
+                    change_log::log_deployment_step(step);
+                    self.follow_until(revision).await?;
+                }
+                Ok(None) => {}
+                Err(error) if error.is_unreachable() => return Err(error.into()),
+                Err(error) => {
+                    tracing::error!(set = %step.set, %error, "cannot advance a deployment");
+                }
+            }
+        }
+        Ok(plan.replan_at)
+    }
+
     /// Writes the next steps of all rollouts. Returns when to look at them again even if no record
     /// changes.
     ///
@@ -232,14 +268,14 @@ impl Leader<'_> {
     async fn wait(
         &mut self,
         plan: &Plan,
-        next_rollout_step: Option<Duration>,
+        next_step: Option<Duration>,
         reconcile_timer: &mut Interval,
     ) {
         tokio::select! {
             changes = self.mirror.changed() => self.changes = changes,
             () = self.condition_recorder.ready() => {}
             () = self.clock.sleep_until(plan.replan_at) => {}
-            () = self.clock.sleep_until(next_rollout_step) => {}
+            () = self.clock.sleep_until(next_step) => {}
             () = self.clock.sleep_until(self.claim_expiry.next_expiry()) => {}
             () = sleep(UNRESPONSIVE_CHECK_INTERVAL), if !self.unresponsive.is_empty() => {}
             _ = reconcile_timer.tick() => {}

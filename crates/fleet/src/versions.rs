@@ -76,6 +76,14 @@ impl UnitRecord {
         }));
     }
 
+    /// Removes a withdrawn version from the earlier ones, so that `fleetctl undo` does not return to it.
+    pub fn forget_version(&mut self, hash: Hash) {
+        if let Some(versions) = &mut self.versions {
+            let earlier = &mut Arc::make_mut(versions).earlier;
+            earlier.retain(|version| version.hash != hash);
+        }
+    }
+
     /// Returns to an earlier version as if the later ones had never been submitted.
     pub fn restore_version(&mut self, hash: Hash) {
         self.hash = hash;

@@ -16,11 +16,13 @@
 //! invariants, with an example.
 //!
 //! `rollout` carries out updates of running units: it decides when each gets its new version.
+//! `deployment` carries out the change of a whole set: it decides which services change next.
 //!
 //! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
 //! machine id, so one cluster has one plan, and planning its outcome again changes nothing.
 
 mod cache;
+mod deployment;
 mod diff;
 mod disrupt;
 mod equivalence;
@@ -43,6 +45,7 @@ mod snapshot;
 use fleet::ChangeSet;
 use fleet::Cluster;
 
+pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment};
 pub use disrupt::{Rebalance, rebalance};
 pub use events::{ConditionEvents, LastReported, PlanEvents};
 pub use explain::Explainer;

@@ -10,7 +10,7 @@ use super::{
     Action, Before, Content, DeployedUnit, Deployment, GroupState, PlanError, Request, SetRecord,
 };
 use crate::requirements::{instance_file, instances};
-use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState};
+use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
 /// those of the requested units; `files` has their files, and gets those of further instances.
@@ -175,6 +175,17 @@ impl Comparison<'_> {
             && may_run
             && states(self.cluster, unit).any(UnitState::occupies_machine);
         planned.action = self.action(unit, &planned, has_file, &kind);
+        if let (Action::Restart, Some((old, new))) =
+            (planned.action, self.file(unit.hash).zip(file))
+            && planned.desired() == DesiredState::Launched
+            && !is_current
+        {
+            planned.action = match UpdateAction::between(old, new) {
+                UpdateAction::Keep => Action::Change,
+                UpdateAction::Reload => Action::Reload,
+                UpdateAction::Restart => Action::Restart,
+            };
+        }
 
         let inherited = self.inherited.get(&unit.name);
         if planned.action == Action::Retry {
@@ -188,7 +199,7 @@ impl Comparison<'_> {
             // it has the version already, but has not proved it
             (planned.action, planned.start_request) = (earlier.action, earlier.start_request);
         }
-        if planned.action.is_change() {
+        if planned.action.is_change() || is_down(self.cluster, unit) {
             planned.before = self.before(unit);
             planned.inherited = inherited.is_some();
         }
@@ -210,7 +221,11 @@ impl Comparison<'_> {
             };
         }
         match unit.desired {
-            DesiredState::Loaded if is_launched && self.has_run(planned, kind) => Action::Unchanged,
+            DesiredState::Loaded
+                if is_launched && !unit.is_global(false) && self.has_run(planned, kind) =>
+            {
+                Action::Unchanged
+            }
             state if state != desired && is_launched => Action::Start,
             state if state != desired => Action::Load,
             _ if is_requested && is_down(self.cluster, unit) => Action::Retry,

@@ -45,7 +45,7 @@ pub struct DeployedUnit {
     /// The index of the group that changes the unit or, if it is pruned, takes its place.
     #[serde(default, skip_serializing_if = "is_default")]
     pub group: Option<usize>,
-    /// What a changed unit returns to; none if it is new.
+    /// What the unit returns to; none if it is new, or is unchanged and was not down.
     #[serde(default, skip_serializing_if = "is_default")]
     pub before: Option<Before>,
     /// Whether it is an instance that was started by hand: it gets the file of its template, and stays

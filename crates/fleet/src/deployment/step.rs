@@ -17,8 +17,8 @@ pub struct DeploymentStep {
     pub revision: i64,
     /// Credentials to set or to delete.
     pub credentials: Vec<DeployedCredential>,
-    /// The record of the set after the step.
-    pub record: SetRecord,
+    /// The record of the set after the step; none if it stays as it is.
+    pub record: Option<SetRecord>,
     /// What to report.
     pub events: Vec<Event>,
     /// Changes of units.

@@ -42,30 +42,34 @@ impl Leadership {
             let key = registry.keyspace.key::<SetRecord>(&set);
             vec![self.is_leader(), compare::written_at(key, revision)]
         };
-        if let Some(deployment) = step.record.latest() {
-            let records = registry.credential_records();
-            let changes = records.deployment_writes(&set, deployment, &step.credentials);
-            for batch in changes.await?.chunks(MAX_TXN_OPS) {
-                self.write_if(guards(step.revision), batch.to_vec()).await?;
+        let mut set_revision = step.revision;
+        if let Some(record) = &step.record {
+            if let Some(deployment) = record.latest() {
+                let records = registry.credential_records();
+                let changes = records.deployment_writes(&set, deployment, &step.credentials);
+                for batch in changes.await?.chunks(MAX_TXN_OPS) {
+                    self.write_if(guards(set_revision), batch.to_vec()).await?;
+                }
+            }
+            let mut writes = vec![registry.keyspace.put(&set, record)];
+            let events = EventBatch::new(registry, &self.machine, step.events.clone());
+            writes.extend(events.map(|batch| batch.put(registry)));
+            match self.write_if(guards(set_revision), writes).await? {
+                Some(revision) => set_revision = revision,
+                None => return Ok(None),
             }
         }
-        let mut writes = vec![registry.keyspace.put(&set, &step.record)];
-        let events = EventBatch::new(registry, &self.machine, step.events.clone());
-        writes.extend(events.map(|batch| batch.put(registry)));
-        let Some(set_revision) = self.write_if(guards(step.revision), writes).await? else {
-            return Ok(None);
-        };
 
-        let mut revision = set_revision;
+        let mut revision = step.record.as_ref().map(|_| set_revision);
         let writes = self.guard_writes(&step.writes).await?;
         for batch in batches(&writes, MAX_WRITES, MAX_TXN_BYTES, |write| write.bytes) {
             let mut comparisons = guards(set_revision);
             comparisons.extend(batch.iter().map(|write| write.comparison.clone()));
             let operations = batch.iter().flat_map(|write| write.operations.clone());
             let written = self.write_if(comparisons, operations.collect()).await?;
-            revision = written.unwrap_or(revision);
+            revision = written.or(revision);
         }
-        Ok(Some(revision))
+        Ok(revision)
     }
 
     /// Deletes the content of a deployment that no set has recorded up to `revision`. Does nothing if

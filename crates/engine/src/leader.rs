@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use fleet::rollout::RolloutStep;
 use fleet::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
 use registry::{Leadership, Membership, Mirror, Registry};
-use scheduler::{DeploymentPlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner};
+use scheduler::{
+    DeploymentPlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner,
+    withdrawn_credentials,
+};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
@@ -234,7 +238,7 @@ impl Leader<'_> {
         let context = self.plan_context();
         let plan = self.rollout_planner.plan(self.mirror.cluster(), &context);
         for step in &plan.steps {
-            match self.leadership.advance_rollout(step).await {
+            match Box::pin(self.advance_rollout(step)).await {
                 Ok(Some(revision)) => {
                     change_log::log_rollout_step(step);
                     self.status
@@ -250,6 +254,14 @@ impl Leader<'_> {
             }
         }
         Ok(plan.replan_at)
+    }
+
+    async fn advance_rollout(&self, step: &RolloutStep) -> Result<Option<i64>, registry::Error> {
+        // first, because a later leader only repeats the step if it is not written
+        if let Some(withdrawal) = withdrawn_credentials(self.mirror.cluster(), step) {
+            self.leadership.withdraw_credentials(&withdrawal).await?;
+        }
+        self.leadership.advance_rollout(step).await
     }
 
     /// Deletes the claims of lost machines that must have stopped the claimed units by now.

@@ -37,4 +37,4 @@ pub use plan::{Effect, Plan, PlanError, plan};
 pub use progress::Progress;
 pub use request::{DesiredUnit, Origin, Request, UndoError};
 pub use set::{Deployment, Failure, GroupState, MAX_FAILURES, Phase, Refused, SetRecord};
-pub use step::{DeploymentStep, Write};
+pub use step::{CredentialWithdrawal, DeploymentStep, WithdrawnValue, Write};

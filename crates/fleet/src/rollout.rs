@@ -5,6 +5,7 @@
 //! fails (`scheduler/src/rollout.rs`).
 
 mod list;
+mod request;
 mod step;
 
 use std::collections::BTreeMap;
@@ -17,8 +18,10 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
 use crate::encoding::{is_default, seconds, shared};
+use crate::limits::{self, LimitExceeded};
 use crate::{MachineId, UnknownFields};
 
+pub use request::{joins_rollout, needs_rollout};
 pub use step::{RolloutStep, VersionChange};
 
 /// The maximum of `UpdateSettleSec=`. Agents observe units for as long after each start.
@@ -142,6 +145,19 @@ impl Rollout {
     /// Whether the rollout still changes units.
     pub fn is_active(&self) -> bool {
         !matches!(self.phase, RolloutPhase::Succeeded | RolloutPhase::Failed)
+    }
+
+    /// Whether the rollout still changes the versions of units.
+    pub fn is_active_update(&self) -> bool {
+        self.is_active()
+    }
+
+    /// Checks that the rollout fits into a record.
+    ///
+    /// # Errors
+    /// It exceeds a limit.
+    pub fn check_size(&self) -> Result<(), LimitExceeded> {
+        limits::ROLLOUT.check(self.targets.len())
     }
 
     /// The unfinished updates of a unit: one for each machine if it is global.

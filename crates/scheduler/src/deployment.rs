@@ -25,8 +25,10 @@
 //! | `prune` | when units and credentials are removed |
 //! | `converge` | which records and rollouts bring units to a version |
 //! | `observe` | what the machines report about a unit |
+//! | `credentials` | which values a failed rollout withdraws outside of deployments |
 
 mod converge;
+mod credentials;
 mod forward;
 mod layout;
 mod observe;
@@ -46,6 +48,7 @@ use layout::Layout;
 use observe::{Memory, Observer};
 use run::Run;
 
+pub use credentials::withdrawn_credentials;
 pub use run::cancel_deployment;
 
 /// How long the content of a deployment may exist until the record of a set names it.

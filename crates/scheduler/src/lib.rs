@@ -45,7 +45,7 @@ mod snapshot;
 use fleet::ChangeSet;
 use fleet::Cluster;
 
-pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment};
+pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
 pub use disrupt::{Rebalance, rebalance};
 pub use events::{ConditionEvents, LastReported, PlanEvents};
 pub use explain::Explainer;

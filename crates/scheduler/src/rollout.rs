@@ -25,7 +25,7 @@
 //! now gets the new version and is `Pending`. If a machine can run it before the rollout ends, it
 //! must become healthy like the others.
 
-mod health;
+pub(crate) mod health;
 mod placement;
 mod ties;
 mod update;

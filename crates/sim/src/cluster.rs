@@ -363,6 +363,11 @@ impl SimCluster {
             .collect()
     }
 
+    /// Waits until a record changes, for `limit` at most.
+    pub(crate) async fn wait_for_write(&mut self, limit: Duration) {
+        let _ = tokio::time::timeout(limit, self.mirror.changed()).await;
+    }
+
     /// Waits until the observer and the mirror have seen all writes. Returns the latest revision.
     ///
     /// Simulated time advances only when no task can run, so the observer has seen everything after

@@ -19,8 +19,9 @@
 //! # A run
 //!
 //! [`simulation`] first compares a machine whose fleetd is killed again and again with one whose
-//! fleetd is not ([`twins`]). Then it creates a cluster of two to five machines and repeats until the
-//! time is over:
+//! fleetd is not ([`twins`]), and deployments whose clients and leaders are killed with undisturbed ones
+//! ([`deployments`]). Then it creates a cluster of two to five machines and repeats until the time is
+//! over:
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
 //! 2. end all faults, and wait until the cluster has converged ([`convergence`]);
@@ -56,6 +57,7 @@ mod clones;
 mod cluster;
 mod convergence;
 mod data_loss;
+mod deployments;
 mod disk;
 mod fault;
 mod freezable;

@@ -11,7 +11,7 @@ use testkit::{Rng, determinism};
 use crate::cluster::{Layout, SimCluster};
 use crate::stats::Stats;
 use crate::trace::Trace;
-use crate::twins;
+use crate::{deployments, twins};
 
 /// The outcome of a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -74,6 +74,9 @@ fn run_on_this_thread(
         THREAD_TRACE.set(Some(trace.clone()));
         let mut stats = Stats::default();
         Box::pin(twins::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        if trace.violation().is_none() {
+            Box::pin(deployments::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        }
         if trace.violation().is_none() {
             let layout = Layout::random(&mut rng);
             let mut cluster = Box::pin(SimCluster::new(rng, trace.clone(), layout))

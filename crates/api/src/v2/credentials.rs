@@ -155,10 +155,7 @@ impl Api {
             now: clock::unix_time(),
         };
         let changes = credentials.set(new).await.map_err(failed)?;
-        let names = values.iter().map(|(name, _)| name.as_str());
-        let latest = names.zip(changes.iter().map(|change| change.version.as_str()));
-        self.delete_unused_versions(&credentials, latest.collect())
-            .await?;
+        self.delete_unkept_credentials().await?;
         Ok(changes)
     }
 
@@ -233,30 +230,37 @@ impl Api {
         Ok(users)
     }
 
-    /// Deletes the versions of credentials that no unit file names, except the latest.
+    /// Deletes the values of credentials that are not the latest ones, and that neither a unit file nor
+    /// a kept deployment names.
     ///
     /// The records also have the unit files to which a rollout or `fleetctl undo` may return.
-    async fn delete_unused_versions(
-        &self,
-        credentials: &Credentials,
-        latest: BTreeMap<&str, &str>,
-    ) -> Result<(), ApiError> {
+    pub(super) async fn delete_unkept_credentials(&self) -> Result<(), ApiError> {
         let error = |error| ApiError::registry("deleting old versions of credentials", &error);
-        let records = &credentials.records;
-        // before the unit files: a new file may name a version that was the latest until now
-        let mut versions = records.all_credential_versions().await.map_err(error)?;
-        versions.retain(|(name, version)| {
-            let latest = latest.get(name.as_str());
-            latest.is_some_and(|latest| latest != version)
-        });
+        let Some(records) = self.cluster.as_ref().map(|cluster| &cluster.records) else {
+            return Ok(());
+        };
+        // first: a value is written after the deployment that names it, or together with its record
+        let versions = records.all_credential_versions().await.map_err(error)?;
+        let mut versions = BTreeSet::from_iter(versions);
+        if !versions.is_empty() {
+            for (name, latest) in records.credentials().await.map_err(error)? {
+                versions.remove(&(name, latest.version));
+            }
+        }
         if versions.is_empty() {
             return Ok(());
         }
-        let cluster = self.read_records(&[RecordKind::Files]).await?;
+        let kinds = [RecordKind::DeploymentParts, RecordKind::Files];
+        let cluster = self.read_records(&kinds).await?;
+        let parts = cluster.deployment_parts.iter();
+        let deployed = parts
+            .flat_map(|(_, part)| &part.credentials)
+            .map(|credential| (credential.name.clone(), credential.version.clone()));
         let files = cluster.files.values();
         let used: BTreeSet<(String, String)> = files
             .flat_map(|record| used_credentials(&record.file))
             .filter_map(|credential| Some((credential.name, credential.version?)))
+            .chain(deployed)
             .collect();
         for version in versions.iter().filter(|version| !used.contains(version)) {
             let (name, version) = version;

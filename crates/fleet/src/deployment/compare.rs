@@ -10,7 +10,7 @@ use super::{
     Action, Before, Content, DeployedUnit, Deployment, GroupState, PlanError, Request, SetRecord,
 };
 use crate::requirements::{instance_file, instances};
-use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
+use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
 /// those of the requested units; `files` has their files, and gets those of further instances.
@@ -175,17 +175,6 @@ impl Comparison<'_> {
             && may_run
             && states(self.cluster, unit).any(UnitState::occupies_machine);
         planned.action = self.action(unit, &planned, has_file, &kind);
-        if let (Action::Restart, Some((old, new))) =
-            (planned.action, self.file(unit.hash).zip(file))
-            && planned.desired() == DesiredState::Launched
-            && !is_current
-        {
-            planned.action = match UpdateAction::between(old, new) {
-                UpdateAction::Keep => Action::Change,
-                UpdateAction::Reload => Action::Reload,
-                UpdateAction::Restart => Action::Restart,
-            };
-        }
 
         let inherited = self.inherited.get(&unit.name);
         if planned.action == Action::Retry {

@@ -49,3 +49,23 @@ pub enum Write {
         rollout: Rollout,
     },
 }
+
+/// What the leader writes when the rollout of `fleetctl credential set` fails.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CredentialWithdrawal {
+    /// The values that are no longer the latest ones.
+    pub values: Vec<WithdrawnValue>,
+    /// Returns the units that got these values without a rollout.
+    pub writes: Vec<Write>,
+}
+
+/// A value of a credential with which a unit has failed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WithdrawnValue {
+    /// The name of the credential.
+    pub name: String,
+    /// The version of the value.
+    pub version: String,
+    /// The version that the unit returns to.
+    pub previous: String,
+}

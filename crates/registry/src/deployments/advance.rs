@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use etcd::{Error, Range};
 use etcd_client::{Compare, DeleteOptions, KeyValue, Txn, TxnOp};
-use fleet::deployment::{DeploymentStep, SetRecord, Write};
+use fleet::deployment::{CredentialWithdrawal, DeploymentStep, SetRecord, Write};
 use fleet::limits::batches;
 use fleet::{Rollout, UnitRecord};
 use unitfile::UnitName;
@@ -60,10 +60,36 @@ impl Leadership {
             }
         }
 
-        let mut revision = step.record.as_ref().map(|_| set_revision);
-        let writes = self.guard_writes(&step.writes).await?;
+        let written = self.write_all(&step.writes, &guards(set_revision)).await?;
+        Ok(written.or(step.record.as_ref().map(|_| set_revision)))
+    }
+
+    /// Makes the previous values of credentials the latest ones again, unless another client has set
+    /// them since. Returns the revision of the last write of a unit.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time. A part may have been written.
+    pub async fn withdraw_credentials(
+        &self,
+        withdrawal: &CredentialWithdrawal,
+    ) -> Result<Option<i64>, Error> {
+        let records = self.registry.credential_records();
+        for value in &withdrawal.values {
+            if let Some((is_unchanged, put)) = records.withdrawal(value).await? {
+                self.write_if(vec![self.is_leader(), is_unchanged], vec![put])
+                    .await?;
+            }
+        }
+        self.write_all(&withdrawal.writes, &[self.is_leader()])
+            .await
+    }
+
+    /// Returns the revision of the last transaction that has succeeded.
+    async fn write_all(&self, writes: &[Write], guards: &[Compare]) -> Result<Option<i64>, Error> {
+        let writes = self.guard_writes(writes).await?;
+        let mut revision = None;
         for batch in batches(&writes, MAX_WRITES, MAX_TXN_BYTES, |write| write.bytes) {
-            let mut comparisons = guards(set_revision);
+            let mut comparisons = guards.to_vec();
             comparisons.extend(batch.iter().map(|write| write.comparison.clone()));
             let operations = batch.iter().flat_map(|write| write.operations.clone());
             let written = self.write_if(comparisons, operations.collect()).await?;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use etcd::{Error, Range};
-use etcd_client::{DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{Compare, DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use fleet::UnknownFields;
-use fleet::deployment::{CredentialAction, DeployedCredential, Deployment};
+use fleet::deployment::{CredentialAction, DeployedCredential, Deployment, WithdrawnValue};
 use fleet::limits::batches;
 use serde::{Deserialize, Serialize};
 
@@ -198,6 +198,31 @@ impl IdentityRecords {
         Ok(credentials.iter().filter_map(write).collect())
     }
 
+    /// Returns the operation that makes the previous value the latest one again, with its condition.
+    /// `None` if the withdrawn value is not the latest one.
+    pub(crate) async fn withdrawal(
+        &self,
+        value: &WithdrawnValue,
+    ) -> Result<Option<(Compare, TxnOp)>, Error> {
+        let (name, key) = (&value.name, self.credential_key(&value.name));
+        let stored = self.get("reading a credential", key.clone()).await?;
+        let withdrawn = self.credential_value(name, &value.version).await?;
+        let previous = self.credential_value(name, &value.previous).await?;
+        let write = || {
+            let latest: CredentialRecord = decode(stored.as_ref()?)?;
+            // the encryption adds the same number of bytes to each value
+            let overhead = (withdrawn?.len() as u64).saturating_sub(latest.size);
+            let record = CredentialRecord {
+                version: value.previous.clone(),
+                size: (previous?.len() as u64).saturating_sub(overhead),
+                ..latest.clone()
+            };
+            let write = (compare::unchanged(stored.as_ref()?), put(key, &record));
+            (latest.version == value.version).then_some(write)
+        };
+        Ok(write())
+    }
+
     /// Returns the versions of all credentials whose values exist, by name.
     ///
     /// # Errors
@@ -233,20 +258,20 @@ impl IdentityRecords {
         self.delete("deleting a credential", key).await.map(drop)
     }
 
-    /// Deletes a credential with all its versions. Returns false if it does not exist.
+    /// Deletes a credential with all its versions, including those that only deployments keep. Returns
+    /// false if there are none.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn delete_credential(&self, name: &str) -> Result<bool, Error> {
         let values = DeleteOptions::new().with_prefix();
-        let txn = Txn::new()
-            .when([compare::absent(self.credential_key(name))])
-            .or_else([
-                TxnOp::delete(self.credential_key(name), None),
-                TxnOp::delete(self.credential_value_key(name, ""), Some(values)),
-            ]);
+        let txn = Txn::new().and_then([
+            TxnOp::delete(self.credential_key(name), None),
+            TxnOp::delete(self.credential_value_key(name, ""), Some(values)),
+        ]);
         let response = self.etcd.txn("deleting a credential", txn).await?;
-        Ok(!response.succeeded())
+        let has_deleted = |it: &_| matches!(it, TxnOpResponse::Delete(it) if it.deleted() > 0);
+        Ok(response.op_responses().iter().any(has_deleted))
     }
 
     /// Reads the records whose keys begin with `prefix`, each with the rest of its key.

@@ -16,7 +16,7 @@ const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of a version on one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Health {
+pub(crate) enum Health {
     /// It is not known yet.
     Unsettled,
     Healthy,
@@ -29,12 +29,12 @@ pub(super) enum Health {
 ///
 /// A new leader starts counting again.
 #[derive(Debug, Default)]
-pub(super) struct HealthMonitor {
+pub(crate) struct HealthMonitor {
     observations: BTreeMap<TargetId, Observation>,
     /// What was known about each updated target when it was healthy.
     updated: BTreeMap<TargetId, UpdatedTarget>,
     /// The earliest time at which a target changes its health although no record changes.
-    pub(super) check_at: Option<Duration>,
+    pub(crate) check_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -68,14 +68,14 @@ enum Condition {
 
 impl HealthMonitor {
     /// Forgets all targets but those that an unfinished rollout changes.
-    pub(super) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
         self.observations.retain(|target, _| is_needed(target));
         self.updated.retain(|target, _| is_needed(target));
         self.check_at = None;
     }
 
     /// Judges a target that got the version `target.current`.
-    pub(super) fn judge(
+    pub(crate) fn judge(
         &mut self,
         cluster: &Cluster,
         id: &TargetId,

@@ -10,6 +10,7 @@ use std::path::Path;
 use testkit::scenario::play;
 
 use crate::support::cluster::TestCluster;
+use crate::support::deployments::TestDeployments;
 use crate::support::events::EventLog;
 use crate::support::rollouts::TestRollouts;
 
@@ -34,6 +35,14 @@ fn rollouts_match_scenarios() {
     play("tests/scenarios/rollouts", || {
         let mut rollouts = TestRollouts::default();
         move |line: &str| rollouts.line(line)
+    });
+}
+
+#[test]
+fn deployments_match_scenarios() {
+    play("tests/scenarios/deployments", || {
+        let mut deployments = TestDeployments::default();
+        move |line: &str| deployments.line(line)
     });
 }
 

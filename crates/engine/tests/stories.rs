@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::{Options, Status};
+use fleet::deployment::{self, DesiredUnit, Phase, Request};
 use fleet::event::{Event, EventKind};
 use fleet::{Cluster, DesiredState, Machine, MachineId, UnitRecord, UnitState};
 use registry::{MemberError, Membership, Mirror, Precondition, RecordKind, Registry, UnitWrite};
@@ -253,6 +254,47 @@ async fn own_commits_and_unit_states_do_not_lead_to_new_plans() {
         status.plans - plans
     );
     assert_eq!(status.elections, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deployment_of_restored_records_is_cancelled() {
+    let store = Server::start().await;
+    let registry = store.registry().await;
+    let desired = DesiredUnit {
+        file: unit_file_for_m2().into(),
+        state: Some(DesiredState::Launched),
+    };
+    let mut request = Request {
+        set: "shop".into(),
+        units: BTreeMap::from([(unit("a.service"), desired)]),
+        ..Request::default()
+    };
+    request.origin.id = "1".into();
+    let empty = Cluster::default();
+    let plan = deployment::plan(&empty, &request).unwrap();
+    registry
+        .record_deployment(&plan, &empty, &[])
+        .await
+        .unwrap();
+    // a machine that has noticed the restore
+    let registration = Machine {
+        min_epoch: 1,
+        ..machine("m2")
+    };
+    let registration = serde_json::to_string(&registration).unwrap();
+    store.put("machine/m2", &registration).await;
+
+    let leader = join(&registry, "m1").await;
+    let _engine = Engine::start(&registry, &leader);
+    tokio::spawn(async move { leader.keep_alive().await });
+    let mut mirror = registry.mirror().await;
+    until(&mut mirror, "the deployment to end", |cluster| {
+        cluster.sets["shop"].active().is_none()
+    })
+    .await;
+    let cluster = mirror.cluster();
+    assert_eq!(cluster.sets["shop"].deployments[0].phase, Phase::Cancelled);
+    assert!(cluster.units.is_empty());
 }
 
 #[tokio::test]

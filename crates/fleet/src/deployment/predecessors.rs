@@ -32,7 +32,7 @@ pub(super) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &
     if !content.units.iter().any(may_run) {
         return;
     }
-    let successors = Successors::new(content, files);
+    let successors = Successors::new(content, files, cluster);
     let mut by_service: BTreeMap<UnitName, (usize, bool)> = BTreeMap::new();
     for unit in content.units.iter().filter(|unit| may_run(unit)) {
         let stored = cluster.units.get(&unit.name);
@@ -63,7 +63,7 @@ struct Successors<'a> {
 }
 
 impl<'a> Successors<'a> {
-    fn new(content: &'a Content, files: &Files) -> Self {
+    fn new(content: &'a Content, files: &Files, cluster: &Cluster) -> Self {
         let mut successors = Successors::default();
         let launched = content.units.iter();
         let launched = launched.filter(|it| it.is_present() && it.state == DesiredState::Launched);
@@ -72,8 +72,9 @@ impl<'a> Successors<'a> {
                 continue;
             };
             let requirements = Requirements::from_unit_file(&unit.name, file);
-            let before = unit.before.as_ref();
-            let before = before.filter(|before| before.state == DesiredState::Launched);
+            let stored = cluster.units.get(&unit.name);
+            let is_launched = stored.is_some_and(|it| it.desired == DesiredState::Launched);
+            let before = unit.before.as_ref().filter(|_| is_launched);
             let previous = before.and_then(|before| files.get(&before.hash));
             let had = previous.map_or(Vec::new(), |file| {
                 resources(

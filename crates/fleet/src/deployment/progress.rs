@@ -37,11 +37,14 @@ impl Deployment {
             .or_else(|| may_be_displaced.then(displacing).flatten())
     }
 
-    /// Whether a unit is destroyed at the end. After a failure, only those are whose successor runs.
+    /// Whether a unit is destroyed at the end. After a failure, only those are whose successor runs,
+    /// and those that a replaced deployment has created.
     pub fn removes(&self, unit: &DeployedUnit) -> bool {
         let has_succeeded = |group| self.group_state(group) == GroupState::Succeeded;
         unit.action.is_removal()
-            && (self.failures.is_empty() || self.group_of(unit).is_some_and(has_succeeded))
+            && (self.failures.is_empty()
+                || unit.before.is_none()
+                || self.group_of(unit).is_some_and(has_succeeded))
     }
 
     /// How far a unit of this deployment's content is.

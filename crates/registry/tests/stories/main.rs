@@ -25,6 +25,7 @@ mod claims;
 mod commit;
 mod compaction;
 mod connect;
+mod deployments;
 mod etcd_cluster;
 mod etcd_process;
 mod events;

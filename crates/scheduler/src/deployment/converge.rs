@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fleet::deployment::{DeployedUnit, Failure, Write};
-use fleet::rollout::{TargetId, joins_rollout, needs_rollout};
+use fleet::rollout::{TargetId, TargetState, joins_rollout, needs_rollout};
 use fleet::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -97,6 +97,13 @@ impl<'a> Run<'a, '_> {
         }
         if let Some(previous) = previous {
             rollout.continue_from(previous);
+        }
+        // a surplus instance does not get the version of the replaced deployment
+        for (id, target) in &mut rollout.targets {
+            let planned = self.layout.content.unit(id.unit.as_str());
+            if planned.is_some_and(|planned| !planned.is_present()) {
+                (target.to, target.state) = (target.from, TargetState::Waiting);
+            }
         }
         Some(rollout)
     }

@@ -101,15 +101,18 @@ impl<'a, 'c> Run<'a, 'c> {
     /// Changes and withdraws groups. Returns whether all have their outcome.
     fn change_groups(&mut self) -> bool {
         let setbacks = self.advance_groups();
-        if !setbacks.is_empty() {
+        let has_failed = !setbacks.is_empty();
+        if has_failed {
             // they may be for groups that are withdrawn now
             self.writes.clear();
             setbacks.into_iter().for_each(|it| self.set_back(it));
-            return false;
         }
         let is_restored = self.restore_groups();
         let mut states = self.deployment.groups.iter();
-        is_restored && states.all(|state| state.has_ended()) && self.check_unchanged_units()
+        !has_failed
+            && is_restored
+            && states.all(|state| state.has_ended())
+            && self.check_unchanged_units()
     }
 
     fn finish(&mut self) {

@@ -117,7 +117,8 @@ impl<'a> Run<'a, '_> {
             };
             let mut updated = units.filter(|unit| {
                 let next = rollout.next_version(&unit.name);
-                next.is_some() && self.has_touched(group, unit)
+                // a new unit is destroyed at once
+                next.is_some() && unit.before.is_some() && self.has_touched(group, unit)
             });
             let Some(unit) = updated.next() else {
                 continue;
@@ -186,6 +187,7 @@ impl<'a> Run<'a, '_> {
                 return false;
             }
             match (&planned.before, unit) {
+                (None, Some(unit)) if self.is_needed_by_others(planned, unit) => {}
                 (None, _) => is_complete &= self.destroy(&planned.name),
                 (Some(before), Some(unit)) => goals.extend(self.way_back(planned, before, unit)),
                 (Some(_), None) => {}
@@ -204,6 +206,19 @@ impl<'a> Run<'a, '_> {
             is_complete &= is_judged || self.has_settled(unit);
         }
         is_complete
+    }
+
+    /// Whether a new unit was loaded in advance for units that stay. They would lose their machine
+    /// together with it.
+    fn is_needed_by_others(&self, planned: &DeployedUnit, unit: &Unit) -> bool {
+        let groups = &self.layout.content.groups;
+        let tie = planned.group.map(|group| groups[group].tie);
+        let mut states = groups.iter().zip(&self.deployment.groups);
+        (planned.state, unit.desired) == (DesiredState::Launched, DesiredState::Loaded)
+            && !states.any(|(group, state)| {
+                Some(group.tie) == tie
+                    && matches!(state, GroupState::Withdrawing | GroupState::Withdrawn)
+            })
     }
 
     /// What a unit returns to; none if another client has given it a version of its own.

@@ -69,15 +69,12 @@ impl Directory {
 
     /// Compares the credentials with the `latest` ones of the cluster.
     pub(super) fn credentials(&self, latest: &Credentials, prune: bool) -> Vec<DeployedCredential> {
-        let mut all = if prune {
-            latest.clone()
-        } else {
-            Credentials::new()
-        };
+        let mut all = latest.clone();
         all.extend(self.credentials.clone());
         let compare = |(name, version): (String, String)| DeployedCredential {
             action: match self.credentials.get(&name) {
-                None => CredentialAction::Delete,
+                None if prune => CredentialAction::Delete,
+                None => CredentialAction::Unchanged,
                 own if own == latest.get(&name) => CredentialAction::Unchanged,
                 Some(_) => CredentialAction::Set,
             },

@@ -209,7 +209,7 @@ async fn send(registry: &Registry, request: &Request, id: &str) -> Result<()> {
 /// Drops a request at a random point. Returns false if it has ended before.
 async fn interrupt(request: impl Future<Output = Result<()>>, rng: &mut Rng) -> bool {
     let mut request = Box::pin(request);
-    for _ in 0..rng.range(0..=60) {
+    for _ in 0..rng.range(0..=10) {
         if poll!(&mut request).is_ready() {
             return false;
         }

@@ -9,14 +9,14 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use fleet::limits::REQUEST_BODY;
+use fleet::limits::{DIRECTORY_REQUEST, REQUEST_BODY};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 use members::{ClientLimits, LimitReached, memory};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::ApiError;
-use super::routes::MONITORING;
+use super::routes::{MONITORING, SETS};
 
 /// The request that has the largest body, a backup. It is not collected in memory.
 const RESTORE: &str = "/fleet/v2/cluster/restore";
@@ -80,7 +80,12 @@ fn body_bytes(request: &Request) -> usize {
         .headers()
         .get(header::CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse().ok());
-    length.unwrap_or(REQUEST_BODY.max).min(REQUEST_BODY.max)
+    let limit = if request.uri().path().starts_with(SETS) {
+        DIRECTORY_REQUEST
+    } else {
+        REQUEST_BODY
+    };
+    length.unwrap_or(limit.max).min(limit.max)
 }
 
 /// Counts a complete body until the client has read it.

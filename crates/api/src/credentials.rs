@@ -8,7 +8,7 @@ use fleet::credentials::UsedCredential;
 use fleet::v2::CredentialChange;
 use futures_util::future::BoxFuture;
 use identity::{CredentialCipher, new_credential_version};
-use registry::{CredentialRecord, CredentialWrite, IdentityRecords};
+use registry::{CredentialRecord, CredentialValue, CredentialWrite, IdentityRecords};
 
 /// The cluster's credentials.
 #[derive(Debug, Clone)]
@@ -82,45 +82,81 @@ impl Credentials {
             .collect();
         let mut latest_values = self.records.latest_values(&known).await?.into_iter();
         let mut changes = Vec::with_capacity(values.len());
+        let mut stored_versions = None;
         for (name, value) in values {
-            let Some(record) = latest.get(name) else {
-                changes.push(CredentialChange {
-                    changed: true,
-                    version: String::new(),
-                });
+            if let Some(record) = latest.get(name)
+                && let Some(stored) = latest_values.next().flatten()
+                && cipher.decrypt(&label(name, &record.version), &stored)? == *value
+            {
+                let (changed, version) = (false, record.version.clone());
+                changes.push(CredentialChange { changed, version });
                 continue;
-            };
-            let stored = latest_values
-                .next()
-                .flatten()
-                .map(|stored| cipher.decrypt(&label(name, &record.version), &stored));
-            let changed = stored.transpose()?.as_ref() != Some(value);
-            let version = if changed {
-                self.earlier_version(cipher, name, value, record).await?
-            } else {
-                record.version.clone()
-            };
+            }
+            if stored_versions.is_none() {
+                stored_versions = Some(self.stored_versions().await?);
+            }
+            let versions = stored_versions.as_ref().and_then(|it| it.get(name));
+            let versions = versions.map_or(&[][..], Vec::as_slice);
+            let version = self.version_of(cipher, name, value, versions).await?;
+            let changed = true;
             changes.push(CredentialChange { changed, version });
         }
         Ok(changes)
     }
 
-    /// Returns the version that had this value before the latest one. Empty if there is none.
-    async fn earlier_version(
+    /// Returns the versions whose values exist, by name. A deployment stores a value before it
+    /// becomes the latest one, and keeps it after the credential was pruned.
+    pub(crate) async fn stored_versions(
+        &self,
+    ) -> Result<BTreeMap<String, Vec<String>>, CredentialError> {
+        let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (name, version) in self.records.all_credential_versions().await? {
+            versions.entry(name).or_default().push(version);
+        }
+        Ok(versions)
+    }
+
+    /// Returns the one of `versions` that has this value. Empty if there is none.
+    async fn version_of(
         &self,
         cipher: &CredentialCipher,
         name: &str,
         value: &[u8],
-        latest: &CredentialRecord,
+        versions: &[String],
     ) -> Result<String, CredentialError> {
-        for version in self.records.credential_versions(name).await? {
-            if version != latest.version
-                && self.value(cipher, name, &version).await?.as_deref() == Some(value)
-            {
-                return Ok(version);
+        for version in versions {
+            if self.value(cipher, name, version).await?.as_deref() == Some(value) {
+                return Ok(version.clone());
             }
         }
         Ok(String::new())
+    }
+
+    /// Returns the version of each value by name, and the encrypted values that are not the latest
+    /// ones. A value that is not stored gets a new version. Nothing is written.
+    pub(crate) async fn prepare(
+        &self,
+        values: &[(String, Vec<u8>)],
+    ) -> Result<(BTreeMap<String, String>, Vec<CredentialValue>), CredentialError> {
+        let (latest, cipher) = (self.latest(values).await?, self.cipher().await?);
+        let changes = self.compare_with(&cipher, values, &latest).await?;
+        let (mut versions, mut encrypted) = (BTreeMap::new(), Vec::new());
+        for ((name, value), change) in values.iter().zip(changes) {
+            let version = if change.version.is_empty() {
+                new_credential_version()?
+            } else {
+                change.version
+            };
+            if change.changed {
+                encrypted.push(CredentialValue {
+                    name: name.clone(),
+                    value: cipher.encrypt(&label(name, &version), value)?,
+                    version: version.clone(),
+                });
+            }
+            versions.insert(name.clone(), version);
+        }
+        Ok((versions, encrypted))
     }
 
     /// Stores the values that are not the latest ones already.

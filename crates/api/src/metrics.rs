@@ -6,6 +6,7 @@
 mod cluster;
 mod page;
 mod requests;
+mod sets;
 
 use std::sync::Arc;
 use std::time::Duration;

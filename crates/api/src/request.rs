@@ -65,7 +65,8 @@ pub(super) async fn read_body(body: Body) -> Result<Bytes, ApiError> {
     read_up_to(REQUEST_BODY.max, body).await
 }
 
-async fn read_up_to(max_bytes: usize, body: Body) -> Result<Bytes, ApiError> {
+/// Reads the whole body, which has a limit of its own.
+pub(super) async fn read_up_to(max_bytes: usize, body: Body) -> Result<Bytes, ApiError> {
     let read = timeout(BODY_TIMEOUT, read_frames(max_bytes, body)).await;
     read.unwrap_or_else(|_| Err(body_timeout()))
 }

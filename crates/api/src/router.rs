@@ -14,7 +14,7 @@ use members::Caller;
 
 use super::access::AccessRules;
 use super::error::{ApiError, naming_etcd};
-use super::routes::{self, CLUSTER, MONITORING, Route};
+use super::routes::{self, CLUSTER, MONITORING, Route, SETS};
 use super::{Api, admission, health, metrics, web_page};
 
 /// The `Server` header of every response.
@@ -172,9 +172,11 @@ async fn handle(
     response
 }
 
-/// Go treats `%2F` as a separator, and no resource has that many path segments.
+/// Go treats `%2F` as a separator, and no resource has that many path segments. Only the name of a set
+/// may contain a slash.
 fn has_escaped_slash(request: &Request) -> bool {
-    request.uri().path().to_ascii_lowercase().contains("%2f")
+    let path = request.uri().path();
+    !path.starts_with(SETS) && path.to_ascii_lowercase().contains("%2f")
 }
 
 /// Returns the location without `//`, `.` and `..` if the request's path has any of them.

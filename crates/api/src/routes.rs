@@ -13,7 +13,7 @@ use super::v1::{self, discovery, state};
 use super::v2::{
     self, check, cluster, cordons, credentials, duplicates, events, journal, lost_machines,
 };
-use super::v2::{orphans, rebalance, rollouts, simulate, unit_report, versions, watch, why};
+use super::v2::{orphans, rebalance, rollouts, sets, simulate, unit_report, versions, watch, why};
 
 /// Paths that are served without limits, and also while this machine is not registered: systemd and
 /// monitoring need them most under load and during an outage.
@@ -21,6 +21,9 @@ pub(super) const MONITORING: [&str; 3] = ["/metrics", "/livez", "/readyz"];
 
 /// The prefix of the requests that manage the cluster.
 pub(super) const CLUSTER: &str = "/fleet/v2/cluster";
+
+/// The beginning of the paths of a set.
+pub(super) const SETS: &str = "/fleet/v2/sets/";
 
 /// A method of a path.
 pub(super) struct Route {
@@ -125,6 +128,23 @@ fn v2() -> Vec<Route> {
         /// deletes a credential that no unit names
         DELETE "/credentials/{name}" Operator => credentials::delete;
 
+        /// all sets, each with the number of its units and its latest deployment
+        GET "/sets" Viewer => sets::list;
+        /// what a directory would change; nothing is changed
+        POST "/sets/{name}/plan" Viewer => sets::apply::plan;
+        /// records a directory as the next deployment; its plan
+        POST "/sets/{name}/deployments" Operator => sets::apply::post;
+        /// the kept deployments without their units, latest first
+        GET "/sets/{name}/deployments" Viewer => sets::history;
+        /// one deployment, with the progress of each unit
+        GET "/sets/{name}/deployments/{number}" Viewer => sets::get;
+        /// the differences between the deployments `from=N` and `to=N`
+        GET "/sets/{name}/diff" Viewer => sets::diff;
+        /// records the return to an earlier deployment: `{"to":9}`; its plan
+        POST "/sets/{name}/undo" Operator => sets::apply::undo;
+        /// notes that a client has found a directory invalid, so that an undo does not go back instead
+        POST "/sets/{name}/refusal" Operator => sets::apply::refuse;
+
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 
@@ -205,6 +225,7 @@ mod tests {
     fn every_route_is_documented() {
         let row = |prefix: &str, route: &Route| {
             let path = route.path.replace("{name}", "NAME").replace("{id}", "ID");
+            let path = path.replace("{number}", "N");
             let (method, text) = (&route.method, route.text.trim());
             format!("| `{method} {prefix}{path}` | {text} |")
         };

@@ -17,6 +17,7 @@ pub(super) mod rebalance;
 pub(super) mod revision;
 pub(super) mod rollouts;
 pub(super) mod runs;
+pub(super) mod sets;
 pub(super) mod simulate;
 mod stream;
 mod target_groups;

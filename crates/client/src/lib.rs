@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `endpoint`, `connector`, `tls`, `servers`, `http` | from a URL to an HTTP response |
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
-//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `undo`, `page` | requests |
+//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `undo`, `page` | requests |
 //! | `events`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
 //! | `v1_status` | the status of units, assembled from API v1 |
 
@@ -31,6 +31,7 @@ mod reconnect;
 mod response;
 mod rollouts;
 mod servers;
+mod sets;
 mod tls;
 mod undo;
 mod unit_file;
@@ -50,8 +51,9 @@ pub use journal_entry::JournalEntry;
 pub use put_units::put_error;
 pub use rollouts::RolloutWatch;
 pub use servers::HandshakeTimeout;
+pub use sets::DeploymentWatch;
 pub use tls::{Credentials, TlsError, TlsOptions};
-pub use undo::Undo;
+pub use undo::{Undo, UndoError};
 pub use unit_file::{is_global, unit_file, unit_options, version_file};
 pub use unit_watch::UnitWatch;
 

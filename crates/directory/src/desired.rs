@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fleet::limits::{DIRECTORY, LimitExceeded};
 use fleet::{DesiredState, Kind, Requirements, UnitSpec, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
@@ -58,6 +59,14 @@ pub enum DesiredUnitError {
         /// What is wrong with the file.
         source: ParseError,
     },
+    /// With this unit, the directory exceeds a limit.
+    #[error("{name}")]
+    TooLarge {
+        /// The unit.
+        name: UnitName,
+        /// The limit.
+        source: LimitExceeded,
+    },
 }
 
 /// The units that a directory describes: those with a unit file, the templates, and the instances
@@ -70,6 +79,7 @@ pub fn desired_units(
 ) -> Result<BTreeMap<UnitName, DesiredUnit>, Vec<DesiredUnitError>> {
     let mut units = BTreeMap::new();
     let mut errors = Vec::new();
+    let mut size = 0;
     let mut seen = BTreeSet::new();
     let mut names: BTreeSet<UnitName> = directory.units().cloned().collect();
     while let Some(name) = names.pop_first() {
@@ -78,6 +88,7 @@ pub fn desired_units(
         }
         match desired_unit(directory, &name) {
             Ok(Some(unit)) => {
+                count_size(&mut size, &name, &unit.file).map_err(|error| vec![error])?;
                 names.extend(implied_units(&unit));
                 units.insert(name, unit);
             }
@@ -94,6 +105,21 @@ pub fn desired_units(
         Ok(()) => Ok(units),
         Err((name, source)) => Err(vec![DesiredUnitError::Tie { name, source }]),
     }
+}
+
+/// Adds a unit file to the size of its directory. Instances and drop-ins multiply the size of a request.
+pub(crate) fn count_size(
+    size: &mut usize,
+    name: &UnitName,
+    file: &UnitFile,
+) -> Result<(), DesiredUnitError> {
+    const PER_OPTION: usize = 32;
+    let options = file.options().iter();
+    let sizes = options.map(|it| PER_OPTION + it.section.len() + it.name.len() + it.value.len());
+    *size += sizes.sum::<usize>();
+    let name = name.clone();
+    let checked = DIRECTORY.check(*size);
+    checked.map_err(|source| DesiredUnitError::TooLarge { name, source })
 }
 
 fn desired_unit(

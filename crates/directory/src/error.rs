@@ -82,7 +82,6 @@ impl DirectoryError {
 }
 
 /// An error and its causes in one line.
-#[cfg(test)]
 pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let texts: Vec<String> = causes.map(ToString::to_string).collect();

@@ -10,31 +10,46 @@
 //! | `desired` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
 //! | `instances` | the numbered instances of a template |
-//! | `plan` | what changes in the cluster |
+//! | `request_files` | the files in a request of the API |
+//! | `plan`, `refusal` | the deployment that a directory becomes, or why it is refused |
+//! | `credentials` | what the deployment does with credentials |
+//! | `describe` | the deployment as the API returns it, with the reason for each change |
+//! | `diff` | the differences between two deployments |
+//! | `unused_files` | files without effect, and files that were meant to become units |
 //! | `separated` | units that name one another and may run on different machines |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
+//!
+//! `fleet::deployment` compares the units with those of the cluster, and orders the changes.
 //!
 //! The crate has no clock, no randomness and no I/O: fleetctl reads the files.
 
 mod activation;
+mod credentials;
+mod describe;
 mod desired;
+mod diff;
 mod enabling_links;
 mod error;
 mod instances;
 mod plan;
+mod refusal;
+mod request_files;
 mod separated;
 mod source_file;
 mod unit_directory;
 mod unmanaged;
+mod unused_files;
 mod variables;
 
+pub use credentials::{KnownCredentials, missing_credential};
+pub use describe::{describe, progress};
 pub use desired::{DesiredUnit, DesiredUnitError, desired_units};
+pub use diff::diff;
 pub use enabling_links::resolve_enabling_links;
 pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
-pub use plan::{Change, Plan, PlanError, PlanOptions, PlannedUnit, PutChange, plan};
-pub use separated::separated_units;
+pub use plan::Plan;
+pub use refusal::Refusal;
 pub use source_file::{CREDENTIALS, FileKind, SourceFile};
 pub use unit_directory::UnitDirectory;
-pub use unmanaged::outdated_instances;
 pub use variables::{AssignmentError, Placeholder, Variables, placeholders};

@@ -19,7 +19,7 @@ const STARTING_OPTIONS: [&str; 6] = [
 ];
 
 /// A warning for each unit that another one names without being tied to it.
-pub fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<String> {
+pub(crate) fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<String> {
     let mut warnings = Vec::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         for option in STARTING_OPTIONS {

@@ -105,14 +105,10 @@ impl UnitDirectory {
         with_credential_versions(&without_instances(name, file), &self.credential_versions)
     }
 
-    /// The drop-in directories of single instances that do not exist.
-    pub fn unused_drop_ins(&self, exists: impl Fn(&UnitName) -> bool) -> Vec<String> {
-        let is_unused = |target: &&String| {
-            let name = UnitName::parse(target).ok();
-            name.is_some_and(|name| name.template().is_some() && !exists(&name))
-        };
-        let unused = self.drop_ins.keys().filter(is_unused);
-        unused.map(|target| format!("{target}.d")).collect()
+    /// The instances that have a drop-in directory of their own.
+    pub fn instances_with_drop_ins(&self) -> impl Iterator<Item = UnitName> {
+        let names = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));
+        names.filter(|name| name.template().is_some())
     }
 
     fn add(&mut self, source: &SourceFile) -> Result<(), DirectoryError> {
@@ -349,8 +345,8 @@ mod tests {
             "wbe@.service.d/a.conf: the directory has no unit that this drop-in applies to"
         );
         let directory = directory(&[service, ("web@7.service.d/a.conf", drop_in)]).unwrap();
-        assert_eq!(directory.unused_drop_ins(|_| false), ["web@7.service.d"]);
-        assert!(directory.unused_drop_ins(|_| true).is_empty());
+        let instances: Vec<UnitName> = directory.instances_with_drop_ins().collect();
+        assert_eq!(instances, [UnitName::parse("web@7.service").unwrap()]);
     }
 
     #[test]

@@ -3,17 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use fleet::deployment::Content;
 use unitfile::UnitName;
 
-use crate::{Change, DesiredUnit, Plan};
+use crate::DesiredUnit;
 
 /// A warning for each such instance that keeps running, and whose template gets another file.
-pub fn outdated_instances(units: &BTreeMap<UnitName, DesiredUnit>, plan: &Plan) -> Vec<String> {
+pub(crate) fn outdated_instances(
+    units: &BTreeMap<UnitName, DesiredUnit>,
+    content: &Content,
+) -> Vec<String> {
     let is_replaced = |name: &UnitName| {
-        plan.units.iter().any(|unit| {
-            let has_file = matches!(&unit.change, Change::Put(put) if put.file.is_some());
-            unit.name == *name && unit.current.is_some() && has_file
-        })
+        let unit = content.unit(name.as_str());
+        unit.is_some_and(|unit| unit.before.is_some() && unit.has_new_version())
     };
     let mut warnings = BTreeMap::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {

@@ -5,6 +5,7 @@
 mod check;
 mod cluster;
 mod credential;
+mod deployment;
 mod diagnosis;
 mod endpoint;
 mod event;
@@ -28,6 +29,10 @@ pub use cluster::{
     RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
+pub use deployment::{
+    ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
+    Plan, Set, SetDiff, UndoRequest,
+};
 pub use endpoint::Endpoint;
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};

@@ -9,6 +9,7 @@ mod completion;
 mod cordon;
 mod credential;
 mod destroy;
+mod diff;
 mod drain;
 mod events;
 mod export;
@@ -20,6 +21,7 @@ mod import;
 mod journal;
 mod list_endpoints;
 mod list_machines;
+mod list_sets;
 mod list_unit_files;
 mod list_units;
 mod load_start;
@@ -68,6 +70,7 @@ pub(crate) enum Command {
     Scale(scale::Options),
     Restart(restart::Options),
     History(history::Options),
+    Diff(diff::Options),
     Undo(undo::Options),
     Credential(credential::Options),
     Status(status::Options),
@@ -83,6 +86,7 @@ pub(crate) enum Command {
     ListUnits(list_units::Options),
     ListUnitFiles(list_unit_files::Options),
     ListMachines(list_machines::Options),
+    ListSets(list_sets::Options),
     ListEndpoints(list_endpoints::Options),
     WhatIf(what_if::Options),
     Cordon(cordon::Options),
@@ -152,6 +156,8 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
+        Command::Diff(options) => diff::run(&client().await?, options).await,
+        Command::ListSets(options) => list_sets::run(&client().await?, options).await,
         Command::Undo(options) => undo::run(&client().await?, options).await,
         Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,

@@ -1,21 +1,49 @@
-//! Makes the changes that `apply` and `scale` have planned, and waits for the units.
+//! Makes the changes that fleetctl has planned itself, and waits for the units: those of `scale`, and
+//! those of `apply` in a cluster that takes no deployments.
 
 mod followers;
 
 use std::iter::zip;
 
 use client::{Client, UnitWatch, is_global};
-use directory::{Change, PlannedUnit, PutChange};
 use fleet::rollout::DEFAULT_SETTLE_TIME;
 use fleet::v2::UnitStatus;
 use fleet::{DesiredState, Requirements};
-use unitfile::UnitName;
+use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
 use crate::output;
 use crate::unit_changes::{UnitChange, apply_changes, destroy_units, send_changes, settle_time};
 use crate::wait::Goal;
 use followers::Followers;
+
+/// A unit with what happens to it.
+pub(crate) struct PlannedUnit {
+    pub(crate) name: UnitName,
+    pub(crate) change: Change,
+}
+
+/// What happens to a unit.
+pub(crate) enum Change {
+    /// It is created or changed.
+    Put(PutChange),
+    /// It is destroyed.
+    Remove,
+}
+
+/// A unit to create or to change.
+pub(crate) struct PutChange {
+    /// The unit file, unless the cluster has it.
+    pub(crate) file: Option<UnitFile>,
+    /// The desired state.
+    pub(crate) state: DesiredState,
+    /// Whether the unit is down although it should run, and is started again.
+    pub(crate) is_retry: bool,
+    /// Whether the unit is to belong to the set.
+    pub(crate) in_set: bool,
+    /// The timer, socket or path unit that starts it.
+    pub(crate) started_by: Option<UnitName>,
+}
 
 /// Creates and changes units, waits for them, and then removes others. If a unit fails, none is
 /// removed. Returns whether everything succeeded; failures have been reported.
@@ -34,7 +62,7 @@ pub(crate) async fn make_changes(
         .collect();
     let removals: Vec<&str> = units
         .iter()
-        .filter(|unit| matches!(unit.change, Change::RemoveSurplus(_) | Change::Prune))
+        .filter(|unit| matches!(unit.change, Change::Remove))
         .map(|unit| unit.name.as_str())
         .collect();
     if !put_units(client, &puts, blocking).await? {

@@ -165,6 +165,12 @@ fn base_name(text: &str) -> &str {
     }
 }
 
+/// The service to which a unit belongs: its template, or the unit itself.
+pub(crate) fn service_of(unit: &str) -> String {
+    let template = UnitName::parse(unit).ok().and_then(|name| name.template());
+    template.map_or_else(|| unit.to_owned(), |template| template.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::{UnitArgument, expand, instances_argument, parse_arguments};

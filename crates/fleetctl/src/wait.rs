@@ -7,6 +7,7 @@
 //! | `tracked_unit` | one unit from the request to the outcome |
 //! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
+//! | `deployment` | the units of a deployment, which the server judges as well |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
 //! A watch delivers the latest status, and leaves out those that did not last. An outcome therefore
@@ -15,6 +16,7 @@
 //! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
 //! a time limit. Its desired state remains, so it starts as soon as a machine becomes eligible.
 
+mod deployment;
 mod failure;
 mod goal;
 mod moves;
@@ -33,6 +35,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::output;
 
+pub(crate) use deployment::{until_deployment_begins, until_deployment_ends};
 use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use goal::Goal;

@@ -8,6 +8,7 @@ use fleet::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
 
 use super::Page;
+use super::sets::SetMetrics;
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
@@ -22,6 +23,7 @@ pub(super) struct ClusterMetrics {
     /// All jobs, including those that have no history.
     job_names: BTreeSet<UnitName>,
     jobs: Vec<JobHistory>,
+    sets: SetMetrics,
 }
 
 impl ClusterMetrics {
@@ -40,6 +42,7 @@ impl ClusterMetrics {
                 unstable_machines: cluster.losses.keys().filter(is_unstable).count(),
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
+                sets: SetMetrics::new(cluster),
             }
         })
         .await
@@ -67,6 +70,7 @@ impl ClusterMetrics {
             &["unit"],
             self.down_units.iter().map(|unit| ([unit.as_str()], 1.0)),
         );
+        self.sets.write(page);
         let with_runs = self.jobs.iter().filter(|job| last_run(job).is_some());
         let with_runs: BTreeSet<&UnitName> = with_runs.map(|job| &job.unit).collect();
         page.gauges(

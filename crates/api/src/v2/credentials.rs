@@ -28,24 +28,14 @@ use crate::worker;
 
 /// `GET /fleet/v2/credentials`
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
-    // without a certificate, the cluster has none
-    let Some(cluster) = &api.cluster else {
-        return Ok(json::response(&Vec::<Credential>::new()));
-    };
-    let credentials = cluster.records.credentials().await;
-    let credentials =
-        credentials.map_err(|error| ApiError::registry("reading credentials", &error))?;
-    let mut users = api.credential_users().await?;
-    let credentials = credentials.into_iter().map(|(name, record)| Credential {
-        units: users.remove(&name).unwrap_or_default(),
-        name,
-        version: record.version,
-        time: record.time,
-        author: record.author,
-        size: record.size,
-        set: record.set,
-    });
-    Ok(json::response(&credentials.collect::<Vec<_>>()))
+    let mut credentials = api.latest_credentials().await?;
+    if !credentials.is_empty() {
+        let mut users = api.credential_users().await?;
+        for credential in &mut credentials {
+            credential.units = users.remove(&credential.name).unwrap_or_default();
+        }
+    }
+    Ok(json::response(&credentials))
 }
 
 /// `PUT /fleet/v2/credentials/NAME?set=SET` stores the body as the latest value.
@@ -126,7 +116,27 @@ pub(crate) async fn delete(
 }
 
 impl Api {
-    fn credentials(&self) -> Result<Credentials, ApiError> {
+    /// Returns the latest version of each credential, without its units.
+    pub(super) async fn latest_credentials(&self) -> Result<Vec<Credential>, ApiError> {
+        // without a certificate, the cluster has none
+        let Some(cluster) = &self.cluster else {
+            return Ok(Vec::new());
+        };
+        let records = cluster.records.credentials().await;
+        let records = records.map_err(|error| ApiError::registry("reading credentials", &error))?;
+        let credentials = records.into_iter().map(|(name, record)| Credential {
+            name,
+            version: record.version,
+            time: record.time,
+            author: record.author,
+            size: record.size,
+            set: record.set,
+            units: Vec::new(),
+        });
+        Ok(credentials.collect())
+    }
+
+    pub(super) fn credentials(&self) -> Result<Credentials, ApiError> {
         let records = self.cluster()?.records.clone();
         Ok(Credentials { records })
     }
@@ -269,7 +279,7 @@ impl Api {
     }
 }
 
-fn failed(error: CredentialError) -> ApiError {
+pub(super) fn failed(error: CredentialError) -> ApiError {
     match error {
         CredentialError::Records(error) if error.is_unreachable() || error.is_out_of_space() => {
             ApiError::registry("accessing a credential", &error)

@@ -109,6 +109,7 @@ fn unit_problem(error: &DesiredUnitError, files: &[SourceFile]) -> FileProblem {
     let (name, message) = match error {
         DesiredUnitError::File(error) => return directory_problem(error),
         DesiredUnitError::Requirements { name, source } => (name, source.to_string()),
+        DesiredUnitError::TooLarge { name, source } => (name, source.to_string()),
         DesiredUnitError::Tie { name, source } => (name, source.kind.to_string()),
     };
     let (path, line) = find_line(name, &message, files);

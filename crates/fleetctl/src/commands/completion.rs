@@ -21,11 +21,15 @@ const HELP: &str = "\
 Example:
   source <(fleetctl completion bash)           the packages install them for all users";
 
-/// Completes the names of units where a command takes them. bash would offer files; only `load` and
+/// Completes the names of units and sets where a command takes them. bash would offer files; only `load` and
 /// `start` take those, too.
 const UNITS_IN_BASH: &str = r#"
 _fleetctl_units() {
     _fleetctl "$@"
+    if [[ $3 == --set ]]; then
+        COMPREPLY=($(compgen -W "$(fleetctl list-sets --no-legend --fields=set 2>/dev/null)" -- "$2"))
+        return
+    fi
     [[ $2 == -* || $3 == -* ]] && return
     case ${COMP_WORDS[1]} in
     load | start) ;;

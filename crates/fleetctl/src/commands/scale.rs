@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use client::{Client, unit_file};
-use directory::{Change, PlannedUnit, PutChange, instance, instance_number};
+use directory::{instance, instance_number};
 use fleet::v2::UnitSummary;
 use fleet::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
@@ -14,7 +14,7 @@ use unitfile::{UnitFile, UnitName};
 use super::exit_code;
 use crate::args::Blocking;
 use crate::output;
-use crate::planned_changes::make_changes;
+use crate::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::unit_argument::find_argument;
 
 /// Set the number of instances of a template
@@ -116,7 +116,6 @@ fn plan(
         let file = current.is_none().then(|| requirements::instance_file(file));
         changes.push(PlannedUnit {
             name,
-            current,
             change: Change::Put(PutChange {
                 file,
                 state: DesiredState::Launched,
@@ -126,10 +125,9 @@ fn plan(
             }),
         });
     }
-    let surplus = numbered.into_iter().map(|(name, unit)| PlannedUnit {
+    let surplus = numbered.into_keys().map(|name| PlannedUnit {
         name,
-        current: Some(unit),
-        change: Change::RemoveSurplus(count),
+        change: Change::Remove,
     });
     changes.extend(surplus);
     changes.sort_by_key(|unit| instance_number(&unit.name));

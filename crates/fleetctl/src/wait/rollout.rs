@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{Client, ClientError};
 use fleet::rollout::{RolloutPhase, TargetState};
-use fleet::v2::{Extensible, PutResult, Rollout, RolloutUnit};
+use fleet::v2::{Extensible, PutResult, Rollout, RolloutFailure, RolloutUnit};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -204,13 +204,10 @@ impl FollowedRollout {
         if std::mem::replace(&mut self.is_failure_reported, true) {
             return None;
         }
-        let machine = match failure.machine_id.as_str() {
-            "" => String::new(),
-            id => format!(" on {}", addresses.machine(id, false)),
-        };
-        let (service, unit, reason) = (&rollout.service, &failure.unit, &failure.reason);
-        Some(Message::Progress(format!(
-            "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
+        Some(Message::Progress(failed(
+            &rollout.service,
+            failure,
+            addresses,
         )))
     }
 
@@ -238,6 +235,22 @@ impl FollowedRollout {
         };
         texts.into_iter().map(Message::Progress).collect()
     }
+}
+
+/// The message that the new version of a service is withdrawn.
+pub(super) fn failed(
+    service: &str,
+    failure: &RolloutFailure,
+    addresses: &MachineAddresses,
+) -> String {
+    let machine = match failure.machine_id.as_str() {
+        "" => String::new(),
+        id => format!(" on {}", addresses.machine(id, false)),
+    };
+    let RolloutFailure { unit, reason, .. } = failure;
+    format!(
+        "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
+    )
 }
 
 /// The message that a rollout was replaced by the given one.
@@ -306,8 +319,6 @@ fn launched(rollout: &Rollout, name: &str, addresses: &MachineAddresses) -> Stri
 
 #[cfg(test)]
 mod tests {
-    use fleet::v2::RolloutFailure;
-
     use super::*;
 
     fn results(names: &[&str]) -> Vec<PutResult> {

@@ -78,7 +78,9 @@ impl TestCluster {
 
     /// Answers a request. The answer to a change comes when the machines have acted on it.
     pub(super) async fn respond(&self, request: Request) -> Response {
-        let is_change = matches!(request.method().as_str(), "PUT" | "DELETE");
+        let is_change = matches!(request.method().as_str(), "PUT" | "DELETE")
+            || request.uri().path().ends_with("/undo")
+            || (request.method() == "POST" && request.uri().path().ends_with("/deployments"));
         let response = self.api.clone().oneshot(request).await.unwrap();
         if is_change {
             sleep(SETTLE_TIME).await;

@@ -144,3 +144,71 @@ fn not_compared(credentials: &[String]) -> Option<String> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// Plans the set `shop`, whose credential `key` has three bytes in the version `v1`.
+    fn plan(files: &[(&str, &str)], version: Option<Option<&str>>) -> Result<v2::Plan, Refusal> {
+        let file = |&(path, text): &(&str, &str)| v2::DirectoryFile {
+            path: path.to_owned(),
+            text: Some(text.to_owned()),
+            ..v2::DirectoryFile::default()
+        };
+        let request = v2::ApplyRequest {
+            files: files.iter().map(file).collect(),
+            prune: true,
+            ..v2::ApplyRequest::default()
+        };
+        let mut credentials = KnownCredentials::new(vec![v2::Credential {
+            name: "key".to_owned(),
+            version: "v1".to_owned(),
+            size: 3,
+            set: "shop".to_owned(),
+            ..v2::Credential::default()
+        }]);
+        let by_name = |it: Option<&str>| it.map(|it| ("key".to_owned(), it.to_owned()));
+        credentials.versions = version.map(|it| by_name(it).into_iter().collect());
+        let directory = &mut UnitDirectory::from_request(&request.files)?;
+        let (origin, cluster) = (Origin::default(), &Cluster::default());
+        let plan = Plan::apply("shop", directory, &request, origin, cluster, &credentials)?;
+        Ok(plan.describe(cluster))
+    }
+
+    #[test]
+    fn without_a_comparison_only_the_size_of_a_value_matters() {
+        let of_viewer = |value| plan(&[("credentials/key", value)], None).unwrap();
+        assert_eq!(of_viewer("abc"), of_viewer("xyz"));
+        assert!(!of_viewer("abc").changes && of_viewer("abc").warnings[0].ends_with(": key"));
+        assert!(of_viewer("abcd").changes);
+        let of_operator = |version| plan(&[("credentials/key", "abc")], Some(version)).unwrap();
+        assert!(!of_operator(Some("v1")).changes);
+        assert!(of_operator(None).changes);
+    }
+
+    #[test]
+    fn sources_of_unit_files_do_not_prune_a_set() {
+        for source in [
+            "db.service.j2",
+            "a/db.timer.in",
+            "db.service-tmpl",
+            "db.tmpl",
+        ] {
+            let refusal = plan(&[(source, "")], None).unwrap_err();
+            assert!(refusal.0[0].contains(source), "{refusal}");
+        }
+        for other in ["README.md", "db.service~", "service.txt"] {
+            assert!(plan(&[(other, "")], None).unwrap().changes, "{other}");
+        }
+    }
+
+    #[test]
+    fn instances_do_not_multiply_a_request_without_limit() {
+        let value = "x".repeat(500_000);
+        let template = format!("[Service]\nA={value}\n[X-Fleet]\nInstances=10000\n");
+        let refusal = plan(&[("web@.service", &template)], None).unwrap_err();
+        assert!(refusal.0[0].contains("bytes of unit files"), "{refusal}");
+    }
+}

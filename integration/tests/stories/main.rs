@@ -13,6 +13,7 @@ mod configuration;
 mod conformance;
 mod container_engine;
 mod credentials;
+mod deployments;
 mod duplicate_machine_id;
 mod eventually;
 mod examples;

@@ -110,6 +110,9 @@ fn assert_documented(page: &str) {
         "| `fleet_job_last_run_timestamp_seconds` | gauge |",
         "| `fleet_job_last_success_timestamp_seconds` | gauge |",
         "| `fleet_registry_operation_failed_count_total` | counter |",
+        "| `fleet_set_deploying` | gauge |",
+        "| `fleet_set_last_deployment_failed` | gauge |",
+        "| `fleet_set_last_deployment_timestamp_seconds` | gauge |",
         "| `fleet_store_backup_age_seconds` | gauge |",
         "| `fleet_store_tolerated_failures` | gauge |",
     ];

@@ -43,7 +43,7 @@ pub(crate) struct Options {
 enum Benchmark {
     /// Time to start one unit, and 300 units on three machines, compared with systemctl
     Start(start::Options),
-    /// Time to apply a directory with 1,000 units that all run already
+    /// Time and memory to apply directories of 1,000 and 10,000 files, changed and unchanged
     Apply(apply::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),

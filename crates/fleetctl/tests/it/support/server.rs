@@ -41,6 +41,8 @@ pub(crate) enum Behavior {
     Normal,
     /// Streams end after their first items.
     ShortStreams,
+    /// The server has no routes for sets, as fleetd 1.1.0.
+    NoDeployments,
     /// The server accepts requests and does not respond.
     Silent,
     /// The server responds with this status code and message.
@@ -108,7 +110,8 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     let body = body.collect().await.unwrap().to_bytes();
     let behavior = state.behavior.lock().unwrap().clone();
     match &behavior {
-        Behavior::Normal | Behavior::ShortStreams => {}
+        Behavior::NoDeployments if uri.starts_with("/fleet/v2/sets") => return error(404, ""),
+        Behavior::Normal | Behavior::ShortStreams | Behavior::NoDeployments => {}
         Behavior::Silent => std::future::pending().await,
         Behavior::Error(code, message) => return error(*code, message),
     }

@@ -248,11 +248,10 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
     let used = used.filter_map(|it| Some((it.name, it.version?)));
     let own = request.credentials.iter();
     let own = own.map(|it| (it.name.clone(), it.version.clone()));
-    let mut needed = used.chain(own).peekable();
-    if needed.peek().is_none() {
+    let needed: Vec<(String, String)> = used.chain(own).collect();
+    if needed.is_empty() {
         return Ok(());
     }
-    let needed: Vec<(String, String)> = needed.collect();
     let stored = api.credentials()?.stored_versions().await.map_err(failed)?;
     let is_lost = |(name, version): &&(String, String)| {
         stored.get(name).is_none_or(|it| !it.contains(version))

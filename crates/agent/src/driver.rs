@@ -22,8 +22,9 @@ use tokio::time::{Instant, sleep_until};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::agent::{Agent, AgentError};
+use crate::health::Checks;
 use crate::task_result::TaskResult;
-use clock::Clock;
+pub(crate) use clock::Clock;
 use tasks::Tasks;
 
 /// The planner of this machine, and the actions in progress. These end when it is dropped.
@@ -36,6 +37,7 @@ pub(crate) struct Driver<S> {
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
     pub(crate) clock: Clock,
     tasks: Tasks,
+    checks: Checks,
     /// From the latest plan.
     waits: BTreeMap<UnitName, Wait>,
     wake_at: Option<Duration>,
@@ -63,6 +65,7 @@ impl<S: Systemd> Driver<S> {
             known_files: BTreeMap::new(),
             clock: Clock::new(),
             tasks: Tasks::new(),
+            checks: Checks::default(),
             waits: BTreeMap::new(),
             wake_at: None,
             next_status_check: Instant::now(),
@@ -82,6 +85,17 @@ impl<S: Systemd> Driver<S> {
     /// Runs a task for as long as the driver exists.
     pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
+    }
+
+    /// Runs the health checks that the planner lists, and ends all others.
+    pub(crate) fn run_checks(&mut self) {
+        let results = self.tasks.sender();
+        for task in self
+            .checks
+            .follow(&self.machine, &self.agent, self.clock, &results)
+        {
+            self.tasks.spawn(task.run());
+        }
     }
 
     /// Waits for a reason to plan again. Cancel safe.
@@ -127,7 +141,10 @@ impl<S: Systemd> Driver<S> {
         if let Observation::Unit(name, event) = &observation {
             self.log(name, event);
             // systemd reports no change of a file, and the signal of a start may precede its reply
-            if matches!(event, UnitEvent::Changed(..) | UnitEvent::StartQueued(_)) {
+            if matches!(
+                event,
+                UnitEvent::Changed(..) | UnitEvent::StartQueued(_) | UnitEvent::RestartQueued
+            ) {
                 self.agent.systemd.changes().push(name.clone());
             }
         }

@@ -11,6 +11,7 @@
 //! | `lookup`, `file_batch`, `start_stop` | the actions: reads of the records, changes of files, starts and stops |
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `health` | runs the health checks of units (`HealthCheck=`) |
 //! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
 //! | `templates` | templates that systemd instantiates |
 //! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |
@@ -30,6 +31,7 @@ mod event_queue;
 mod failure;
 mod fence;
 mod file_batch;
+mod health;
 mod isolation;
 mod last_schedule;
 mod leave;

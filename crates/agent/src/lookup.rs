@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet::handover::{HandoverState, handover_state};
+use fleet::health::Peers;
 use fleet::{DesiredState, MachineId};
 use machine::{Answer, Failure, Observation, Question, UnitEvent};
 use registry::{RecordKind, Registry};
@@ -54,6 +55,7 @@ impl Asker {
             Question::OtherCopy => self.other_copies(&units).await,
             Question::Handover => self.handovers(&units).await,
             Question::Desired => self.desired_states(&units).await,
+            Question::Peers => self.peers(&units).await,
         };
         let unknown = |error| vec![Answer::Unknown(with_causes(&error)); units.len()];
         let answers = answers.unwrap_or_else(unknown);
@@ -95,6 +97,16 @@ impl Asker {
         let cluster = self.registry.snapshot(&kinds).await?;
         Ok(!cluster.lost_machines.contains_key(machine)
             && cluster.leader.is_some_and(|leader| leader != *machine))
+    }
+
+    async fn peers(&self, units: &[UnitName]) -> Answers {
+        let states = self.registry.service_states(units).await?;
+        let answer = |unit| {
+            let machine = self.machine.as_ref();
+            let peers = machine.map(|machine| Peers::in_service(&states, unit, machine));
+            Answer::Peers(peers.unwrap_or_default())
+        };
+        Ok(units.iter().map(answer).collect())
     }
 
     async fn desired_states(&self, units: &[UnitName]) -> Answers {

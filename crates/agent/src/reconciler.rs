@@ -121,6 +121,7 @@ impl<S: Systemd> Reconciler<S> {
         }
         self.handle_rollback();
         self.driver.act(&self.intents);
+        self.driver.run_checks();
         self.agent.addresses.set_needed(self.needed_addresses());
         self.publish(Vec::new());
         let mut completed = self.schedule.removals.clone();

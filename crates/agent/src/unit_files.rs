@@ -9,6 +9,7 @@ mod addresses;
 mod credentials;
 mod error;
 mod fence;
+mod health;
 mod history;
 mod launch_marks;
 mod receipts;
@@ -195,6 +196,7 @@ impl UnitFiles {
         self.remove_addresses(name)?;
         self.remove_credentials(name)?;
         self.remove_marks(name)?;
+        self.remove_health_files(name)?;
         self.remove_receipt(name)?;
         self.history.end(name);
         Ok(())
@@ -213,6 +215,7 @@ impl UnitFiles {
             ending: self.marked_ending(name),
             is_outdated: self.is_outdated(name),
             start_request: self.marked_start_request(name),
+            health: self.marked_health(name),
         })
     }
 

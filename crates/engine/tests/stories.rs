@@ -497,6 +497,8 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -8,11 +8,17 @@ use std::str::FromStr;
 
 use unitfile::UnitName;
 
-use crate::{DesiredState, UnitState};
+use crate::{DesiredState, Health, HealthStatus, UnitState};
 
 /// The [`crash`](UnitState::crash) of a service that has ended without an error, and that systemd
 /// restarts. It has not crashed, but a rollout must notice it all the same.
 pub const CLEAN_EXIT: &str = "exited without an error, and is restarted because of Restart=";
+
+/// The SubState of a service while `ExecStartPost=` runs.
+const START_POST: &str = "start-post";
+
+const NEVER_ELAPSES: &str =
+    "the timer will never elapse again; give it a time that recurs, or stop it";
 
 /// What a unit is doing on a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,11 +27,13 @@ pub enum Activity {
     Loaded,
     /// The start waits until another unit or machine has stopped.
     Waiting,
-    /// A start job is queued or running.
+    /// A start job is queued or running, or the unit has not passed its health check yet.
     Starting,
-    /// The unit is active.
+    /// The unit is active, and passes its health check if it has one.
     Running,
-    /// The unit has crashed, and systemd restarts it after `RestartSec=`.
+    /// The unit is active, and fails its health check.
+    Unhealthy,
+    /// The unit has crashed or was unhealthy, and is not running again yet.
     Restarting,
     /// A stop job is running.
     Stopping,
@@ -121,6 +129,17 @@ impl Status {
     pub fn active_state(&self) -> ActiveState {
         ActiveState::parse(&self.active, &self.sub)
     }
+
+    /// Whether `ExecStartPost=` runs. The state lasts until its end, even if the main process has
+    /// crashed.
+    pub fn is_in_start_post(&self) -> bool {
+        self.sub == START_POST
+    }
+
+    /// Whether the unit is a timer that has no next time at present.
+    pub fn has_elapsed(&self) -> bool {
+        self.sub == "elapsed"
+    }
 }
 
 /// What is known about a unit on a machine. The [`Activity`] follows from it.
@@ -136,18 +155,31 @@ pub struct Observation<'a> {
     pub problem: &'a str,
     /// How the latest run ended, if that is known.
     pub ending: Option<&'a Ending>,
+    /// The verdict of the health check; none if the unit has no check.
+    pub health: Option<HealthStatus>,
+    /// Whether the unit has crashed or was unhealthy since an operator last started it.
+    pub has_failed_before: bool,
 }
 
 impl Observation<'_> {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
+        let starting = if self.has_failed_before {
+            Activity::Restarting
+        } else {
+            Activity::Starting
+        };
         match self.state {
             // also if a timer or another unit has started it
-            ActiveState::Activating => Activity::Starting,
+            ActiveState::Activating => starting,
             _ if self.starting && !self.launched => Activity::Waiting,
             ActiveState::Restarting => Activity::Restarting,
-            _ if self.starting => Activity::Starting,
-            ActiveState::Active => Activity::Running,
+            _ if self.starting => starting,
+            ActiveState::Active => match self.health {
+                None | Some(HealthStatus::Ready) => Activity::Running,
+                Some(HealthStatus::Starting) => starting,
+                Some(HealthStatus::Unhealthy) => Activity::Unhealthy,
+            },
             ActiveState::Deactivating => Activity::Stopping,
             ActiveState::Failed => Activity::Failed,
             ActiveState::Inactive => self.activity_when_inactive(),
@@ -173,8 +205,34 @@ impl UnitState {
             starting: self.starting,
             problem: &self.problem,
             ending: self.ending.as_ref(),
+            health: self.health.as_ref().map(|health| health.status),
+            has_failed_before: self.has_failed_before(),
         };
         observation.activity()
+    }
+
+    fn has_failed_before(&self) -> bool {
+        // a job keeps the `crash` of its first run through all later ones
+        let has_crashed_in_this_start = self.sub == START_POST && !self.crash.is_empty();
+        let was_unhealthy = self.health.as_ref().is_some_and(|it| it.restarts > 0);
+        self.restarts > 0 || self.failures > 0 || was_unhealthy || has_crashed_in_this_start
+    }
+
+    /// Explains why a unit that has not failed does not do its work. Empty if there is nothing to
+    /// explain.
+    pub fn explanation(&self) -> String {
+        if self.will_not_elapse {
+            return NEVER_ELAPSES.to_owned();
+        }
+        let ending = self.ending.as_ref().map(Ending::explanation);
+        let health = || self.health.as_ref().map(Health::explanation);
+        ending.or_else(health).unwrap_or_default()
+    }
+
+    /// Whether the unit has a health check, and neither passes nor fails it yet.
+    pub fn awaits_readiness(&self) -> bool {
+        let health = self.health.as_ref();
+        health.is_some_and(|health| health.status == HealthStatus::Starting)
     }
 
     /// Returns the state of the unit in systemd.
@@ -222,7 +280,11 @@ impl Activity {
     pub fn is_down_unexpectedly(self) -> bool {
         matches!(
             self,
-            Activity::Exited | Activity::Stopped | Activity::DependencyStopped | Activity::Failed
+            Activity::Unhealthy
+                | Activity::Exited
+                | Activity::Stopped
+                | Activity::DependencyStopped
+                | Activity::Failed
         )
     }
 
@@ -231,11 +293,11 @@ impl Activity {
         self.is_down_unexpectedly() || matches!(self, Activity::Skipped | Activity::Restarting)
     }
 
-    /// Whether the unit is down unexpectedly, has crashed, or cannot be updated. `reason` is that of
-    /// [`MachineUnitState::reason`](crate::v2::MachineUnitState::reason).
+    /// Whether the unit is down unexpectedly, has crashed, or runs with a problem. `reason` is that
+    /// of [`MachineUnitState::reason`](crate::v2::MachineUnitState::reason).
     pub fn needs_attention(self, reason: &str) -> bool {
-        let is_up = matches!(self, Activity::Running | Activity::Restarting);
-        self.is_down_unexpectedly() || is_up && !reason.is_empty()
+        let has_problem = self == Activity::Running && !reason.is_empty();
+        self.is_down_unexpectedly() || self == Activity::Restarting || has_problem
     }
 
     /// Whether the unit is on its way to another activity.
@@ -290,11 +352,12 @@ impl ActivityError {
 
 impl Activity {
     /// All activities, in the order in which a unit usually goes through them.
-    pub const ALL: [Activity; 12] = [
+    pub const ALL: [Activity; 13] = [
         Activity::Loaded,
         Activity::Waiting,
         Activity::Starting,
         Activity::Running,
+        Activity::Unhealthy,
         Activity::Restarting,
         Activity::Stopping,
         Activity::Finished,
@@ -312,6 +375,7 @@ impl Activity {
             Activity::Waiting => "waiting",
             Activity::Starting => "starting",
             Activity::Running => "running",
+            Activity::Unhealthy => "unhealthy",
             Activity::Restarting => "restarting",
             Activity::Stopping => "stopping",
             Activity::Finished => "finished",
@@ -387,6 +451,8 @@ mod tests {
             starting: false,
             problem: "",
             ending,
+            health: None,
+            has_failed_before: false,
         };
         observation.activity()
     }
@@ -429,6 +495,8 @@ mod tests {
                 starting,
                 problem,
                 ending: None,
+                health: None,
+                has_failed_before: false,
             };
             observation.activity()
         };

@@ -1,5 +1,5 @@
 //! Moves without interruption: with `MoveOrder=start-first`, a unit keeps running on its old
-//! machine until it is active on the new one.
+//! machine until it is ready on the new one.
 //!
 //! The schedule only has the new machine. The old machine keeps the unit running although it is no
 //! longer assigned there, and watches the state on the new machine.
@@ -81,6 +81,8 @@ mod tests {
             rejected_hash: None,
             crash: String::new(),
             start_failed: false,
+            health: None,
+            will_not_elapse: false,
             start_request: 0,
             since: 0,
             ending: None,

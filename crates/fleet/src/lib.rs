@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`cluster`] | a snapshot of all records, kept up to date with [`RecordChange`]s |
 //! | [`activity`] | what a unit is doing on a machine, and why it is not running |
+//! | [`health`] | what the health check of a unit has found |
 //! | [`unit`], [`machine`] | units and machines, as their records describe them |
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
@@ -36,6 +37,7 @@ pub mod event;
 pub mod fence;
 pub mod glob;
 pub mod handover;
+pub mod health;
 mod kind;
 pub mod limits;
 mod losses;
@@ -64,6 +66,7 @@ pub use change_set::{ChangeSet, ChangedItem};
 pub use claim_expiry::ClaimExpiry;
 pub use cluster::Cluster;
 pub use event::{Event, EventKind};
+pub use health::{Health, HealthStatus};
 pub use kind::Kind;
 pub use losses::Losses;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};

@@ -82,7 +82,8 @@ pub const DEPLOYMENTS: u32 = 3;
 /// The protocol that has added rollouts that restart or reload units.
 pub const RESTART_ROLLOUTS: u32 = 3;
 
-/// The protocol that has added `HealthCheck=`. Earlier releases run such a unit without its check.
+/// The protocol that has added `HealthCheck=`. Earlier releases would run such a unit without its
+/// check.
 pub const HEALTH_CHECKS: u32 = 3;
 
 /// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.

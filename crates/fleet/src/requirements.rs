@@ -5,6 +5,7 @@
 //! the rule itself.
 
 mod expression;
+mod health_check;
 mod instances;
 mod option_names;
 mod parse;
@@ -23,6 +24,7 @@ use crate::Resources;
 use crate::address::UnitAddress;
 
 pub use expression::{Expression, ExpressionError};
+pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use option_names::{
     ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE, has_placement,
@@ -79,9 +81,11 @@ pub struct Requirements {
     pub addresses: Vec<UnitAddress>,
     /// `Port=`: the unit listens on these ports. They do not affect its placement.
     pub ports: BTreeSet<Port>,
+    /// `HealthCheck=` and its options. They do not affect the placement of the unit.
+    pub health_check: Option<Box<HealthCheck>>,
     /// `RescheduleAfter=`: the unit is moved after this many consecutive failures.
     pub reschedule_after: Option<u32>,
-    /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is active on
+    /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is ready on
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
     /// `WaitForJobSec=`: how many seconds a running job may continue before it is replaced or moved.

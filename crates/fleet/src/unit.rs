@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
 use crate::encoding::{is_default, lenient, lenient_option, millis};
-use crate::{Ending, MachineId, Requirements, UnknownFields, Versions};
+use crate::{Ending, Health, MachineId, Requirements, UnknownFields, Versions};
 
 /// A unit of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -189,8 +189,8 @@ pub struct UnitState {
     /// Why the agent could not carry out the assignment, in one line; empty if it could.
     #[serde(default)]
     pub problem: String,
-    /// How many times in a row the unit has failed on this machine, without the restarts by
-    /// systemd. Only counted for units with `RescheduleAfter=`.
+    /// How many times in a row the unit has failed or become unhealthy on this machine, without the
+    /// restarts by systemd. Only counted for units with `RescheduleAfter=`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failures: u32,
     /// Whether the machine could not write the unit file and cannot write others either, for
@@ -230,6 +230,13 @@ pub struct UnitState {
     /// tells a new attempt from an earlier one that ended in the same way.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_request: u64,
+    /// What the health check has found. None if the unit has no check or is down, and if an earlier
+    /// release of fleetd reports the state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub health: Option<Health>,
+    /// Whether the unit is a launched timer that will never elapse again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub will_not_elapse: bool,
 }
 
 impl UnitState {

@@ -43,7 +43,7 @@ pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, Simulatio
 pub use sticky::StickyUnit;
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
-    UnitAddress, UnitStatus, UnitSummary, WatchUnits,
+    UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
 

@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 use agent::Agent;
 use api::metrics::Page;
-use fleet::Activity;
+use fleet::{Activity, HealthStatus};
 use registry::{Membership, OperationStats, Registry};
 use systemd::Systemd;
 use tokio::sync::watch;
@@ -156,10 +156,14 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
             .iter()
             .map(|activity| ([activity.as_str()], count_activity(*activity))),
     );
-    let down = states.values().filter(|state| state.is_down_unexpectedly());
+    let down = states.values().filter(|state| {
+        state.is_down_unexpectedly()
+            || state.activity() == Activity::Restarting
+            || state.will_not_elapse
+    });
     page.gauge(
         "fleet_agent_units_down",
-        "Units that should run on this machine and do not: failed, stopped or exited",
+        "Units that should run on this machine and do not: failed, unhealthy, restarting, stopped or exited",
         down.count() as f64,
     );
     page.gauges(
@@ -180,6 +184,22 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
         states
             .iter()
             .map(|(name, state)| ([name.as_str()], f64::from(state.restarts))),
+    );
+    let checked = || {
+        let states = states.iter();
+        states.filter_map(|(name, state)| Some(([name.as_str()], state.health.as_ref()?)))
+    };
+    page.gauges(
+        "fleet_agent_unit_unhealthy",
+        "1 if a unit on this machine fails its health check",
+        &["unit"],
+        checked().map(|(name, it)| (name, f64::from(it.status == HealthStatus::Unhealthy))),
+    );
+    page.gauges(
+        "fleet_agent_unit_health_restarts",
+        "Restarts of a unit in a row because it was unhealthy",
+        &["unit"],
+        checked().map(|(name, it)| (name, f64::from(it.restarts))),
     );
     let addresses = agent.addresses().into_iter();
     page.gauges(

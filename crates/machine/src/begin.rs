@@ -26,6 +26,10 @@ pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>,
         match (action, state.units.get_mut(name)) {
             (Action::Ask(question), _) => state.inquiries.asked((name.clone(), *question)),
             (Action::Release, _) => drop(state.claims.remove(name)),
+            (Action::RestartUnhealthy, Some(unit)) => {
+                begin_action(unit, action, false, now);
+                state.changed.insert(name.clone());
+            }
             (_, Some(unit)) => begin_action(unit, action, starts.contains(name), now),
             (_, None) => {}
         }
@@ -58,6 +62,13 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
         Action::Start => {
             unit.launch = Launch::at(now);
             Operation::Start { is_revoked: false }
+        }
+        Action::RestartUnhealthy => {
+            if let Some(check) = unit.file.health_check() {
+                unit.health.begin_restart(check, now);
+            }
+            unit.seen.is_outdated = true;
+            Operation::RestartUnhealthy
         }
         Action::ExplainCrash(_) => {
             unit.launch.crash = Crash::Searching;

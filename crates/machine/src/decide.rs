@@ -3,6 +3,7 @@
 mod draft;
 mod start;
 mod stop;
+mod unhealthy;
 
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -55,6 +56,7 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
     keep_start_waits(&mut draft, &steps);
     if state.basis.is_schedule() {
         watch_failures(&mut draft);
+        unhealthy::restart_unhealthy(&mut draft);
     }
     if state.basis == Basis::Confirmed {
         release_claims(&mut draft);

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fleet::ActiveState;
+use fleet::health::Peers;
+use fleet::{ActiveState, HealthStatus};
 use unitfile::UnitName;
 
+use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent, Intents, LeaveLimits};
 use crate::need::{Need, need, triggered_units};
 use crate::phase::Transition;
@@ -44,6 +46,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
             unit.order.due_since = now;
         }
         has_changed |= unit.notice_failure(now);
+        has_changed |= follow_health(unit, now, &mut note);
         let is_needed = unit.file.version().is_some()
             || unit.order.intent.hash().is_some()
             || unit.attempt.operation.is_some();
@@ -53,6 +56,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         is_needed
     });
     start_dependents(state, now);
+    count_unhealthy(state, now);
     if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
         state.departure = Some(departure(&state.units, limits, now));
     }
@@ -147,6 +151,49 @@ fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bo
         }
     }
     !unit.phase.is_stopping()
+}
+
+/// Returns whether the health to publish has changed.
+fn follow_health(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    if unit.health_check().is_none() {
+        return false;
+    }
+    if unit.health.take_unnoted() {
+        note(Note::Health);
+    }
+    let may_restart = need(unit, false).is_none() && !unit.phase.is_stopping();
+    unit.health.follow(may_restart, now)
+}
+
+/// Counts for `RescheduleAfter=` that a unit is unhealthy, unless it fails together with its peers: the
+/// next machine would not be any better. The peers of a unit without other instances are the units
+/// beside it.
+fn count_unhealthy(state: &mut State, now: Duration) {
+    let neighbors = |name: &UnitName| {
+        let mut peers = Peers::default();
+        for (_, unit) in state.units.iter().filter(|(other, _)| *other != name) {
+            let is_checked = unit.health_check().is_some() && unit.seen.is_up();
+            peers.count += usize::from(is_checked);
+            peers.failing += usize::from(is_checked && unit.health.status() != HealthStatus::Ready);
+        }
+        peers
+    };
+    let own_failures = state.units.iter().filter_map(|(name, unit)| {
+        unit.health.restart_due()?;
+        let limit = unit.spec()?.requirements.reschedule_after?;
+        let is_shared = match state.inquiries.answer(&(name.clone(), Question::Peers))? {
+            (Answer::Peers(peers), _) if peers.count > 0 => peers.fail_together(),
+            (Answer::Peers(_), _) => neighbors(name).fail_together(),
+            _ => return None,
+        };
+        (!is_shared).then(|| (name.clone(), limit))
+    });
+    for (name, limit) in Vec::from_iter(own_failures) {
+        let unit = state.units.get_mut(&name);
+        if unit.is_some_and(|unit| unit.health.count_strike(limit, now)) {
+            state.changed.insert(name);
+        }
+    }
 }
 
 /// Makes a start due for units that were stopped together with another one that is back. systemd

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet::handover::HandoverState;
+use fleet::health::Peers;
 use fleet::{DesiredState, MachineId};
 use unitfile::UnitName;
 
@@ -21,6 +22,8 @@ pub enum Question {
     Handover,
     /// Which state does its operator want? A removal looks the same for a move and for `destroy`.
     Desired,
+    /// Do the other instances of its service fail their health checks, too?
+    Peers,
 }
 
 /// The answer to a [`Question`].
@@ -32,6 +35,8 @@ pub enum Answer {
     Handover(HandoverState),
     /// The desired state; inactive for a unit that was destroyed.
     Desired(DesiredState),
+    /// The health of the other instances.
+    Peers(Peers),
     /// The records have no answer, for this reason.
     Unknown(String),
 }
@@ -46,6 +51,10 @@ impl Question {
             Question::OtherCopy => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
             Question::Desired => constant(Duration::from_secs(1)),
+            Question::Peers => Pauses {
+                first: Duration::from_secs(1),
+                longest: Duration::from_secs(4),
+            },
         }
     }
 }

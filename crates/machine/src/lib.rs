@@ -19,10 +19,14 @@
 //! | `decide` | May that step be taken now? `stop` and `start` have the reasons to wait. |
 //! | `begin` | Notes the actions as in progress, so that the next plan does not repeat them. |
 //!
+//! Health checks run beside the plans: [`Machine::checks`] lists them, and `unit::health` judges their
+//! results.
+//!
 //! A new rule is a [`Wait`] or an [`Action`], in the stage that it belongs to, with a scenario in
 //! `tests/scenarios`.
 
 mod begin;
+mod check;
 mod decide;
 mod failure;
 mod follow;
@@ -41,6 +45,7 @@ mod unit;
 mod version;
 mod wait;
 
+pub use check::{Check, starting_pause};
 pub use failure::{Failure, FailureKind};
 pub use inquiry::{Answer, Question};
 pub use intent::{Basis, Intent, Intents, LeaveLimits};

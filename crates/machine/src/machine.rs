@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::{ActiveState, Status, UnitSpec, UnitState};
+use fleet::{ActiveState, HealthStatus, Status, UnitSpec, UnitState};
 use unitfile::{UnitName, UnitType};
 
 use crate::begin::begin;
+use crate::check::Check;
 use crate::decide::decide;
 use crate::follow::follow;
 use crate::intent::{Basis, Intent, Intents};
@@ -89,14 +90,50 @@ impl Machine {
 
     /// Returns the units whose state may have changed since the previous call.
     pub fn take_changed(&mut self) -> BTreeSet<UnitName> {
-        std::mem::take(&mut self.state.changed)
+        let mut changed = std::mem::take(&mut self.state.changed);
+        if !changed.is_empty() {
+            let follows_job = |timer: &Unit| {
+                timer.seen.has_elapsed() && timer.timer_job().is_some_and(|it| changed.contains(it))
+            };
+            let timers = self.state.units.iter().filter(|(_, it)| follows_job(it));
+            let timers = Vec::from_iter(timers.map(|(name, _)| name.clone()));
+            changed.extend(timers);
+        }
+        changed
     }
 
     /// Returns the state to publish; none if there is nothing to report.
     pub fn report(&self, name: &UnitName) -> Option<UnitState> {
-        let state = self.state.units.get(name)?.report()?;
+        let unit = self.state.units.get(name)?;
+        let mut state = unit.report()?;
+        state.will_not_elapse = self.will_not_elapse(unit);
         // there is nothing to say about a template, unless its file cannot be written
         (!name.is_template() || !state.problem.is_empty()).then_some(state)
+    }
+
+    /// Whether a timer has no next time, and gets none from a run of its job (`OnUnitInactiveSec=`).
+    fn will_not_elapse(&self, timer: &Unit) -> bool {
+        let is_about_to_run = |job: &Unit| {
+            job.may_be_up() || (job.order.intent.is_run() && job.phase != Phase::Launched)
+        };
+        timer.seen.has_elapsed()
+            && timer.is_settled()
+            && timer
+                .timer_job()
+                .is_some_and(|job| !self.is(job, is_about_to_run))
+    }
+
+    /// Returns the health checks to run.
+    pub fn checks(&self) -> impl Iterator<Item = Check<'_>> {
+        self.state.units.values().filter_map(|unit| {
+            let (run, ready_by) = unit.health.run()?;
+            Some(Check {
+                version: unit.file.version()?,
+                options: unit.health_check()?,
+                run,
+                ready_by: (unit.health.status() == HealthStatus::Starting).then_some(ready_by),
+            })
+        })
     }
 
     /// Whether the unit has crashed, and its next state has the reason.
@@ -166,10 +203,12 @@ impl Machine {
             let (start_first, is_starting) =
                 (spec.requirements.start_first, unit.phase == Phase::Starting);
             let is_handed_over = start_first && unit.phase.is_stopping();
+            let is_unready =
+                unit.health_check().is_some() && unit.health.status() == HealthStatus::Starting;
             let needs_them = (unit.may_be_up() || is_starting) && !is_handed_over;
             (needs_them && !name.is_template()).then_some(AddressUser {
                 spec,
-                is_before_handover: start_first && is_starting,
+                is_before_handover: start_first && (is_starting || is_unready),
             })
         })
     }
@@ -237,6 +276,21 @@ impl Machine {
         let is_up = |unit: &Unit| unit.seen.state().is_some_and(ActiveState::is_up);
         name.unit_type() == UnitType::Service
             && self.is(name, |unit| unit.phase == Phase::Launched && is_up(unit))
+    }
+
+    /// Whether to report that a unit whose status was just read has
+    /// [crashed while starting](crate::UnitEvent::CrashedWhileStarting).
+    pub fn needs_start_result(&self, name: &UnitName) -> bool {
+        name.unit_type() == UnitType::Service
+            && self.is(name, |unit| {
+                unit.should_run()
+                    && unit.launch.crash == Crash::None
+                    && unit
+                        .seen
+                        .status
+                        .as_ref()
+                        .is_some_and(Status::is_in_start_post)
+            })
     }
 
     fn is(&self, name: &UnitName, predicate: impl Fn(&Unit) -> bool) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::{Ending, Status};
+use fleet::{Ending, Health, Status};
 use unitfile::{UnitFile, UnitName};
 
 use crate::failure::Failure;
@@ -44,6 +44,8 @@ pub struct Found {
     pub is_outdated: bool,
     /// The latest request to start it that was handled, if that is known.
     pub start_request: Option<u64>,
+    /// What its health check had found last.
+    pub health: Option<Health>,
 }
 
 /// Something that has happened to a unit, or the result of an [`Action`](crate::Action).
@@ -63,6 +65,17 @@ pub enum UnitEvent {
     StartQueued(Result<(), Failure>),
     /// Its start has ended.
     StartEnded(StartResult),
+    /// Its main process has crashed, and its start lasts until `ExecStartPost=` has ended.
+    CrashedWhileStarting,
+    /// A [`Check`](crate::Check) has ended.
+    Checked {
+        /// The run that was checked.
+        run: u64,
+        /// The output of a check that has failed, in one line.
+        result: Result<(), String>,
+    },
+    /// systemd has accepted or refused the restart of the unhealthy unit. Its status tells the rest.
+    RestartQueued,
     /// The reason of its first crash since its start.
     CrashExplained(String),
     /// The fenced unit runs here, but this machine cannot claim it.

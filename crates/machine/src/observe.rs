@@ -14,6 +14,7 @@ use crate::plan::Note;
 use crate::state::State;
 use crate::time::Time;
 use crate::unit::attempt::Operation;
+use crate::unit::health::HealthState;
 use crate::unit::launch::{Crash, Launch};
 use crate::unit::restart_backoff::RestartBackoff;
 use crate::unit::{Origin, Unit};
@@ -38,6 +39,7 @@ fn adopt(found: Found, now: Time) -> Unit {
     let mut unit = Unit {
         file: found.file,
         phase: found.phase,
+        health: HealthState::inherit(found.health),
         // the journal knows when the unit was started
         launch: Launch::at(Time {
             unix: Duration::ZERO,
@@ -80,6 +82,20 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             }
         }
         UnitEvent::StartEnded(result) => start_ended(unit, result),
+        UnitEvent::CrashedWhileStarting => {
+            if unit.launch.at.is_some() && unit.launch.crash == Crash::None {
+                unit.launch.crash = Crash::Noticed;
+            }
+        }
+        UnitEvent::Checked { run, result } => {
+            if let Some(check) = unit.file.health_check() {
+                unit.health.checked(check, run, result, now);
+            }
+        }
+        UnitEvent::RestartQueued => {
+            unit.seen.is_outdated = true;
+            unit.attempt.succeed();
+        }
         UnitEvent::CrashExplained(reason) => {
             // otherwise the unit was started again meanwhile
             if unit.launch.crash == Crash::Searching {
@@ -96,6 +112,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         unit.attempt.fail(failure, now.monotonic);
     }
     unit.notice_failure(now.monotonic);
+    unit.follow_run(now);
     // in the middle of an operation, this status would look like the outcome of the latest start
     if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
         state.changed.insert(name.clone());
@@ -134,7 +151,10 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
         ending,
     } = reading;
     if status.is_up() {
-        unit.launch.ending = None;
+        // the next run of a job that has succeeded follows no failure
+        if unit.launch.ending.take() == Some(Ending::Finished) {
+            (unit.launch.restarts, unit.restart_backoff) = (0, RestartBackoff::default());
+        }
     } else {
         unit.launch.ending = ending.or(unit.launch.ending.take());
         (unit.origin.had_timer, unit.origin.has_lost_claim) = (false, false);
@@ -152,6 +172,7 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
 fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
     unit.advance(Transition::Stopped);
     unit.restart_backoff = RestartBackoff::default();
+    unit.health.forget_restarts();
     unit.origin = Origin::default();
     read(unit, reading, now);
     unit.launch.problem = None;
@@ -177,6 +198,7 @@ fn changed(unit: &mut Unit, change: FileChange, outcome: Outcome) -> Result<(), 
             unit.advance(Transition::FileWritten);
             unit.restart_backoff = RestartBackoff::default();
             unit.launch.forget_crash();
+            unit.health.forget_restarts();
         }
         (FileChange::Uncertain, write) => {
             let version = unit.file.version().cloned().or(write);

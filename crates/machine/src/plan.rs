@@ -60,6 +60,8 @@ pub enum Action {
     Resume(Arc<Version>, Assignment),
     /// Start the unit. `StartQueued`, and later `StartEnded`.
     Start,
+    /// Restart the unit if it is up, without a change of its files. `RestartQueued`.
+    RestartUnhealthy,
     /// Search the journal for the reason of a crash since this Unix time. `CrashExplained`.
     ExplainCrash(Duration),
     /// Release the claim on the fenced unit.
@@ -77,4 +79,6 @@ pub enum Note {
     NotLaunched,
     /// This request to start the unit was handled.
     StartRequest(u64),
+    /// The unit has the health in its present [report](crate::Machine::report).
+    Health,
 }

@@ -1,6 +1,7 @@
 //! What a machine knows about one unit.
 
 pub(crate) mod attempt;
+pub(crate) mod health;
 pub(crate) mod launch;
 mod report;
 pub(crate) mod restart_backoff;
@@ -10,14 +11,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fleet::requirements::HealthCheck;
 use fleet::{ActiveState, Ending, UnitSpec};
 use unitfile::{UnitName, UnitType};
 
 use crate::intent::Intent;
 use crate::phase::{Phase, Transition};
+use crate::time::Time;
 use crate::version::{FileState, Version};
 use crate::wait::Wait;
 use attempt::Attempt;
+use health::HealthState;
 use launch::{Crash, Launch};
 use restart_backoff::RestartBackoff;
 use seen::Seen;
@@ -39,6 +43,7 @@ pub(crate) struct Unit {
     pub(crate) attempt: Attempt,
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
+    pub(crate) health: HealthState,
     pub(crate) origin: Origin,
     /// Why the latest plan has postponed the next step.
     pub(crate) wait: Option<Wait>,
@@ -90,6 +95,16 @@ impl Unit {
         let spec = self.spec()?;
         let job = spec.kind.activated_unit()?;
         (spec.names.systemd.unit_type() == UnitType::Timer).then_some(job)
+    }
+
+    pub(crate) fn health_check(&self) -> Option<&HealthCheck> {
+        self.file.health_check()
+    }
+
+    /// Lets the health follow the status in systemd.
+    pub(crate) fn follow_run(&mut self, now: Time) {
+        let check = self.file.health_check();
+        self.health.follow_status(check, &self.seen, now);
     }
 
     pub(crate) fn is_fenced(&self) -> bool {

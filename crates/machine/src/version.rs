@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fleet::UnitSpec;
+use fleet::requirements::HealthCheck;
 use unitfile::{Hash, UnitFile, UnitName};
 
 /// A unit file with its meaning.
@@ -50,6 +51,13 @@ impl FileState {
             FileState::Absent => None,
             FileState::Uncertain(version) | FileState::Present(version) => Some(version),
         }
+    }
+
+    /// Returns the health check of that version. A template has none: it never runs.
+    pub(crate) fn health_check(&self) -> Option<&HealthCheck> {
+        let spec = &self.version()?.spec;
+        let check = spec.requirements.health_check.as_deref();
+        check.filter(|_| !spec.names.record.is_template())
     }
 
     /// Returns the hash of the version that is in place.

@@ -45,6 +45,10 @@ pub enum Wait {
     Handover,
     /// Units that are still stopping may need the file.
     OthersStopping,
+    /// The machine is restarting this unhealthy unit.
+    OtherRestart(UnitName),
+    /// Most instances of the service are unhealthy, and this one is restarted first.
+    PeerRestart(UnitName, MachineId),
     /// The leader has not confirmed the schedule.
     Confirmation,
 }
@@ -54,7 +58,12 @@ impl Wait {
     pub fn delays_start(&self) -> bool {
         !matches!(
             self,
-            Wait::JobRunning { .. } | Wait::Handover | Wait::OthersStopping | Wait::Confirmation
+            Wait::JobRunning { .. }
+                | Wait::Handover
+                | Wait::OthersStopping
+                | Wait::OtherRestart(_)
+                | Wait::PeerRestart(..)
+                | Wait::Confirmation
         )
     }
 }
@@ -99,6 +108,14 @@ impl fmt::Display for Wait {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
             }
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
+            Wait::OtherRestart(unit) => {
+                write!(f, "postponing the restart while it restarts {unit}")
+            }
+            Wait::PeerRestart(unit, machine) => write!(
+                f,
+                "postponing the restart: most instances fail their check, and {unit} on machine {} goes first",
+                machine.short()
+            ),
             Wait::Confirmation => {
                 f.write_str("waiting for the leader to confirm the machine's schedule")
             }

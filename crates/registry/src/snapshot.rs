@@ -140,6 +140,22 @@ impl Registry {
         Ok(self.to_cluster(revision, &found).unit_states)
     }
 
+    /// Reads the states of these units and of all other instances of their templates.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn service_states(
+        &self,
+        units: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>, Error> {
+        let service = |unit: &UnitName| unit.template().unwrap_or_else(|| unit.clone());
+        let services = BTreeMap::from_iter(units.iter().map(|unit| (service(unit), unit)));
+        let range = |unit| self.keyspace.states_of_service(unit);
+        let ranges: Vec<Range> = services.into_values().map(range).collect();
+        let (revision, found) = self.read_ranges("reading unit states", 0, &ranges).await?;
+        Ok(self.to_cluster(revision, &found).unit_states)
+    }
+
     async fn try_unit_snapshot(&self, units: &[UnitName]) -> Result<UnitSnapshot, Error> {
         let (revision, found) = self.read_units(units).await?;
         let mut cluster = self.to_cluster(revision, &found);

@@ -21,8 +21,8 @@ use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD
 use crate::ending::References;
 use crate::journal::{self, Subject};
 use crate::{
-    ChangeQueue, Job, JobResult, Status, Systemd, SystemdError, TimerStamps, instance_pattern,
-    object_path,
+    ChangeQueue, Execution, Job, JobResult, Status, Systemd, SystemdError, TimerStamps,
+    instance_pattern, object_path,
 };
 
 /// Maximum number of concurrent start and stop calls. They keep PID 1 busy, and other clients still
@@ -92,6 +92,16 @@ impl Systemd for DbusSystemd {
             Ok((restarts > 0).then_some((name, restarts)))
         });
         collect_concurrently(calls).await
+    }
+
+    async fn has_crashed(&self, name: &UnitName) -> bool {
+        let path = object_path::path_of_unit(name.as_str());
+        let result = self.property::<String>(&path, SERVICE, "Result").await;
+        result.is_ok_and(|result| result != "success")
+    }
+
+    async fn execution(&self, name: &UnitName) -> Result<Execution, SystemdError> {
+        self.read_execution(name).await
     }
 
     async fn endings(

@@ -48,6 +48,7 @@ mod control_groups;
 mod dbus;
 mod ending;
 mod error;
+mod execution;
 mod failed_dependency;
 mod fake;
 mod install;
@@ -68,6 +69,7 @@ pub use connection::Bus;
 pub use control_groups::ResourceUsage;
 pub use dbus::DbusSystemd;
 pub use error::SystemdError;
+pub use execution::Execution;
 pub use fake::{EndedInvocation, FakeSystemd, Invocation, Notifier};
 pub use fleet::Status;
 pub use job::{Job, JobResult};
@@ -100,6 +102,16 @@ pub trait Systemd: Send + Sync + 'static {
     /// Returns how often systemd has restarted the services in `names` because of `Restart=` since
     /// they were last started by a client. Those that it has not restarted are left out.
     fn restarts(&self, names: &[UnitName]) -> impl Reply<BTreeMap<UnitName, u32>>;
+
+    /// Whether a process of a service has failed since its latest start.
+    fn has_crashed(&self, _name: &UnitName) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
+
+    /// Returns what the unit file of a running service does not say about its processes.
+    fn execution(&self, _name: &UnitName) -> impl Reply<Execution> {
+        std::future::ready(Ok(Execution::default()))
+    }
 
     /// Returns how the latest runs of units ended, or why systemd did not start them. Units that are
     /// up, have failed, or are about to start are left out.

@@ -8,7 +8,7 @@ use crate::links::unit_link;
 use crate::machine_index::MachineIndex;
 use crate::widgets::{self, Health, ago, excerpt};
 
-/// How many seconds a unit counts as a problem after systemd has restarted it.
+/// How many seconds a unit counts as a problem after it was restarted.
 const RECENT_RESTART: u64 = 300;
 
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +65,8 @@ pub(crate) fn is_template(name: &str) -> bool {
 impl<'a> UnitRow<'a> {
     fn reported(unit: &'a UnitStatus, state: &'a MachineUnitState, now: u64) -> Self {
         let (activity, reason) = (state.activity(), state.reason());
-        let was_restarted = state.restarts > 0 && now.saturating_sub(state.since) < RECENT_RESTART;
+        let was_restarted =
+            state.all_restarts() > 0 && now.saturating_sub(state.since) < RECENT_RESTART;
         let (health, name, reason) = match activity {
             _ if is_template(&unit.name) && reason.is_empty() => (Health::Idle, "template", ""),
             _ if activity.needs_attention(reason) => (Health::Bad, activity.as_str(), reason),
@@ -82,7 +83,10 @@ impl<'a> UnitRow<'a> {
             health,
             state: name,
             reason,
-            since: state.since,
+            since: match &state.health {
+                Some(health) if activity == Activity::Unhealthy => health.since,
+                _ => state.since,
+            },
         }
     }
 

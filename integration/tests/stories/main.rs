@@ -23,6 +23,7 @@ mod failure_detection;
 mod fencing;
 mod half_dead;
 mod handover;
+mod health;
 mod isolated_machines;
 mod jobs;
 mod journal;

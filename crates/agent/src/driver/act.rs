@@ -13,6 +13,7 @@ use super::Driver;
 use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
+use crate::health::{log_health, restart_unhealthy};
 use crate::lookup::{Asker, fetch_files};
 use crate::start_stop::Stop;
 use crate::task_result::TaskResult;
@@ -83,6 +84,7 @@ impl<S: Systemd> Driver<S> {
             Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
             Action::Start => work.starts.extend(version),
+            Action::RestartUnhealthy => self.run(|agent| restart_unhealthy(agent, name)),
             Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
             Action::Release => {
                 let fence = Arc::clone(&self.agent.fence);
@@ -152,6 +154,13 @@ impl<S: Systemd> Driver<S> {
             Note::Launched => files.mark_launched(unit),
             Note::NotLaunched => files.remove_launch_mark(unit),
             Note::StartRequest(request) => files.mark_start_request(unit, request),
+            Note::Health => {
+                let health = self.machine.report(unit).and_then(|state| state.health);
+                health.map_or(Ok(()), |health| {
+                    log_health(unit, &health);
+                    files.mark_health(unit, &health)
+                })
+            }
         };
         if let Err(error) = written {
             tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");

@@ -31,6 +31,7 @@ impl<S: Systemd> Driver<S> {
         self.agent.systemd.remember(&running).await;
         let timed = status.clone();
         self.observe_status(status, &timed).await;
+        self.read_start_results(&running).await;
         self.read_restarts(running).await;
         self.read_dependencies().await;
     }
@@ -51,6 +52,7 @@ impl<S: Systemd> Driver<S> {
                 changed.names.contains(name) && self.machine.needs_state_time(name, status)
             });
             self.observe_status(status, &timed).await;
+            self.read_start_results(&names).await;
             self.read_restarts(names).await;
             self.next_status_check = Instant::now() + STATUS_INTERVAL;
         }
@@ -104,6 +106,17 @@ impl<S: Systemd> Driver<S> {
                 ending,
             };
             self.observe(Observation::Unit(name, UnitEvent::Read(reading)));
+        }
+    }
+
+    async fn read_start_results(&mut self, names: &[UnitName]) {
+        for name in names {
+            if self.machine.needs_start_result(name) && self.agent.systemd.has_crashed(name).await {
+                self.observe(Observation::Unit(
+                    name.clone(),
+                    UnitEvent::CrashedWhileStarting,
+                ));
+            }
         }
     }
 

@@ -44,6 +44,8 @@ async fn new_agent_adopts_units_and_changes_nothing() {
         problem: String::new(),
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         since: 0,
         ..state.clone()
     };

@@ -122,6 +122,8 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

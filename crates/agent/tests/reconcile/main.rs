@@ -7,6 +7,7 @@ mod credentials;
 mod endings;
 mod fencing;
 mod handover;
+mod health;
 mod isolation;
 mod lost_connection;
 mod orphans;

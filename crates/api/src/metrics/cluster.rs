@@ -115,6 +115,7 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
         let has_run = is_job && state.active_state() == fleet::ActiveState::Failed;
         (activity.is_down_unexpectedly() && !has_run)
             || matches!(activity, Activity::Waiting | Activity::Restarting)
+            || state.will_not_elapse
     };
     let states = cluster.unit_states.get(&unit.name);
     unit.desired == DesiredState::Launched && states.is_none_or(|it| it.values().any(is_down))

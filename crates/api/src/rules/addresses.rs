@@ -1,10 +1,10 @@
-//! Whether a unit may have its addresses (`Address=`).
+//! Whether a unit may have its addresses (`Address=`), and options that all machines must support.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fleet::address::{MachineAddresses, conflict_with_machine, conflict_with_unit};
-use fleet::protocol::ADDRESSES;
+use fleet::protocol::{ADDRESSES, HEALTH_CHECKS};
 use fleet::{Cluster, DesiredState, Requirements};
 use unitfile::UnitName;
 
@@ -46,7 +46,21 @@ impl<'a> ChangedUnit<'a> {
 
     /// Whether [`check_addresses`] may refuse the change. It never refuses to stop a unit.
     pub(crate) fn needs_check(&self) -> bool {
-        !self.requirements.addresses.is_empty() && (self.has_new_file || self.takes_addresses)
+        (self.takes_addresses && !self.requirements.addresses.is_empty())
+            || self.new_options().next().is_some()
+    }
+
+    /// The options of a new unit file that earlier releases would ignore, with their protocols.
+    fn new_options(&self) -> impl Iterator<Item = (&'static str, u32)> {
+        let it = &self.requirements;
+        let options = [
+            (!it.addresses.is_empty(), "Address", ADDRESSES),
+            (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
+        ];
+        let used = options
+            .into_iter()
+            .filter(|(is_used, ..)| *is_used && self.has_new_file);
+        used.map(|(_, option, protocol)| (option, protocol))
     }
 }
 
@@ -101,15 +115,17 @@ fn launched_with_addresses<'a>(
     launched.map(|unit| &unit.name).collect()
 }
 
-/// Refuses a unit file with addresses while the cluster has a machine of an earlier release, which would
-/// run the unit without them.
+/// Refuses a unit file while the cluster has a machine of an earlier release, which would ignore one of
+/// its options.
 fn check_releases(unit: &ChangedUnit<'_>, cluster: &Cluster) -> Result<(), RequestError> {
-    match cluster.machine_without(ADDRESSES) {
-        Some(machine) if unit.has_new_file => Err(RequestError::conflict(format!(
-            "Address= cannot be used before all machines are upgraded: machine {} runs fleetd {}",
-            machine.id.short(),
-            machine.version
-        ))),
-        _ => Ok(()),
+    for (option, protocol) in unit.new_options() {
+        if let Some(machine) = cluster.machine_without(protocol) {
+            return Err(RequestError::conflict(format!(
+                "{option}= cannot be used before all machines are upgraded: machine {} runs fleetd {}",
+                machine.id.short(),
+                machine.version
+            )));
+        }
     }
+    Ok(())
 }

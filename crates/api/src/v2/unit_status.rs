@@ -3,7 +3,7 @@
 use fleet::address::address_service;
 use fleet::format_time_span;
 use fleet::v2::{Extensible, FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus};
-use fleet::{Activity, Cluster, DesiredState, Ending, MachineId, Rollout, Unit, UnitState};
+use fleet::{Activity, Cluster, DesiredState, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
 
@@ -230,13 +230,16 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
         crash: state.crash.clone(),
         start_failed: state.start_failed,
         activity: state.activity().into(),
-        ending: state
-            .ending
-            .as_ref()
-            .map_or_else(String::new, Ending::explanation),
+        ending: state.explanation(),
         restarts: state.restarts.into(),
         wait: state.wait.clone(),
         start_request: state.start_request,
+        health: state.health.as_ref().map(|health| fleet::v2::UnitHealth {
+            status: health.status.into(),
+            since: health.since,
+            output: health.output.clone(),
+            restarts: health.restarts.into(),
+        }),
     }
 }
 

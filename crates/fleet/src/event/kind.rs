@@ -52,8 +52,12 @@ pub enum EventKind {
     Exited,
     /// A unit was stopped.
     Stopped,
-    /// systemd has restarted a unit because of `Restart=`.
+    /// A unit was restarted, because of `Restart=` or because it was unhealthy.
     Restarted,
+    /// A unit fails its health check.
+    Unhealthy,
+    /// A unit that was unhealthy passes its health check.
+    Ready,
     /// A machine does not run a unit, because a condition is not met.
     Skipped,
     /// A unit has failed, or the agent could not carry out its assignment.
@@ -86,7 +90,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 34] = [
+    pub const ALL: [EventKind; 36] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -110,6 +114,8 @@ impl EventKind {
         EventKind::Exited,
         EventKind::Stopped,
         EventKind::Restarted,
+        EventKind::Unhealthy,
+        EventKind::Ready,
         EventKind::Skipped,
         EventKind::Failed,
         EventKind::Pending,
@@ -149,6 +155,8 @@ impl EventKind {
             EventKind::Exited => "exited",
             EventKind::Stopped => "stopped",
             EventKind::Restarted => "restarted",
+            EventKind::Unhealthy => "unhealthy",
+            EventKind::Ready => "ready",
             EventKind::Skipped => "skipped",
             EventKind::Failed => "failed",
             EventKind::Pending => "pending",

@@ -33,6 +33,10 @@ struct RecordedUnit {
     launched: bool,
     restarts: u32,
     has_crashed: bool,
+    /// Whether the unit has been unhealthy, and neither ready nor down since.
+    was_unhealthy: bool,
+    is_unhealthy: bool,
+    health_restarts: u32,
     problem: String,
     rate_limit: RateLimit,
 }
@@ -97,6 +101,11 @@ impl RecordedUnit {
         if let Some(phase) = Phase::of(state) {
             self.phase = phase;
         }
+        let activity = state.map(UnitState::activity);
+        self.is_unhealthy = activity == Some(Activity::Unhealthy);
+        self.was_unhealthy = self.is_unhealthy
+            || (self.was_unhealthy && activity.is_some_and(Activity::is_transitional));
+        self.health_restarts = state.map_or(0, health_restarts);
         self.launched = state.is_some_and(is_launched);
         self.restarts = state.map_or(0, |state| state.restarts);
         self.has_crashed = state.is_some_and(|state| !state.crash.is_empty());
@@ -120,6 +129,9 @@ impl RecordedUnit {
         }
         if let Some(state) = state.filter(|state| state.restarts > self.restarts) {
             return Some((EventKind::Restarted, describe_restarts(state)));
+        }
+        if let Some(event) = state.and_then(|state| self.health_event(state)) {
+            return Some(event);
         }
         // the restart follows only after `RestartSec=`
         let is_first_crash = |state: &&UnitState| {
@@ -146,6 +158,24 @@ impl RecordedUnit {
             (None, ..) => describe(state),
         };
         Some((kind, reason))
+    }
+
+    /// The event that a change of the unit's health leads to.
+    fn health_event(&self, state: &UnitState) -> Option<(EventKind, String)> {
+        match state.activity() {
+            Activity::Unhealthy if !self.is_unhealthy => {
+                Some((EventKind::Unhealthy, state.explanation()))
+            }
+            Activity::Running if self.was_unhealthy => {
+                Some((EventKind::Ready, "health check passed".to_owned()))
+            }
+            _ if health_restarts(state) > self.health_restarts => {
+                let count = times(health_restarts(state));
+                let reason = format!("restarted {count} by fleetd because it was unhealthy");
+                Some((EventKind::Restarted, reason))
+            }
+            _ => None,
+        }
     }
 
     /// The kind of event that the transition to a new phase is.
@@ -179,7 +209,7 @@ impl Phase {
             return Some(Phase::Absent);
         };
         match state.activity() {
-            Activity::Running => Some(Phase::Active),
+            Activity::Running | Activity::Unhealthy => Some(Phase::Active),
             Activity::Finished | Activity::Exited => Some(Phase::Exited),
             Activity::Skipped => Some(Phase::Skipped),
             Activity::Stopped | Activity::DependencyStopped => Some(Phase::Stopped),
@@ -196,12 +226,20 @@ fn is_launched(state: &UnitState) -> bool {
     state.current_state == DesiredState::Launched
 }
 
+fn health_restarts(state: &UnitState) -> u32 {
+    state.health.as_ref().map_or(0, |health| health.restarts)
+}
+
+fn times(count: u32) -> String {
+    match count {
+        1 => "once".to_owned(),
+        _ => format!("{count} times"),
+    }
+}
+
 /// How often systemd has restarted a unit, and why it crashed first.
 fn describe_restarts(state: &UnitState) -> String {
-    let count = match state.restarts {
-        1 => "once".to_owned(),
-        restarts => format!("{restarts} times"),
-    };
+    let count = times(state.restarts);
     let text = format!("restarted {count} by systemd since its start");
     match state.crash.as_str() {
         "" => text,

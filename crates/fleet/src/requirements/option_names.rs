@@ -33,6 +33,12 @@ pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
+pub(super) const HEALTH_CHECK: &str = "HealthCheck";
+pub(super) const HEALTH_CHECK_INTERVAL: &str = "HealthCheckIntervalSec";
+pub(super) const HEALTH_CHECK_TIMEOUT: &str = "HealthCheckTimeoutSec";
+pub(super) const HEALTH_CHECK_FAILURES: &str = "HealthCheckFailures";
+pub(super) const HEALTH_CHECK_START: &str = "HealthCheckStartSec";
+pub(super) const HEALTH_CHECK_ACTION: &str = "HealthCheckAction";
 pub(super) const RESCHEDULE_AFTER: &str = "RescheduleAfter";
 pub(super) const MOVE_ORDER: &str = "MoveOrder";
 pub(super) const INSTANCES: &str = "Instances";
@@ -43,7 +49,7 @@ pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 31] = [
+pub const ALL: [&str; 37] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -68,6 +74,12 @@ pub const ALL: [&str; 31] = [
     FENCE,
     ADDRESS,
     PORT,
+    HEALTH_CHECK,
+    HEALTH_CHECK_INTERVAL,
+    HEALTH_CHECK_TIMEOUT,
+    HEALTH_CHECK_FAILURES,
+    HEALTH_CHECK_START,
+    HEALTH_CHECK_ACTION,
     RESCHEDULE_AFTER,
     MOVE_ORDER,
     INSTANCES,
@@ -94,8 +106,14 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 5] = [
+const WITHOUT_PLACEMENT: [&str; 11] = [
     PORT,
+    HEALTH_CHECK,
+    HEALTH_CHECK_INTERVAL,
+    HEALTH_CHECK_TIMEOUT,
+    HEALTH_CHECK_FAILURES,
+    HEALTH_CHECK_START,
+    HEALTH_CHECK_ACTION,
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,

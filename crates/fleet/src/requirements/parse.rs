@@ -15,8 +15,8 @@ use super::option_names::{
 };
 use super::section::{Section, split_key_value};
 use super::{
-    Expression, ExpressionError, MachineSelector, Peer, Port, Requirements, TemplateReference,
-    references,
+    Expression, ExpressionError, HealthCheck, MachineSelector, Peer, Port, Requirements,
+    TemplateReference, references,
 };
 use crate::Resources;
 use crate::address::UnitAddress;
@@ -72,6 +72,7 @@ impl Requirements {
             fence: section.is_enabled(FENCE),
             addresses: addresses(section),
             ports: ports(section),
+            health_check: HealthCheck::from_section(section).map(Box::new),
             reschedule_after: reschedule_after(section),
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
             job_wait: seconds(section, WAIT_FOR_JOB),

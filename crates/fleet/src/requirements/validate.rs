@@ -11,7 +11,9 @@ use super::option_names::{
 };
 use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
-use super::{Expression, ExpressionError, Peer, Port, Requirements, SECTION, instances, port};
+use super::{
+    Expression, ExpressionError, Peer, Port, Requirements, SECTION, health_check, instances, port,
+};
 use crate::address::{self, UnitAddress};
 use crate::credentials::split_version;
 use crate::fence::{FenceError, max_stop_time};
@@ -55,6 +57,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
         check_weights(&section)?;
         check_expressions(&section)?;
         check_scalar_values(&section)?;
+        health_check::validate(&section)?;
     }
     if requirements.fence {
         max_stop_time(unit, file)?;
@@ -117,6 +120,9 @@ pub enum RequirementsError {
     /// An option of templates in another unit.
     #[error("{0} can only be used in a template such as web@.service")]
     NotTemplate(&'static str),
+    /// An option of services in a job, or in a unit of another type.
+    #[error("{0} can only be used in a service that keeps running")]
+    NotService(&'static str),
     /// `Fence=` in a unit that cannot be fenced.
     #[error(transparent)]
     Fence(#[from] FenceError),

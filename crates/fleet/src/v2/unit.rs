@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::activity::{ActiveState, Activity, Observation};
-use crate::{DesiredState, v1};
+use crate::{DesiredState, HealthStatus, v1};
 
 /// Units to create, to replace, or to bring to a desired state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -50,8 +50,8 @@ pub struct UnitSummary {
     #[serde(skip_serializing_if = "Not::not")]
     pub failed: bool,
     /// Whether a machine should run the unit, and does not although it could: the unit has failed,
-    /// was stopped, has exited, has crashed and waits for `RestartSec=`, or still has its previous file
-    /// because of a problem.
+    /// was stopped, has exited, is unhealthy, is being restarted after a crash, or still has its previous
+    /// file because of a problem.
     #[serde(skip_serializing_if = "Not::not")]
     pub down: bool,
     /// Whether a machine runs the unit.
@@ -248,8 +248,8 @@ pub struct MachineUnitState {
     /// What the unit is doing. Absent if an earlier release of fleetd has answered.
     #[serde(skip_serializing_if = "Extensible::is_absent")]
     pub activity: Extensible<Activity>,
-    /// Why the unit is down although it has not failed; empty if it is not, or if the reason is not
-    /// known.
+    /// Why the unit does not do its work although it has not failed: how it has ended, what its health
+    /// check says, or that the timer will never elapse again. Empty if there is nothing to explain.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ending: String,
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
@@ -262,6 +262,25 @@ pub struct MachineUnitState {
     /// milliseconds since the Unix epoch; 0 if there is none.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub start_request: u64,
+    /// What the health check has found; none if the unit has no check or is down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<UnitHealth>,
+}
+
+/// What the health check of a unit has found on one machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnitHealth {
+    /// The verdict about the present run of the unit.
+    pub status: Extensible<HealthStatus>,
+    /// Since when the unit has this status, in seconds since the Unix epoch.
+    pub since: u64,
+    /// The output of a recent check that failed; empty while the unit is ready.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub output: String,
+    /// How often in a row fleetd has restarted the unit because it was unhealthy.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub restarts: u64,
 }
 
 impl MachineUnitState {
@@ -279,9 +298,17 @@ impl MachineUnitState {
                 starting: self.starting,
                 problem: &self.problem,
                 ending: None,
+                health: None,
+                has_failed_before: false,
             };
             observation.activity()
         })
+    }
+
+    /// How often the unit was restarted, by systemd or because it was unhealthy.
+    pub fn all_restarts(&self) -> u64 {
+        let by_check = self.health.as_ref().map_or(0, |health| health.restarts);
+        self.restarts.saturating_add(by_check)
     }
 
     /// Whether the machine has yet to carry out a stop. Once it has, the unit may be up again at any
@@ -291,8 +318,7 @@ impl MachineUnitState {
     }
 
     /// Why the unit does not run: the problem of the agent, the crash of a unit that systemd has not
-    /// restarted yet, or the way in which the unit has ended. Empty if the unit runs, or if the reason
-    /// is not known.
+    /// restarted yet, or the `ending`. Empty if the unit runs, or if the reason is not known.
     pub fn reason(&self) -> &str {
         match self.activity() {
             _ if !self.problem.is_empty() => &self.problem,

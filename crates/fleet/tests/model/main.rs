@@ -2,4 +2,5 @@
 #![allow(clippy::unwrap_used)]
 
 mod api_json;
+mod health;
 mod requirements;

@@ -7,7 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 use fleet::v2::{Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus};
-use fleet::{Activity, DesiredState, format_time_span};
+use fleet::{Activity, DesiredState, HealthStatus, format_time_span};
 
 use super::handover::{how_to_keep, previous_machine};
 use crate::args::OutputFormat;
@@ -61,6 +61,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
+    text += &health(status, full);
     text += &postponed_steps(status, full);
     for address in &status.addresses {
         text += &describe_address(address, status, full);
@@ -142,6 +143,27 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
     format!(
         "{name} is scheduled on {machine}: {state}. It stays there as long as the machine is eligible."
     )
+}
+
+/// What the health check has found, a line for each machine. The sentence about the placement has the
+/// output of a unit that is not global.
+fn health(status: &UnitStatus, full: bool) -> String {
+    let line = |state: &MachineUnitState| {
+        let health = state.health.as_ref()?;
+        if status.global && health.status == HealthStatus::Ready {
+            return None;
+        }
+        let machine = format::machine_id(&state.machine_id, full);
+        let mut line = format!("Health on machine {machine}: {}", health.status);
+        if status.global && !health.output.is_empty() {
+            line += &format!(" ({})", health.output);
+        }
+        if health.restarts > 0 {
+            line += &format!("; restarts because of the check: {}", health.restarts);
+        }
+        Some(line + ".\n")
+    };
+    status.states.iter().filter_map(line).collect()
 }
 
 /// Why machines have not stopped or updated the unit yet, a line for each.

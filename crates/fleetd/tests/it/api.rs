@@ -149,6 +149,8 @@ impl TestApi {
                     rejected_hash: None,
                     crash: String::new(),
                     start_failed: false,
+                    health: None,
+                    will_not_elapse: false,
                     start_request: 0,
                     since: 0,
                     ending: None,

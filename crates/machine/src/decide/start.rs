@@ -63,7 +63,9 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
         Some((Answer::OtherCopy(None), _)) => Gate::Open,
         Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
         Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
-        Some((Answer::Handover(_) | Answer::Desired(_), _)) | None => Gate::Undecided,
+        Some((Answer::Handover(_) | Answer::Desired(_) | Answer::Peers(_), _)) | None => {
+            Gate::Undecided
+        }
     }
 }
 

@@ -20,6 +20,7 @@ const RETRY_PAUSES: Pauses = Pauses {
 pub(crate) enum Operation {
     Prepare(Hash),
     Stop,
+    RestartUnhealthy,
     /// The unit is part of the batch.
     Change {
         write: Option<Arc<Version>>,
@@ -87,7 +88,9 @@ impl Attempt {
         match self.operation {
             Some(Operation::Change { then_start, .. }) => then_start,
             Some(Operation::ReadyToStart | Operation::Start { .. }) => true,
-            Some(Operation::Prepare(_) | Operation::Stop) | None => false,
+            Some(Operation::Prepare(_) | Operation::Stop | Operation::RestartUnhealthy) | None => {
+                false
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! The state of a unit as its machine publishes it.
 
-use fleet::{ActiveState, DesiredState, Status, UnitState};
+use fleet::{ActiveState, DesiredState, Health, Status, UnitState};
 use unitfile::Hash;
 
 use super::Unit;
@@ -45,7 +45,7 @@ impl Unit {
             current_state,
             starting: self.is_starting(),
             problem: self.problem().unwrap_or_default(),
-            failures: self.restart_backoff.failures(),
+            failures: self.restart_backoff.failures().max(self.health.strikes()),
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),
             rejected_hash: failed_intent
                 .and_then(|it| it.hash())
@@ -57,7 +57,15 @@ impl Unit {
             restarts: self.launch.restarts,
             start_request: self.order.start_request.unwrap_or_default(),
             wait: other_wait.map(Wait::to_string).unwrap_or_default(),
+            health: self.reported_health(),
+            will_not_elapse: false,
         })
+    }
+
+    fn reported_health(&self) -> Option<Health> {
+        let is_stopping = self.seen.state() == Some(ActiveState::Deactivating);
+        let is_up = self.seen.is_starting() || (self.seen.is_up() && !is_stopping);
+        (is_up && self.health_check().is_some()).then(|| self.health.report())
     }
 
     /// Returns the version that the status is about; none if the unit has none yet.

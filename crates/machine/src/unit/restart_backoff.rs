@@ -15,7 +15,7 @@ const PAUSES: Pauses = Pauses {
     longest: Duration::from_secs(300),
 };
 /// A unit that was active for this long starts with a new count.
-const HEALTHY_AFTER: Duration = Duration::from_secs(600);
+pub(super) const HEALTHY_AFTER: Duration = Duration::from_secs(600);
 
 /// The consecutive failures of a unit.
 #[derive(Debug, Default)]

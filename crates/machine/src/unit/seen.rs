@@ -46,6 +46,11 @@ impl Seen {
         self.is_outdated || self.status.as_ref().is_some_and(|status| status.starting)
     }
 
+    /// Whether the unit is a timer that has no next time at present.
+    pub(crate) fn has_elapsed(&self) -> bool {
+        !self.is_outdated && self.status.as_ref().is_some_and(Status::has_elapsed)
+    }
+
     /// Whether the unit is known to be active, starting or stopping.
     pub(crate) fn is_up(&self) -> bool {
         self.is_outdated || self.status.as_ref().is_some_and(Status::is_up)

@@ -7,6 +7,8 @@
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
+//! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
+//! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `desired UNIT STATE` | what the records say |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
 //! | `sleep SECONDS`, `restart-agent` | |
@@ -19,6 +21,7 @@ use std::time::Duration;
 
 use fleet::MachineId;
 use fleet::handover::HandoverState;
+use fleet::health::Peers;
 use machine::{
     Action, Answer, Basis, Failure, FailureKind, FileState, Found, Intent, Intents, LeaveLimits,
     Observation, Phase, Question, UnitEvent, Version, Wait,
@@ -76,6 +79,27 @@ impl Player {
             ("handover", [state]) => answer(Question::Handover, Answer::Handover(handover(state))),
             ("desired", [state]) => {
                 answer(Question::Desired, Answer::Desired(state.parse().unwrap()))
+            }
+            ("peers", ["unknown"]) => answer(Question::Peers, Answer::Unknown("no leader".into())),
+            ("peers", [count, failing, ahead @ ..]) => {
+                let peers = Peers {
+                    count: count.parse().unwrap(),
+                    failing: failing.parse().unwrap(),
+                    ahead: ahead
+                        .first()
+                        .map(|it| (unit(it), MachineId::parse("m2").unwrap())),
+                };
+                answer(Question::Peers, Answer::Peers(peers));
+            }
+            ("pass", []) => world.check(name, Ok(())),
+            ("miss", [count, output]) => {
+                for _ in 0..count.parse().unwrap() {
+                    world.check(name, Err((*output).to_owned()));
+                }
+            }
+            ("crashed", []) => {
+                assert!(world.machine.needs_start_result(name));
+                world.tell(name, UnitEvent::CrashedWhileStarting);
             }
             ("fail", [action, kind]) => drop(
                 world
@@ -253,8 +277,14 @@ impl Player {
             self.label(state.hash)
         );
         let restarts = (state.restarts > 0).then(|| format!("{} restarts", state.restarts));
+        let is_explained = state.health.is_some() || state.will_not_elapse;
+        let explanation = is_explained.then(|| state.explanation());
+        let strikes = state.health.as_ref().filter(|_| state.failures > 0);
+        let strikes = strikes.map(|_| format!("{} failures", state.failures));
         let mut parts = vec![
             summary,
+            explanation.unwrap_or_default(),
+            strikes.unwrap_or_default(),
             rejected.unwrap_or_default(),
             state.problem,
             state.crash,

@@ -21,6 +21,8 @@ pub(crate) struct World {
     pub(crate) disk: BTreeMap<UnitName, Found>,
     /// The active state of each unit that is not inactive.
     pub(crate) active: BTreeMap<UnitName, String>,
+    /// When each unit last got a new state, or was restarted.
+    pub(crate) active_since: BTreeMap<UnitName, Duration>,
     /// The version that each active unit was started with.
     pub(crate) running: BTreeMap<UnitName, Hash>,
     pub(crate) claims: BTreeSet<UnitName>,
@@ -51,6 +53,7 @@ pub(crate) fn verb(action: &Action) -> &'static str {
         Action::RemoveStamp => "remove-stamp",
         Action::Resume(..) => "resume",
         Action::Start => "start",
+        Action::RestartUnhealthy => "restart-unhealthy",
         Action::ExplainCrash(_) => "explain",
         Action::Release => "release",
         Action::Note(_) => "note",
@@ -106,6 +109,7 @@ impl World {
 
     pub(crate) fn set_state(&mut self, name: &UnitName, state: &str) {
         self.active.insert(name.clone(), state.to_owned());
+        self.active_since.insert(name.clone(), self.now);
         let version = self.disk.get(name).and_then(|found| found.file.version());
         match version.filter(|_| self.status(name).is_up()) {
             Some(version) => drop(self.running.entry(name.clone()).or_insert(version.hash)),
@@ -119,12 +123,20 @@ impl World {
             found.ending = ending.clone().or(found.ending.take());
             let mut reading = Reading::from(self.status(name));
             reading.ending = ending;
+            reading.since = self.active_since.get(name).copied();
             self.tell(name, UnitEvent::Read(reading));
         }
         for dependency in self.machine.awaited_dependencies() {
             let status = self.status(&dependency);
             self.observe(Observation::Dependency(dependency, status));
         }
+    }
+
+    /// Reports a result of the check that the machine runs for a unit.
+    pub(crate) fn check(&mut self, name: &UnitName, result: Result<(), String>) {
+        let is_of_unit = |check: &machine::Check<'_>| check.version.spec.names.record == *name;
+        let run = self.machine.checks().find(is_of_unit).unwrap().run;
+        self.tell(name, UnitEvent::Checked { run, result });
     }
 
     /// Makes a plan, and begins its actions.
@@ -139,6 +151,7 @@ impl World {
                     Note::Launched => found.phase = Phase::Launched,
                     Note::NotLaunched => (found.phase, found.ending) = (Phase::Loaded, None),
                     Note::StartRequest(request) => found.start_request = Some(*request),
+                    Note::Health => found.health = self.machine.report(name).unwrap().health,
                 },
                 (Action::Note(_), None) => {}
                 (Action::Stop { .. }, Some(found)) if found.phase.is_launched() => {
@@ -176,6 +189,11 @@ impl World {
                 Action::Ask(question) => self.answer(name, *question),
                 Action::Stop { .. } => self.stop(name, result),
                 Action::Start => self.start(name, result),
+                Action::RestartUnhealthy => {
+                    self.active_since.insert(name.clone(), self.now);
+                    self.tell(name, UnitEvent::RestartQueued);
+                    self.read(name, None);
+                }
                 Action::ExplainCrash(_) => {
                     self.tell(name, UnitEvent::CrashExplained("crashed".into()))
                 }
@@ -202,6 +220,7 @@ impl World {
             Question::OtherCopy => Answer::OtherCopy(None),
             Question::Handover => Answer::Handover(fleet::handover::HandoverState::Complete),
             Question::Desired => Answer::Desired(fleet::DesiredState::Launched),
+            Question::Peers => Answer::Peers(fleet::health::Peers::default()),
         });
         self.observe(Observation::Answered(name.clone(), question, answer));
     }

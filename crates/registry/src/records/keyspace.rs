@@ -107,6 +107,16 @@ impl Keyspace {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, UnitState::PREFIX))
     }
 
+    /// Returns the range of the states of all instances that have the prefix of this one, or else that of
+    /// the unit's own states.
+    pub(crate) fn states_of_service(&self, unit: &UnitName) -> Range {
+        if unit.template().is_none() {
+            return self.states_of(unit);
+        }
+        let service = unit.prefix();
+        Range::prefix(&format!("{}{}{service}@", self.prefix, UnitState::PREFIX))
+    }
+
     /// Returns the range of a unit's run logs on all machines.
     pub(crate) fn runs_of(&self, unit: &UnitName) -> Range {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))

@@ -62,6 +62,8 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -102,8 +102,8 @@ impl HealthMonitor {
         condition.into_health(id)
     }
 
-    /// Returns the crash of a target that was healthy with its new version at first. A crash much later
-    /// says little about the version.
+    /// Returns the crash or the failed health check of a target that was healthy with its new version at
+    /// first. A failure much later says little about the version.
     pub(super) fn later_crash(
         &mut self,
         cluster: &Cluster,
@@ -121,11 +121,16 @@ impl HealthMonitor {
         let is_new = (state.restarts, &state.crash) != (known.restarts, &known.crash);
         let is_early = now < known.since.saturating_add(MAX_SETTLE_TIME);
         let is_crash = is_new && is_early && !state.crash.is_empty();
+        let is_unhealthy = is_early && state.activity() == Activity::Unhealthy;
         let is_of_update = target.from != target.to && state.hash == target.to;
-        (is_crash && is_of_update).then(|| RolloutFailure {
+        ((is_crash || is_unhealthy) && is_of_update).then(|| RolloutFailure {
             unit: id.unit.clone(),
             machine: Some(machine.clone()),
-            reason: state.crash.clone(),
+            reason: if is_crash {
+                state.crash.clone()
+            } else {
+                state.explanation()
+            },
         })
     }
 
@@ -197,6 +202,7 @@ impl Condition {
             Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
                 Condition::InProgress
             }
+            Activity::Unhealthy => failed(state.explanation()),
             Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
             // releases before Ending did not tell a job from a service that has exited
             Activity::Finished

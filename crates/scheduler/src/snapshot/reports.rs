@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fleet::{ActiveState, Cluster, DesiredState, MachineId, UnitState};
+use fleet::{ActiveState, Activity, Cluster, DesiredState, MachineId, UnitState};
 use smallvec::SmallVec;
 
 use super::units::Report;
@@ -151,7 +151,7 @@ impl Snapshot {
         record.desired == DesiredState::Launched
             && state.hash == record.hash
             && state.failures >= limit
-            && state.active_state() == ActiveState::Failed
+            && is_failed_or_unhealthy(state)
     }
 
     pub(super) fn replace_reports(
@@ -228,11 +228,15 @@ fn set_membership(units: &mut BTreeSet<UnitKey>, unit: UnitKey, is_member: bool)
 
 /// Whether there is nothing to wait for: the unit has reached its desired state, or cannot.
 fn has_settled(state: &UnitState, desired: DesiredState) -> bool {
-    let is_reached = state.current_state >= desired && !state.starting;
+    let is_reached = state.current_state >= desired && !state.starting && !state.awaits_readiness();
     has_failed(state) || (is_reached && !state.is_waiting_to_start())
 }
 
 fn has_failed(state: &UnitState) -> bool {
-    let failed = state.active_state() == ActiveState::Failed || !state.problem.is_empty();
+    let failed = is_failed_or_unhealthy(state) || !state.problem.is_empty();
     failed && !state.is_waiting_to_start()
+}
+
+fn is_failed_or_unhealthy(state: &UnitState) -> bool {
+    state.active_state() == ActiveState::Failed || state.activity() == Activity::Unhealthy
 }

@@ -27,6 +27,8 @@ fn state(current: DesiredState) -> UnitState {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

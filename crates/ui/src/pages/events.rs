@@ -110,15 +110,23 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
 fn health(event: &Event) -> Health {
     use EventKind as Kind;
     match event.kind.known() {
-        Some(Kind::Failed | Kind::MachineLost | Kind::MassFailure | Kind::RolloutFailed) => {
-            Health::Bad
-        }
+        Some(
+            Kind::Failed
+            | Kind::Unhealthy
+            | Kind::MachineLost
+            | Kind::MassFailure
+            | Kind::RolloutFailed,
+        ) => Health::Bad,
         Some(Kind::Restarted | Kind::Pending | Kind::MachineUnstable | Kind::RolloutRestored) => {
             Health::Warning
         }
         Some(Kind::Moved | Kind::Updated | Kind::RolloutStarted | Kind::Draining) => Health::Busy,
         Some(
-            Kind::Started | Kind::MachineJoined | Kind::MachineReturned | Kind::RolloutFinished,
+            Kind::Started
+            | Kind::Ready
+            | Kind::MachineJoined
+            | Kind::MachineReturned
+            | Kind::RolloutFinished,
         ) => Health::Good,
         _ => Health::Idle,
     }

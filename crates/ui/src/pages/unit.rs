@@ -131,7 +131,13 @@ fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
                 (state.active) @if state.sub != state.active { " (" (state.sub) ")" }
                 " " (ago(state.since, now))
             }))
-            @if state.restarts > 0 { (fact("Restarts", state.restarts)) }
+            @if let Some(health) = &state.health {
+                (fact("Health", html! {
+                    (health.status.to_string()) " " (ago(health.since, now))
+                    @if !health.output.is_empty() { ": " code { (health.output) } }
+                }))
+            }
+            @if state.all_restarts() > 0 { (fact("Restarts", state.all_restarts())) }
         }
         (fact("Machine", unit.machines.link(&status.machine_id)))
         (fact("Version", html! {

@@ -4,6 +4,7 @@ mod address;
 mod apply;
 mod cpu;
 mod detect;
+mod health;
 mod idle;
 mod journal;
 mod phases;
@@ -51,6 +52,8 @@ enum Benchmark {
     Scale(scale::Options),
     /// Processor time and memory of an idle fleetd, with 300 units on three machines
     Idle(idle::Options),
+    /// Processor time of 300 HTTP health checks on one machine, beside the same units without them
+    Health(health::Options),
     /// Memory of fleetd while it merges the journals of three machines
     Journal(journal::Options),
     /// Throughput, latency and failover of three replicated stores, compared with three etcds
@@ -79,6 +82,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
         Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
+        Benchmark::Health(health_options) => health::run(&boot_cluster(options)?, health_options),
         Benchmark::Journal(journal_options) => {
             journal::run(&boot_cluster(options)?, journal_options)
         }

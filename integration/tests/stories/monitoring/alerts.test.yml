@@ -35,3 +35,17 @@ tests:
             exp_annotations:
               summary: backup.service has not finished its first run within 26 hours
               command: fleetctl why backup.service
+
+  - name: the second restart of an unhealthy unit is an alert
+    interval: 1m
+    input_series:
+      - {series: 'fleet_agent_unit_health_restarts{unit="web.service"}', values: 0x30 1x9 2x9}
+    alert_rule_test:
+      - {eval_time: 35m, alertname: FleetUnitUnhealthy}
+      - eval_time: 45m
+        alertname: FleetUnitUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: page, unit: web.service}
+            exp_annotations:
+              summary: web.service keeps failing its health check
+              command: fleetctl events web.service

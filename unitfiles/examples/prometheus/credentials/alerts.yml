@@ -21,6 +21,14 @@ groups:
           summary: "{{ $labels.unit }} keeps crashing"
           command: "fleetctl journal {{ $labels.unit }}"
 
+      # A unit that recovers after each restart is never down for long.
+      - alert: FleetUnitUnhealthy
+        expr: sum by (unit) (increase(fleet_agent_unit_health_restarts[30m])) > 1.5
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.unit }} keeps failing its health check"
+          command: "fleetctl events {{ $labels.unit }}"
+
       - alert: FleetNoLeader
         expr: absent(fleet_cluster_machines)
         for: 2m

@@ -20,6 +20,8 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         rejected_hash: None,
         crash: String::new(),
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fleet::text::age;
+use fleet::{ActiveState, Activity};
 
 use super::row::{PENDING, Row};
 use super::usage;
@@ -68,13 +69,21 @@ fn severity(row: &Row) -> Severity {
     }
 }
 
-/// The state as `systemctl status` shows it.
+/// The state as `systemctl status` shows it. An active unit that does not answer has its activity in
+/// place of the sub state.
 fn state(row: &Row) -> String {
     let (active, sub) = (
         &row.state.systemd_active_state,
         &row.state.systemd_sub_state,
     );
-    if active == sub || active == PENDING {
+    let unready = row
+        .activity
+        .filter(|it| row.has_check && *it != Activity::Running);
+    if let Some(activity) =
+        unready.filter(|_| ActiveState::parse(active, sub) == ActiveState::Active)
+    {
+        format!("{active} ({activity})")
+    } else if active == sub || active == PENDING {
         active.clone()
     } else {
         format!("{active} ({sub})")

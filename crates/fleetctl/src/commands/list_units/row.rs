@@ -15,7 +15,9 @@ pub(super) struct Row {
     /// Since when the unit has its active state, in seconds since the Unix epoch; 0 if that is
     /// unknown.
     pub(super) since: u64,
-    /// How often systemd has restarted the unit since fleetd started it.
+    /// Whether the unit is up and has a health check.
+    pub(super) has_check: bool,
+    /// How often the unit was restarted since fleetd started it, by systemd or because it was unhealthy.
     pub(super) restarts: u64,
     /// Why the unit is pending or has failed; empty if it is not known.
     pub(super) reason: String,
@@ -31,6 +33,7 @@ impl From<v1::UnitState> for Row {
             state,
             activity: None,
             since: 0,
+            has_check: false,
             restarts: 0,
             reason: String::new(),
             addresses: Vec::new(),
@@ -71,7 +74,8 @@ impl Row {
             },
             activity: Some(state.activity()),
             since: state.since,
-            restarts: state.restarts,
+            has_check: state.health.is_some(),
+            restarts: state.all_restarts(),
             reason: state.reason().to_owned(),
             addresses: addresses.map(|it| it.address.clone()).collect(),
             usage: None,
@@ -90,6 +94,7 @@ impl Row {
             },
             activity: None,
             since: 0,
+            has_check: false,
             restarts: 0,
             reason: status.pending_reason.clone(),
             addresses: Vec::new(),

@@ -30,7 +30,10 @@ pub(super) fn start_phase(status: &UnitStatus) -> Phase {
 
 /// Why a global unit has failed on a machine; none if it has not.
 pub(crate) fn failure(state: &MachineUnitState) -> Option<String> {
-    let is_down = matches!(state.activity(), Activity::Failed | Activity::Exited);
+    let is_down = matches!(
+        state.activity(),
+        Activity::Failed | Activity::Exited | Activity::Unhealthy
+    );
     let reason = match state.crash.as_str() {
         "" if is_down => state.reason(),
         crash => crash,

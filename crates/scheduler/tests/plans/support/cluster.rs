@@ -108,6 +108,18 @@ impl TestCluster {
                     Some(state),
                 ));
             }
+            ["health", machine, name, status, failures] => {
+                let state = UnitState {
+                    health: Some(fleet::Health {
+                        status: status.parse().unwrap(),
+                        ..fleet::Health::default()
+                    }),
+                    failures: failures.parse().unwrap(),
+                    ..self.running(name)
+                };
+                let (name, machine) = (unit(name), machine_id(machine));
+                self.apply(RecordChange::UnitState(name, machine, Some(state)));
+            }
             ["fails-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
                 return self.line(&format!("fails {machine} {name} 3"));
             }
@@ -389,6 +401,8 @@ impl TestCluster {
             rejected_hash: None,
             crash: String::new(),
             start_failed: false,
+            health: None,
+            will_not_elapse: false,
             start_request: 0,
             since: 0,
             ending: None,

@@ -36,6 +36,8 @@ pub(crate) struct TestRollouts {
     crashes: BTreeMap<(UnitName, Hash), String>,
     /// How units end with a version.
     endings: BTreeMap<Hash, Ending>,
+    /// What the health checks of units find with a version.
+    health: BTreeMap<Hash, fleet::Health>,
     requests: u64,
 }
 
@@ -57,6 +59,14 @@ impl TestRollouts {
             ["ends", version, ending @ ..] => {
                 let ending = ending.join(" ").parse().unwrap();
                 self.endings.insert(file(version).hash(), ending);
+            }
+            ["checks", version, status, output @ ..] => {
+                let health = fleet::Health {
+                    status: status.parse().unwrap(),
+                    output: output.join(" "),
+                    ..fleet::Health::default()
+                };
+                self.health.insert(file(version).hash(), health);
             }
             ["agents"] => self.run_agents(),
             ["step"] => return self.step().unwrap_or_else(|| "no step\n".to_owned()),
@@ -240,6 +250,8 @@ impl TestRollouts {
             rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
             start_failed: false,
+            health: self.health.get(&assignment.hash).cloned(),
+            will_not_elapse: false,
             start_request: 0,
             since: 0,
             ending,

@@ -1,0 +1,216 @@
+//! How a machine finds out whether a service answers: `HealthCheck=` and its options.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use http::Uri;
+use unitfile::UnitType;
+
+use super::option_names::{
+    HEALTH_CHECK, HEALTH_CHECK_ACTION, HEALTH_CHECK_FAILURES, HEALTH_CHECK_INTERVAL,
+    HEALTH_CHECK_START, HEALTH_CHECK_TIMEOUT,
+};
+use super::section::Section;
+use super::{RequirementsError, SECTION};
+use crate::kind::is_job;
+use crate::time_span::parse_duration;
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
+const DEFAULT_FAILURES: u32 = 3;
+/// As `TimeoutStartSec=` of systemd.
+const DEFAULT_START_PERIOD: Duration = Duration::from_secs(90);
+
+const DAY: Duration = Duration::from_secs(86_400);
+const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=DAY;
+const START_PERIODS: RangeInclusive<Duration> = Duration::ZERO..=DAY;
+
+const EXPECTED: &str = "http://HOST[:PORT][/PATH], https://..., tcp://HOST:PORT or a command";
+const EXPECTED_COMMAND: &str =
+    "one command, without a prefix such as + or -; use /bin/sh -c '...' for several";
+
+/// The health check of a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HealthCheck {
+    /// `HealthCheck=`: what is tried.
+    pub probe: Probe,
+    /// `HealthCheckIntervalSec=`: the time from one check to the next.
+    pub interval: Duration,
+    /// `HealthCheckTimeoutSec=`: a check that takes longer has failed.
+    pub timeout: Duration,
+    /// `HealthCheckFailures=`: the unit is unhealthy after this many failures in a row.
+    pub failures: u32,
+    /// `HealthCheckStartSec=`: how long after its start the unit may take to pass its first check.
+    pub start_period: Duration,
+    /// `HealthCheckAction=`: what becomes of an unhealthy unit.
+    pub action: HealthAction,
+}
+
+/// One attempt to reach a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Probe {
+    /// A `GET` request must have a status from 200 to 399.
+    Http {
+        /// The server.
+        address: ProbeAddress,
+        /// The path, with the query.
+        path: String,
+        /// Whether the server speaks TLS.
+        is_tls: bool,
+    },
+    /// A connection must be accepted.
+    Tcp(ProbeAddress),
+    /// A command must exit with 0. It has the syntax of `ExecStart=`, with unexpanded specifiers.
+    Command(String),
+}
+
+/// Where a probe connects to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProbeAddress {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
+    /// Host and port as the option has them.
+    pub authority: String,
+}
+
+/// What becomes of an unhealthy unit, apart from leaving the endpoints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HealthAction {
+    /// Its machine restarts it, and its failures count for `RescheduleAfter=`.
+    Restart,
+    /// It keeps running.
+    Report,
+}
+
+impl HealthCheck {
+    /// Reads the options, and ignores invalid values. An empty `HealthCheck=` removes the check.
+    pub(super) fn from_section(section: &Section<'_>) -> Option<HealthCheck> {
+        let line = probe_line(section).filter(|_| keeps_running(section))?;
+        let value = |option| section.last_value(option).unwrap_or_default();
+        let period = |option| parse_period(&value(option), &PERIODS);
+        Some(HealthCheck {
+            probe: parse_probe(section, line).ok()?,
+            interval: period(HEALTH_CHECK_INTERVAL).unwrap_or(DEFAULT_INTERVAL),
+            timeout: period(HEALTH_CHECK_TIMEOUT).unwrap_or(DEFAULT_TIMEOUT),
+            failures: parse_count(&value(HEALTH_CHECK_FAILURES)).unwrap_or(DEFAULT_FAILURES),
+            start_period: parse_period(&value(HEALTH_CHECK_START), &START_PERIODS)
+                .unwrap_or(DEFAULT_START_PERIOD),
+            action: parse_action(&value(HEALTH_CHECK_ACTION)).unwrap_or(HealthAction::Restart),
+        })
+    }
+}
+
+/// Validates the options of a unit that is no template. An empty value restores the default.
+pub(super) fn validate(section: &Section<'_>) -> Result<(), RequirementsError> {
+    let invalid = |option, value, expected| RequirementsError::Value {
+        option,
+        value,
+        expected,
+    };
+    if let Some(line) = probe_line(section) {
+        if !keeps_running(section) {
+            return Err(RequirementsError::NotService(HEALTH_CHECK));
+        }
+        parse_probe(section, line)
+            .map_err(|expected| invalid(HEALTH_CHECK, section.expand(line), expected))?;
+    }
+    let check = |option, is_valid: &dyn Fn(&str) -> bool, expected| {
+        let mut values = section.values(option);
+        let wrong = values.find(|value| !value.is_empty() && !is_valid(value));
+        wrong.map_or(Ok(()), |value| Err(invalid(option, value, expected)))
+    };
+    for option in [HEALTH_CHECK_INTERVAL, HEALTH_CHECK_TIMEOUT] {
+        let is_period = |text: &str| parse_period(text, &PERIODS).is_some();
+        check(option, &is_period, "a time span from 100ms to 1d")?;
+    }
+    let is_start = |text: &str| parse_period(text, &START_PERIODS).is_some();
+    check(HEALTH_CHECK_START, &is_start, "a time span of up to 1d")?;
+    let is_count = |text: &str| parse_count(text).is_some();
+    check(HEALTH_CHECK_FAILURES, &is_count, "a positive number")?;
+    let is_action = |text: &str| parse_action(text).is_some();
+    check(HEALTH_CHECK_ACTION, &is_action, "restart or report")
+}
+
+fn probe_line<'a>(section: &Section<'a>) -> Option<&'a str> {
+    let line = section.file.values(SECTION, HEALTH_CHECK).last()?.trim();
+    (!line.is_empty()).then_some(line)
+}
+
+/// Whether the unit is a service that stays active. A job with `RemainAfterExit=` does, as one that runs
+/// `docker compose up -d`.
+fn keeps_running(section: &Section<'_>) -> bool {
+    let (unit, file) = (section.unit, section.file);
+    unit.is_none_or(|unit| unit.unit_type() == UnitType::Service)
+        && (!is_job(file) || file.is_enabled("Service", "RemainAfterExit"))
+}
+
+/// The error says what was expected.
+fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str> {
+    let mut words = line.split_whitespace();
+    let first = words.next().unwrap_or_default();
+    if first.contains("://") {
+        return parse_url(&section.expand(line)).ok_or(EXPECTED);
+    }
+    let program = first.trim_matches(['"', '\'']);
+    if program.starts_with(['+', '!', '-', '@', ':', '|']) || words.any(|word| word == ";") {
+        return Err(EXPECTED_COMMAND);
+    }
+    // `localhost:8080/health` is an address without its scheme, and no program
+    let is_name = |char: char| char.is_ascii_alphanumeric() || "._+-".contains(char);
+    if program.starts_with(['/', '%']) || (!program.is_empty() && program.chars().all(is_name)) {
+        Ok(Probe::Command(line.to_owned()))
+    } else {
+        Err(EXPECTED)
+    }
+}
+
+fn parse_url(text: &str) -> Option<Probe> {
+    let uri: Uri = text.parse().ok()?;
+    let authority = uri.authority()?;
+    let host = authority.host();
+    // this also refuses a user and password, which every viewer could read
+    let port = match authority.as_str().strip_prefix(host)? {
+        "" => None,
+        port => Some(port.strip_prefix(':')?.parse::<u16>().ok()?),
+    };
+    let address = |default: Option<u16>| {
+        Some(ProbeAddress {
+            host: Some(host.trim_matches(['[', ']']).to_owned()).filter(|it| !it.is_empty())?,
+            port: port.or(default).filter(|port| *port != 0)?,
+            authority: authority.to_string(),
+        })
+    };
+    let path = match uri.query() {
+        Some(query) => format!("{}?{query}", uri.path()),
+        None => uri.path().to_owned(),
+    };
+    let (default_port, is_tls) = match uri.scheme_str()? {
+        "http" => (80, false),
+        "https" => (443, true),
+        "tcp" if path == "/" => return address(None).map(Probe::Tcp),
+        _ => return None,
+    };
+    Some(Probe::Http {
+        address: address(Some(default_port))?,
+        path,
+        is_tls,
+    })
+}
+
+fn parse_period(text: &str, allowed: &RangeInclusive<Duration>) -> Option<Duration> {
+    parse_duration(text).filter(|period| allowed.contains(period))
+}
+
+fn parse_count(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|count| *count > 0)
+}
+
+fn parse_action(text: &str) -> Option<HealthAction> {
+    match text {
+        "restart" => Some(HealthAction::Restart),
+        "report" => Some(HealthAction::Report),
+        _ => None,
+    }
+}

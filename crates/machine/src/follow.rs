@@ -178,19 +178,24 @@ fn count_unhealthy(state: &mut State, now: Duration) {
         }
         peers
     };
-    let own_failures = state.units.iter().filter_map(|(name, unit)| {
-        unit.health.restart_due()?;
-        let limit = unit.spec()?.requirements.reschedule_after?;
-        let is_shared = match state.inquiries.answer(&(name.clone(), Question::Peers))? {
-            (Answer::Peers(peers), _) if peers.count > 0 => peers.fail_together(),
-            (Answer::Peers(_), _) => neighbors(name).fail_together(),
-            _ => return None,
+    let fails_alone =
+        |name: &UnitName| match state.inquiries.answer(&(name.clone(), Question::Peers)) {
+            Some((Answer::Peers(peers), _)) if peers.count > 0 => !peers.fail_together(),
+            Some((Answer::Peers(_), _)) => !neighbors(name).fail_together(),
+            _ => false,
         };
-        (!is_shared).then(|| (name.clone(), limit))
-    });
-    for (name, limit) in Vec::from_iter(own_failures) {
-        let unit = state.units.get_mut(&name);
-        if unit.is_some_and(|unit| unit.health.count_strike(limit, now)) {
+    let unhealthy = state
+        .units
+        .iter()
+        .filter(|(_, it)| it.health.restart_due().is_some());
+    let verdicts = Vec::from_iter(unhealthy.map(|(name, _)| (name.clone(), fails_alone(name))));
+    for (name, fails_alone) in verdicts {
+        let Some(unit) = state.units.get_mut(&name) else {
+            continue;
+        };
+        unit.health.set_fails_alone(fails_alone);
+        let limit = unit.spec().and_then(|it| it.requirements.reschedule_after);
+        if limit.is_some_and(|limit| unit.health.count_strike(limit, now)) {
             state.changed.insert(name);
         }
     }

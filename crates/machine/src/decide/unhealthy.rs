@@ -33,15 +33,15 @@ pub(super) fn restart_unhealthy(draft: &mut Draft<'_>) {
             && unit.attempt.operation.is_none()
             && draft.has_come(at)
         {
-            due.push((unhealthy_since, name));
+            due.push((unhealthy_since, name, unit.health.awaits_confirmation()));
         }
     }
     // the unit that has failed first is the most likely cause
     due.sort();
-    for (_, name) in due {
+    for (_, name, awaits_confirmation) in due {
         if let Some(other) = restarting {
             draft.wait(name, Wait::OtherRestart(other.clone()));
-        } else if has_turn(draft, name) {
+        } else if has_turn(draft, name) && !awaits_confirmation {
             draft.act(name, Action::RestartUnhealthy);
             restarting = Some(name);
         }

@@ -49,6 +49,22 @@ pub(crate) struct HealthState {
     may_restart: bool,
     /// How often in a row the unit was unhealthy for a reason of its own (`RescheduleAfter=`).
     strikes: u32,
+    cause: Cause,
+}
+
+/// Whether the cause of a failure is in the unit itself.
+///
+/// When a database returns, its clients recover one after the other, each with its next check. The last
+/// one then seems to fail alone, and only another failure shows that it does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Cause {
+    /// Its peers fail, too, or their health is unknown.
+    #[default]
+    Unknown,
+    /// Its peers were ready after its latest check.
+    Suspected,
+    /// A check has failed since.
+    Own,
 }
 
 #[derive(Debug)]
@@ -214,6 +230,9 @@ impl HealthState {
             Ok(()) => 0,
             Err(_) => run.failures.saturating_add(1),
         };
+        if result.is_err() && self.cause == Cause::Suspected {
+            self.cause = Cause::Own;
+        }
         let previous = self.health.status;
         let has_time_left = previous == HealthStatus::Starting && now.monotonic < run.ready_by;
         let status = match result {
@@ -248,17 +267,31 @@ impl HealthState {
             _ => Restart::None,
         };
         (self.health.status, self.health.since) = (status, now.unix.as_secs());
-        self.since = now.monotonic;
+        (self.since, self.cause) = (now.monotonic, Cause::Unknown);
         self.is_unnoted |= status != HealthStatus::Starting;
     }
 
-    /// Counts the present failure as the unit's own. The restart gives way to a move if it is the last
-    /// one that `limit` allows. Returns whether the failure had not been counted yet.
+    /// Takes whether the unit is known to fail while its peers are ready.
+    pub(crate) fn set_fails_alone(&mut self, fails_alone: bool) {
+        self.cause = match self.cause {
+            _ if !fails_alone => Cause::Unknown,
+            Cause::Unknown => Cause::Suspected,
+            cause => cause,
+        };
+    }
+
+    /// Whether the next check decides if the unit fails alone.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        self.cause == Cause::Suspected
+    }
+
+    /// Counts the present failure if it is the unit's own. The restart gives way to a move if it is the
+    /// last one that `limit` allows. Returns whether the count has changed.
     pub(crate) fn count_strike(&mut self, limit: u32, now: Duration) -> bool {
         let Restart::Due { at, is_counted } = &mut self.restart else {
             return false;
         };
-        if std::mem::replace(is_counted, true) {
+        if self.cause != Cause::Own || std::mem::replace(is_counted, true) {
             return false;
         }
         self.strikes = self.strikes.saturating_add(1);

@@ -1,24 +1,12 @@
 //! What can be wrong with a directory of unit files.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use unitfile::{NameError, ParseError, ParseErrorKind, UnitName};
 
-/// A problem with one file. Paths are relative to the directory, except in [`Io`](Self::Io).
+/// A problem with one file. Paths are relative to the directory.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DirectoryError {
-    /// A file or directory cannot be read.
-    #[error("cannot read {}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// A link to a directory that contains the link.
-    #[error("{}: the link leads back to a directory that contains it", .0.display())]
-    Loop(PathBuf),
+pub enum DirectoryError {
     /// The file has the suffix of a unit, but no valid name.
     #[error("{}", path.display())]
     Name {
@@ -68,12 +56,6 @@ pub(crate) enum DirectoryError {
         /// The unit that it links to.
         target: UnitName,
     },
-    /// A directory such as `multi-user.target.wants`.
-    #[error(
-        "{}: links that enable units are not supported; use [Install] in the unit file",
-        .0.display()
-    )]
-    EnablingLink(PathBuf),
     /// A file in the directory `credentials` that cannot be a credential.
     #[error(
         "{}: not the name of a credential; use letters, digits, \".\", \"_\" and \"-\", and no \
@@ -85,19 +67,24 @@ pub(crate) enum DirectoryError {
 
 impl DirectoryError {
     /// The file with the problem.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         match self {
-            DirectoryError::Io { path, .. }
-            | DirectoryError::Loop(path)
-            | DirectoryError::Name { path, .. }
+            DirectoryError::Name { path, .. }
             | DirectoryError::Parse { path, .. }
             | DirectoryError::Merge { path, .. }
             | DirectoryError::Empty(path)
             | DirectoryError::Duplicate { second: path, .. }
             | DirectoryError::StrayDropIn(path)
             | DirectoryError::Alias { path, .. }
-            | DirectoryError::EnablingLink(path)
             | DirectoryError::Credential(path) => path,
         }
     }
+}
+
+/// An error and its causes in one line.
+#[cfg(test)]
+pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let texts: Vec<String> = causes.map(ToString::to_string).collect();
+    texts.join(": ")
 }

@@ -85,7 +85,7 @@ async fn metrics_count_the_work_of_all_components() {
 }
 
 /// Compares the metrics with the table in `docs/reference/metrics.md`, which has more: they need a
-/// failed request, an address, real processes or a replicated store.
+/// failed request, an address, a health check, real processes or a replicated store.
 fn assert_documented(page: &str) {
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let served: BTreeSet<String> = types
@@ -103,7 +103,9 @@ fn assert_documented(page: &str) {
     let without_rows = [
         "| `fleet_agent_address` | gauge |",
         "| `fleet_agent_unit_cpu_seconds_total` | counter |",
+        "| `fleet_agent_unit_health_restarts` | gauge |",
         "| `fleet_agent_unit_memory_bytes` | gauge |",
+        "| `fleet_agent_unit_unhealthy` | gauge |",
         "| `fleet_job_has_run` | gauge |",
         "| `fleet_job_last_run_duration_seconds` | gauge |",
         "| `fleet_job_last_run_failed` | gauge |",

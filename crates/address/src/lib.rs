@@ -38,3 +38,4 @@ pub use files::{AddressFiles, Grant, Report, boot_time};
 pub use hold::hold;
 pub use interfaces::Interfaces;
 pub use network_watch::NetworkWatch;
+pub use readable::Readable;

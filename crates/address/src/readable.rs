@@ -6,14 +6,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use tokio::io::unix::AsyncFd;
 
 /// Tells when a socket or another file has something to read.
-pub(crate) struct Readable {
+pub struct Readable {
     descriptor: AsyncFd<OwnedFd>,
 }
 
 impl Readable {
     /// Follows a file in non-blocking mode.
     #[allow(unsafe_code)]
-    pub(crate) fn new(file: &impl AsFd) -> io::Result<Readable> {
+    pub fn new(file: &impl AsFd) -> io::Result<Readable> {
         let copy = file.as_fd().try_clone_to_owned()?;
         // SAFETY: the descriptor is valid, and nothing else closes or replaces it
         let descriptor = unsafe { AsyncFd::register(copy)? };
@@ -22,7 +22,7 @@ impl Readable {
 
     /// Calls `read` whenever there is something to read, until it does not return
     /// [`WouldBlock`](io::ErrorKind::WouldBlock).
-    pub(crate) async fn read<T>(&self, mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    pub async fn read<T>(&self, mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             let mut ready = self.descriptor.readable().await?;
             if let Ok(result) = ready.try_io(|_| read()) {

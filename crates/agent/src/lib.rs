@@ -51,4 +51,4 @@ pub use counters::Counters;
 pub use credentials::{CredentialResult, CredentialSource};
 pub use machine::LeaveLimits;
 pub use own_units::OwnUnits;
-pub use unit_files::{Directories, FileError, UnitHistory};
+pub use unit_files::{Directories, FileError, UnitHistory, own_program};

@@ -11,6 +11,7 @@ mod error;
 mod fence;
 mod history;
 mod launch_marks;
+mod names;
 mod receipts;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use fleet::spec::UnitNames;
 use machine::{FileState, Found, Phase, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
+pub use addresses::own_program;
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
@@ -47,6 +49,8 @@ pub struct Directories {
     pub credentials: PathBuf,
     /// The addresses that this machine may have. Must not survive a reboot.
     pub addresses: PathBuf,
+    /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
+    pub resolv_conf: Option<PathBuf>,
 }
 
 impl Directories {
@@ -59,6 +63,7 @@ impl Directories {
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
+            resolv_conf: Some(root.join("resolv.conf")),
         }
     }
 }
@@ -72,6 +77,7 @@ impl Default for Directories {
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
+            resolv_conf: None,
         }
     }
 }
@@ -102,6 +108,7 @@ impl UnitFiles {
             runtime_units,
             credentials: _,
             addresses: _,
+            resolv_conf: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
@@ -193,6 +200,7 @@ impl UnitFiles {
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
+        self.remove_names(name)?;
         self.remove_credentials(name)?;
         self.remove_marks(name)?;
         self.remove_receipt(name)?;
@@ -248,6 +256,17 @@ impl UnitFiles {
     /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.
     fn remove_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
         let directory = self.drop_in_directory(name);
+        let path = directory.join(drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(&directory).map(|()| true)
+    }
+
+    /// Removes a drop-in that survives a reboot, if it exists. Returns whether it did.
+    fn remove_lasting_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
+        let directory = self.lasting_drop_in_directory(name);
         let path = directory.join(drop_in);
         if !path.exists() {
             return Ok(false);

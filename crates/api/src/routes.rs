@@ -114,6 +114,8 @@ fn v2() -> Vec<Route> {
         GET "/overrides" Viewer => v2::overrides::get;
         /// where running units listen; `port=` selects a name or a number
         GET "/endpoints" Viewer => v2::endpoints::list;
+        /// the addresses and ports of a DNS name, and the units that have it
+        GET "/names/{name}" Viewer => v2::names::get;
 
         /// names, versions, sizes, authors and units, but no values
         GET "/credentials" Viewer => credentials::list;

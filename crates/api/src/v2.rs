@@ -11,6 +11,7 @@ pub(super) mod fencing;
 pub(super) mod journal;
 pub(super) mod lost_machines;
 pub(super) mod machines;
+pub(super) mod names;
 pub(super) mod orphans;
 pub(super) mod overrides;
 pub(super) mod rebalance;

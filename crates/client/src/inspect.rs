@@ -2,9 +2,9 @@
 //!
 //! `units` are names, templates or patterns; none select all units.
 
-use fleet::v2::{Endpoint, Overrides, UnitRun, Usage};
+use fleet::v2::{Endpoint, Overrides, Resolution, UnitRun, Usage};
 
-use crate::client::encode_query;
+use crate::client::{encode_query, percent_encode};
 use crate::{Client, ClientError};
 
 impl Client {
@@ -47,6 +47,15 @@ impl Client {
         port: Option<&str>,
     ) -> Result<Vec<Endpoint>, ClientError> {
         self.get(&path("endpoints", units, "port", port)).await
+    }
+
+    /// Returns the answer for a DNS name of the cluster or for the name of a unit, with its reason.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn resolve(&self, name: &str) -> Result<Resolution, ClientError> {
+        self.get(&format!("/fleet/v2/names/{}", percent_encode(name)))
+            .await
     }
 }
 

@@ -496,6 +496,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         start_request: 0,
         since: 0,

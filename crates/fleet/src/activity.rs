@@ -27,7 +27,7 @@ pub enum Activity {
     Running,
     /// The unit has crashed, and systemd restarts it after `RestartSec=`.
     Restarting,
-    /// A stop job is running.
+    /// A stop job is running, or follows when clients have left the unit.
     Stopping,
     /// The unit has ended without an error, as a job does.
     Finished,
@@ -167,6 +167,9 @@ impl Observation<'_> {
 impl UnitState {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
+        if self.withdrawn {
+            return Activity::Stopping;
+        }
         let observation = Observation {
             state: self.active_state(),
             launched: self.current_state == DesiredState::Launched,

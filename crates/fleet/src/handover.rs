@@ -80,6 +80,7 @@ mod tests {
             unwritable: false,
             rejected_hash: None,
             crash: String::new(),
+            withdrawn: false,
             start_failed: false,
             start_request: 0,
             since: 0,

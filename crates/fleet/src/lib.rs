@@ -18,6 +18,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //! | [`v1`], [`v2`] | the objects of the HTTP API |
 //!
@@ -31,6 +32,7 @@ mod claim_expiry;
 pub mod cluster;
 pub mod credentials;
 pub mod encoding;
+pub mod endpoints;
 pub mod escape;
 pub mod event;
 pub mod fence;
@@ -40,6 +42,7 @@ mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
+pub mod names;
 mod pending_reason;
 pub mod protocol;
 mod record_change;

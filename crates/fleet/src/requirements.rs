@@ -79,6 +79,8 @@ pub struct Requirements {
     pub addresses: Vec<UnitAddress>,
     /// `Port=`: the unit listens on these ports. They do not affect its placement.
     pub ports: BTreeSet<Port>,
+    /// `StopDelaySec=`; see [`UnitSpec::stop_delay`](crate::UnitSpec::stop_delay).
+    pub stop_delay: Option<u64>,
     /// `RescheduleAfter=`: the unit is moved after this many consecutive failures.
     pub reschedule_after: Option<u32>,
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is active on

@@ -12,6 +12,10 @@ use crate::{Kind, Requirements};
 /// The default of `WaitForJobSec=`.
 pub const DEFAULT_JOB_WAIT: Duration = Duration::from_secs(3600);
 
+/// The default of `StopDelaySec=`. It covers the way of the change to all machines, the
+/// [lifetime](crate::names::TTL_SECONDS) of an answer, and a load balancer that asks every second.
+pub const DEFAULT_STOP_DELAY: Duration = Duration::from_secs(3);
+
 /// The options of `[Unit]` that name units which systemd starts together with a unit.
 const STARTED_TOGETHER: [&str; 4] = ["Requires", "BindsTo", "Wants", "Upholds"];
 
@@ -92,6 +96,23 @@ impl UnitSpec {
     pub fn job_wait(&self) -> Duration {
         let seconds = self.requirements.job_wait;
         seconds.map_or(DEFAULT_JOB_WAIT, Duration::from_secs)
+    }
+
+    /// How long the unit keeps running after it has left names and endpoints (`StopDelaySec=`).
+    ///
+    /// By default, only a unit waits that serves clients, and whose clients can turn to another copy.
+    pub fn stop_delay(&self) -> Duration {
+        let it = &self.requirements;
+        let serves_clients = !it.ports.is_empty();
+        // the clients of an address follow it to the next machine
+        let is_replaced_first = it.start_first && it.addresses.is_empty();
+        let has_other_copies =
+            self.names.record.instance().is_some() || it.global || is_replaced_first;
+        match it.stop_delay {
+            Some(seconds) => Duration::from_secs(seconds),
+            None if serves_clients && has_other_copies => DEFAULT_STOP_DELAY,
+            None => Duration::ZERO,
+        }
     }
 
     /// Whether one successful run of the launched unit counts for the whole cluster.

@@ -186,6 +186,10 @@ pub struct UnitState {
     /// are not final.
     #[serde(default, skip_serializing_if = "is_default")]
     pub starting: bool,
+    /// Whether the unit is ready but about to be stopped, so that clients must turn to others
+    /// (`StopDelaySec=`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub withdrawn: bool,
     /// Why the agent could not carry out the assignment, in one line; empty if it could.
     #[serde(default)]
     pub problem: String,

@@ -26,6 +26,7 @@ mod load_start;
 mod man;
 mod move_unit;
 mod rebalance;
+mod resolve;
 mod restart;
 mod runs;
 mod scale;
@@ -84,6 +85,7 @@ pub(crate) enum Command {
     ListUnitFiles(list_unit_files::Options),
     ListMachines(list_machines::Options),
     ListEndpoints(list_endpoints::Options),
+    Resolve(resolve::Options),
     WhatIf(what_if::Options),
     Cordon(cordon::Options),
     Uncordon(uncordon::Options),
@@ -152,6 +154,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
+        Command::Resolve(options) => resolve::run(&client().await?, options).await,
         Command::Undo(options) => undo::run(&client().await?, options).await,
         Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use names::Role;
+
 /// What the command line requests.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Command {
@@ -22,6 +24,13 @@ pub enum Command {
         directory: PathBuf,
         /// The address.
         ip: IpAddr,
+    },
+    /// Answer DNS queries. Only systemd runs this command.
+    ServeNames {
+        /// The directory with the zone.
+        directory: PathBuf,
+        /// What becomes of queries for other names.
+        role: Role,
     },
     /// Print the version.
     Version,
@@ -95,6 +104,10 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
             return match argument.as_str() {
                 "version" => Ok(Command::Version),
                 "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
+                "serve-names" => serve_names(arguments.next(), Role::Authority)
+                    .ok_or(UsageError::Argument(program)),
+                "resolve-names" => serve_names(arguments.next(), Role::Resolver)
+                    .ok_or(UsageError::Argument(program)),
                 _ => Err(UsageError::Argument(program)),
             };
         };
@@ -133,6 +146,11 @@ fn hold_address(arguments: &mut impl Iterator<Item = String>) -> Option<Command>
         directory: arguments.next()?.into(),
         ip: arguments.next()?.parse().ok()?,
     })
+}
+
+fn serve_names(directory: Option<String>, role: Role) -> Option<Command> {
+    let directory = directory?.into();
+    Some(Command::ServeNames { directory, role })
 }
 
 /// Splits `--name=value` or `-name=value`. Returns `None` for arguments that are not flags.

@@ -32,7 +32,7 @@ use self::agent::{release_stopped_units, run_agent};
 use self::engine::EngineRunner;
 use self::liveness::Liveness;
 use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
-use self::task_group::TaskGroup;
+pub(crate) use self::task_group::TaskGroup;
 use crate::config::Config;
 use crate::external_etcd::EtcdMonitor;
 use crate::metrics::ComponentMetrics;

@@ -6,6 +6,7 @@
 pub mod args;
 pub mod config;
 pub mod daemon;
+mod dns;
 pub mod embedded_store;
 mod external_etcd;
 mod hardware;

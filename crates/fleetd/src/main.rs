@@ -1,6 +1,6 @@
 //! `fleetd`: reads the command line and the configuration, and runs the daemon.
 
-use std::net::IpAddr;
+use std::ffi::CStr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -10,6 +10,7 @@ use fleetd::machine::VERSION;
 use fleetd::paths::{self, Paths};
 use fleetd::process::Process;
 use fleetd::{args, config, log};
+use names::NameFiles;
 
 fn main() -> ExitCode {
     match args::parse(std::env::args()) {
@@ -21,10 +22,16 @@ fn main() -> ExitCode {
         }
         Ok(args::Command::CheckConfig { config }) => return check_config(config),
         Ok(args::Command::HoldAddress { directory, ip }) => {
-            if let Err(error) = hold_address(directory, ip) {
-                eprintln!("{error}");
-                return ExitCode::FAILURE;
-            }
+            return run_service(
+                c"fleet-address",
+                address::hold(AddressFiles::new(directory), ip),
+            );
+        }
+        Ok(args::Command::ServeNames { directory, role }) => {
+            return run_service(
+                c"fleet-names",
+                names::serve(&NameFiles::new(directory), role),
+            );
         }
         Ok(args::Command::Version) => println!("fleetd version {VERSION}"),
         Ok(args::Command::Help) => println!("{}", args::usage("fleetd")),
@@ -53,14 +60,23 @@ fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
     }
 }
 
-/// Gives this machine an address until systemd stops the process.
-fn hold_address(directory: PathBuf, ip: IpAddr) -> std::io::Result<()> {
-    // a name of its own in lists of processes
-    nix::sys::prctl::set_name(c"fleet-address")?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(address::hold(AddressFiles::new(directory), ip))
+/// Runs one of the services that work without fleetd, until systemd stops the process. `name` tells it
+/// from fleetd in lists of processes.
+fn run_service(name: &CStr, service: impl Future<Output = std::io::Result<()>>) -> ExitCode {
+    let run = || {
+        nix::sys::prctl::set_name(name)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(service)
+    };
+    match run() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 /// Logs an error, or prints it if it occurred before the log was started.

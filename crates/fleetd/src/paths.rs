@@ -28,6 +28,8 @@ pub struct Paths {
     pub credentials: PathBuf,
     /// The addresses that this machine may have.
     pub addresses: PathBuf,
+    /// The files of the name servers. A user has none: they need port 53 and mounts.
+    pub names: Option<PathBuf>,
 }
 
 impl Paths {
@@ -50,6 +52,7 @@ impl Paths {
                 runtime_units: "/run/systemd/system".into(),
                 credentials: "/run/fleet/credentials".into(),
                 addresses: "/run/fleet/addresses".into(),
+                names: Some("/run/fleet/names".into()),
             });
         }
         let Some(runtime_dir) = environment("XDG_RUNTIME_DIR") else {
@@ -79,6 +82,7 @@ impl Paths {
             runtime_units: runtime_dir.join("systemd/user"),
             credentials: runtime_dir.join("fleet/credentials"),
             addresses: runtime_dir.join("fleet/addresses"),
+            names: None,
         })
     }
 }

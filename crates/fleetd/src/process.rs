@@ -18,14 +18,14 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::{self, Config, LoadedConfig};
-use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown};
+use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
 use crate::machine::{IdentityError, MachineFacts};
 use crate::network_changes::{NetworkChanges, set_member_address};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
-use crate::{kept_out, notify, registry_connection, sockets};
+use crate::{dns, kept_out, notify, registry_connection, sockets};
 
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -101,8 +101,16 @@ impl Process {
         } else {
             None
         };
+        // they end with the process: services resolve names until the last one has stopped
+        let dns_tasks = TaskGroup::default();
         let daemon = self
-            .start_daemon(&config, machine.clone(), store.as_ref(), member.as_ref())
+            .start_daemon(
+                &config,
+                machine.clone(),
+                store.as_ref(),
+                member.as_ref(),
+                &dns_tasks,
+            )
             .await?;
         let servers = Servers { store, member };
         liveness.send_replace(Some(daemon.liveness_check()));
@@ -183,6 +191,7 @@ impl Process {
         machine: Machine,
         store: Option<&EmbeddedStore>,
         member: Option<&ThisMember>,
+        dns_tasks: &TaskGroup,
     ) -> anyhow::Result<Daemon<DbusSystemd>> {
         let bus = if config.systemd_user {
             Bus::User
@@ -192,6 +201,10 @@ impl Process {
         let registry = registry_connection::connect(config, store).await?;
         let cluster =
             member.map(|member| cluster_parts(config, &machine.id, &registry, store, member));
+        let systemd = DbusSystemd::connect(bus)
+            .await
+            .context("connecting to systemd")?;
+        let resolv_conf = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
         let parts = Parts {
             config: Config {
                 embedded_store: store.is_some(),
@@ -199,9 +212,7 @@ impl Process {
             },
             machine,
             registry,
-            systemd: DbusSystemd::connect(bus)
-                .await
-                .context("connecting to systemd")?,
+            systemd,
             tools: Tools::new(bus),
             directories: Directories {
                 units: config.units_directory.clone(),
@@ -210,6 +221,7 @@ impl Process {
                 runtime_units: self.paths.runtime_units.clone(),
                 credentials: self.paths.credentials.clone(),
                 addresses: self.paths.addresses.clone(),
+                resolv_conf,
             },
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,

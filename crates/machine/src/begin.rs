@@ -32,6 +32,16 @@ pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>,
     }
 }
 
+/// Notes since when units have been out of names and endpoints.
+pub(crate) fn note_withdrawn(state: &mut State, withdrawn: &BTreeSet<UnitName>, now: Time) {
+    for (name, unit) in &mut state.units {
+        if unit.withdrawn_since.is_some() != withdrawn.contains(name) {
+            unit.withdrawn_since = withdrawn.contains(name).then_some(now.monotonic);
+            state.changed.insert(name.clone());
+        }
+    }
+}
+
 fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
     let operation = match action {
         Action::Prepare(hash) => Operation::Prepare(*hash),

@@ -3,6 +3,7 @@
 mod draft;
 mod start;
 mod stop;
+mod withdraw;
 
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use crate::unit::launch::Crash;
 use crate::wait::Wait;
 use draft::Draft;
 use start::{Gate, SocketService, Stopping};
+use withdraw::Servers;
 
 /// A unit with the step that it needs.
 struct Step<'a> {
@@ -50,6 +52,7 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
     let steps: Vec<Step<'_>> = state.units.iter().filter_map(step).collect();
     let due: Vec<&Step<'_>> = steps.iter().filter(|it| is_due(&mut draft, it)).collect();
     let stopping = stop_units(&mut draft, &due);
+    withdraw::keep_withdrawn(&mut draft);
     change_files(&mut draft, &steps, &due, &stopping);
     start_units(&mut draft, &due);
     keep_start_waits(&mut draft, &steps);
@@ -97,6 +100,7 @@ fn is_due(
 fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
     let units = &draft.state.units;
     let jobs = LazyCell::new(|| running_jobs(units));
+    let servers = LazyCell::new(|| Servers::of(units));
     let mut stopping = Stopping::default();
     for Step {
         name,
@@ -108,7 +112,7 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
         let Need::Stop(reason) = *need else {
             continue;
         };
-        if let Some(wait) = stop::stop_wait(draft, &jobs, name, unit, reason) {
+        if let Some(wait) = stop::stop_wait(draft, &jobs, &servers, name, unit, reason) {
             draft.wait(name, wait);
             continue;
         }

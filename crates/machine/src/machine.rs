@@ -7,7 +7,7 @@ use std::time::Duration;
 use fleet::{ActiveState, Status, UnitSpec, UnitState};
 use unitfile::{UnitName, UnitType};
 
-use crate::begin::begin;
+use crate::begin::{begin, note_withdrawn};
 use crate::decide::decide;
 use crate::follow::follow;
 use crate::intent::{Basis, Intent, Intents};
@@ -48,7 +48,9 @@ impl Machine {
         follow(&mut self.state, intents, now.monotonic);
         let draft = decide(&self.state, now.monotonic);
         let (plan, topics, starts) = (draft.plan, draft.topics, draft.starts);
+        let withdrawn = draft.withdrawn;
         self.state.inquiries.retain(&topics);
+        note_withdrawn(&mut self.state, &withdrawn, now);
         begin(&mut self.state, &plan, &starts, now);
         plan
     }

@@ -42,7 +42,10 @@ pub(crate) fn running_jobs(units: &Units) -> BTreeMap<&UnitName, RunningJob<'_>>
 }
 
 /// Returns a unit and those whose stop stops it, directly or through others.
-fn with_stop_dependencies<'a>(units: &'a Units, name: &'a UnitName) -> BTreeSet<&'a UnitName> {
+pub(crate) fn with_stop_dependencies<'a>(
+    units: &'a Units,
+    name: &'a UnitName,
+) -> BTreeSet<&'a UnitName> {
     let mut found = BTreeSet::new();
     let mut open = vec![name];
     while let Some(name) = open.pop() {

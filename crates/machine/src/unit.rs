@@ -40,6 +40,8 @@ pub(crate) struct Unit {
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
     pub(crate) origin: Origin,
+    /// Since when the unit has been out of names and endpoints, because a stop follows.
+    pub(crate) withdrawn_since: Option<Duration>,
     /// Why the latest plan has postponed the next step.
     pub(crate) wait: Option<Wait>,
 }

@@ -43,6 +43,9 @@ pub enum Wait {
     },
     /// Another machine must start the unit first (`MoveOrder=start-first`).
     Handover,
+    /// The stop would disturb this unit, whose clients may not know yet that it has left names and
+    /// endpoints.
+    Clients(UnitName),
     /// Units that are still stopping may need the file.
     OthersStopping,
     /// The leader has not confirmed the schedule.
@@ -54,7 +57,11 @@ impl Wait {
     pub fn delays_start(&self) -> bool {
         !matches!(
             self,
-            Wait::JobRunning { .. } | Wait::Handover | Wait::OthersStopping | Wait::Confirmation
+            Wait::JobRunning { .. }
+                | Wait::Handover
+                | Wait::Clients(_)
+                | Wait::OthersStopping
+                | Wait::Confirmation
         )
     }
 }
@@ -98,6 +105,7 @@ impl fmt::Display for Wait {
             Wait::Handover => {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
             }
+            Wait::Clients(unit) => write!(f, "waiting for clients to leave {unit} (StopDelaySec=)"),
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
             Wait::Confirmation => {
                 f.write_str("waiting for the leader to confirm the machine's schedule")

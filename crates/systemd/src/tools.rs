@@ -1,6 +1,7 @@
 //! systemd's programs that show units and their journal, and check unit files.
 
 mod analyze;
+mod mounts;
 
 use std::collections::BTreeMap;
 use std::io;

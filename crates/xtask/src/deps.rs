@@ -23,7 +23,12 @@ const PACKAGES: [&str; 13] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 8] = [
+const APPLICATIONS: [&str; 13] = [
+    "haproxy",
+    "bind9-dnsutils",
+    "busybox-static",
+    "dnsmasq-base",
+    "musl-tools",
     "fence-agents",
     "nftables",
     "prometheus",

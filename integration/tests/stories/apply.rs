@@ -69,7 +69,6 @@ fn a_failed_release_leaves_everything_as_it_was() -> Result<()> {
 }
 
 const DEPLOY_GUIDE: &str = include_str!("../../../docs/guides/deploy.md");
-const CONNECT_GUIDE: &str = include_str!("../../../docs/guides/connect-services.md");
 
 /// Runs the commands in a section of a guide, in the directory of the unit files.
 pub(crate) fn run_commands(cluster: &Cluster, guide: &str, section: &str) -> Result<()> {
@@ -145,28 +144,5 @@ stories! {
     fn story(cluster: &mut Cluster) -> Result<()> {
         copy_unit_files(cluster, "shop")?;
         run_commands(cluster, DEPLOY_GUIDE, "Deploy an application")
-    }
-}
-
-/// Without the embedded store, the machines of the lab have no certificates, and thus no users.
-fn a_load_balancer_follows_the_web_servers() -> Result<()> {
-    run_story("balancer-s", 2, Backing::EmbeddedStore, |cluster| {
-        copy_unit_files(cluster, "shop")?;
-        cluster.fleetctl("apply shop")?;
-        copy_unit_files(cluster, "examples/balancer")?;
-        run_commands(cluster, CONNECT_GUIDE, "Anywhere in the cluster")?;
-        let machine = cluster.wait_active("balancer.service")?;
-        wait_for_page(cluster.machine(&machine)?, 80)?;
-
-        // all web servers share the other machine then
-        cluster.fleetctl("drain m2")?;
-        let machine = cluster.wait_active("balancer.service")?;
-        wait_for_page(cluster.machine(&machine)?, 80)
-    })
-}
-
-mod long {
-    crate::support::tests! {
-        a_load_balancer_follows_the_web_servers,
     }
 }

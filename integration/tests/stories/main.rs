@@ -37,6 +37,7 @@ mod maintenance;
 mod malformed_records;
 mod migration;
 mod monitoring;
+mod names;
 mod new_addresses;
 mod packages;
 mod placement;

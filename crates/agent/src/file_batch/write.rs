@@ -99,5 +99,6 @@ fn write_file(
     files.remove_launch_mark(name)?;
     let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
     must_reload |= files.write_credentials(name, credentials)?;
-    Ok(files.write(version)? || must_reload)
+    must_reload |= files.write(version)?;
+    Ok(files.write_names(version, credentials)? || must_reload)
 }

@@ -10,10 +10,7 @@ use fleet::Requirements;
 use fleet::address::{ADDRESS_SERVICE, address_service};
 use unitfile::UnitName;
 
-use super::{
-    FileError, UnitFiles, create_directory, escape_specifiers, remove_empty_directory, remove_file,
-    write_if_changed,
-};
+use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
 
 const DROP_IN: &str = "zz-fleet-address.conf";
 
@@ -50,13 +47,7 @@ impl UnitFiles {
 
     /// Removes what binds a unit to its addresses. Returns whether there was something.
     pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
-        let directory = self.lasting_drop_in_directory(name);
-        let path = directory.join(DROP_IN);
-        if !path.exists() {
-            return Ok(false);
-        }
-        remove_file(&path)?;
-        remove_empty_directory(&directory).map(|()| true)
+        self.remove_lasting_drop_in(name, DROP_IN)
     }
 
     /// Replaces the template of the services if another release has written it. Returns whether systemd
@@ -75,7 +66,7 @@ impl UnitFiles {
     /// A restart of a service would restart the units that require it. With `RefuseManualStop=`, systemd
     /// refuses that, and needrestart does not try it after an upgrade of fleetd or a library.
     fn address_service(&self) -> String {
-        let program = escape_specifiers(&program());
+        let program = escape_specifiers(&own_program());
         let addresses = escape_specifiers(&self.directories.addresses);
         format!(
             "# written by fleetd; gives this machine an address while a unit with Address= needs it\n\
@@ -91,7 +82,7 @@ impl UnitFiles {
 }
 
 /// The path of this program. The kernel marks it if another version was installed since.
-fn program() -> PathBuf {
+pub fn own_program() -> PathBuf {
     let path = std::env::current_exe().unwrap_or_else(|_| "/usr/bin/fleetd".into());
     let text = path.to_string_lossy();
     text.strip_suffix(" (deleted)").unwrap_or(&text).into()

@@ -43,6 +43,7 @@ async fn new_agent_adopts_units_and_changes_nothing() {
     let without_details = |state: &UnitState| UnitState {
         problem: String::new(),
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         since: 0,
         ..state.clone()

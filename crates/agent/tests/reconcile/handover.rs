@@ -121,6 +121,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         start_request: 0,
         since: 0,

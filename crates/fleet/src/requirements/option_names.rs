@@ -33,6 +33,7 @@ pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
+pub(super) const STOP_DELAY: &str = "StopDelaySec";
 pub(super) const RESCHEDULE_AFTER: &str = "RescheduleAfter";
 pub(super) const MOVE_ORDER: &str = "MoveOrder";
 pub(super) const INSTANCES: &str = "Instances";
@@ -43,7 +44,7 @@ pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 31] = [
+pub const ALL: [&str; 32] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -68,6 +69,7 @@ pub const ALL: [&str; 31] = [
     FENCE,
     ADDRESS,
     PORT,
+    STOP_DELAY,
     RESCHEDULE_AFTER,
     MOVE_ORDER,
     INSTANCES,
@@ -94,8 +96,9 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 5] = [
+const WITHOUT_PLACEMENT: [&str; 6] = [
     PORT,
+    STOP_DELAY,
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,

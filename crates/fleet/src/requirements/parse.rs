@@ -11,7 +11,7 @@ use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, FENCE, GLOBAL,
     LEGACY_BOOT_ID, LEGACY_CONFLICTS, LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA,
     MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MOVE_DELAY,
-    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, WAIT_FOR_JOB,
+    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, STOP_DELAY, WAIT_FOR_JOB,
 };
 use super::section::{Section, split_key_value};
 use super::{
@@ -72,6 +72,7 @@ impl Requirements {
             fence: section.is_enabled(FENCE),
             addresses: addresses(section),
             ports: ports(section),
+            stop_delay: seconds(section, STOP_DELAY),
             reschedule_after: reschedule_after(section),
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
             job_wait: seconds(section, WAIT_FOR_JOB),

@@ -7,7 +7,7 @@ use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
     FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
     MEMORY_RESERVATION, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD, STICKY,
-    UPDATE_PARALLELISM, UPDATE_SETTLE, WAIT_FOR_JOB,
+    STOP_DELAY, UPDATE_PARALLELISM, UPDATE_SETTLE, WAIT_FOR_JOB,
 };
 use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
@@ -318,6 +318,7 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(MAX_PER_MACHINE, &is_positive, "a positive number")?;
     check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
     check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;
+    check(STOP_DELAY, &is_time_span, "a time span such as 10 or 1min")?;
     check(MOVE_ORDER, &is_move_order, "stop-first or start-first")?;
     check(UPDATE_PARALLELISM, &is_positive, "a positive number")?;
     check(

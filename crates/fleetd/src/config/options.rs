@@ -1,7 +1,7 @@
 //! The options: one row for each, with its name, type, default and meaning.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -117,6 +117,13 @@ options! {
     /// IP address or DNS name at which others reach this machine, for members, lists and "fleetctl
     /// ssh". Empty to find the address, also after it has changed.
     public_ip: String = text(""), RELOAD;
+
+    /// Serve the names in fleet.internal to this machine and its units.
+    dns: bool = boolean("true"), RESTART;
+
+    /// Addresses at which other machines may ask for the names in fleet.internal, for example
+    /// 10.0.0.1 or 10.0.0.1:5353; the default port is 53. Queries for other names are refused.
+    dns_listen: Vec<SocketAddr> = dns_addresses(""), RESTART;
 
     /// Metadata of this machine, for example region=eu,disk=ssd. Units select machines by it with
     /// MachineMetadata=.

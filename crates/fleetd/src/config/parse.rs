@@ -1,6 +1,7 @@
 //! Parses the values of options. The errors say what is expected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -161,6 +162,24 @@ fn url(text: &str) -> Result<String, String> {
 pub(super) fn port(text: &str) -> Result<u16, String> {
     let port = text.parse().ok().filter(|port| *port > 0);
     port.ok_or_else(|| "expected a number from 1 to 65535".to_owned())
+}
+
+/// A list of IP addresses with optional ports. A socket for all addresses might reply from another one
+/// than the client has asked.
+pub(super) fn dns_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
+    let parse = |item: &str| {
+        let with_default_port = |_| item.parse().map(|ip: IpAddr| (ip, 53).into());
+        let address: Option<SocketAddr> = item.parse().or_else(with_default_port).ok();
+        let is_usable = |it: &SocketAddr| {
+            !it.ip().is_unspecified() && it.port() > 0 && it.ip() != names::SERVER_ADDRESS.ip()
+        };
+        address.filter(is_usable).ok_or_else(|| {
+            "expected addresses of this machine, such as 10.0.0.1 or [fd00::1]:5353".to_owned()
+        })
+    };
+    let items = text.split([',', ' ']).filter(|item| !item.is_empty());
+    let addresses: BTreeSet<SocketAddr> = items.map(parse).collect::<Result<_, _>>()?;
+    Ok(Vec::from_iter(addresses))
 }
 
 /// Minimum quota of the embedded store, which must exceed its largest request.

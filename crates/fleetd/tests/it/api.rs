@@ -148,6 +148,7 @@ impl TestApi {
                     unwritable: false,
                     rejected_hash: None,
                     crash: String::new(),
+                    withdrawn: false,
                     start_failed: false,
                     start_request: 0,
                     since: 0,

@@ -21,6 +21,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) topics: BTreeSet<Topic>,
     /// The units that are prepared for a start.
     pub(crate) starts: BTreeSet<UnitName>,
+    /// The units that must be out of names and endpoints.
+    pub(crate) withdrawn: BTreeSet<UnitName>,
 }
 
 impl<'a> Draft<'a> {
@@ -40,6 +42,7 @@ impl<'a> Draft<'a> {
             plan: Plan::default(),
             topics: BTreeSet::new(),
             starts: BTreeSet::new(),
+            withdrawn: BTreeSet::new(),
         }
     }
 

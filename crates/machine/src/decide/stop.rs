@@ -8,6 +8,7 @@ use fleet::handover::HandoverState;
 use unitfile::UnitName;
 
 use super::draft::Draft;
+use super::withdraw::Servers;
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent};
 use crate::need::StopReason;
@@ -22,14 +23,33 @@ const REASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) fn stop_wait(
     draft: &mut Draft<'_>,
     jobs: &BTreeMap<&UnitName, RunningJob<'_>>,
+    servers: &Servers<'_>,
     name: &UnitName,
     unit: &Unit,
     reason: StopReason,
 ) -> Option<Wait> {
-    let is_urgent = matches!(reason, StopReason::Stopped | StopReason::LostClaim);
-    if is_urgent || unit.phase.is_stopping() {
+    if reason == StopReason::LostClaim || unit.phase.is_stopping() {
         return None;
     }
+    // clients leave last, when nothing else holds the stop up
+    let is_last_wait = matches!(unit.wait, Some(Wait::Clients(_)));
+    if reason != StopReason::Stopped
+        && !is_last_wait
+        && let Some(wait) = work_wait(draft, jobs, name, unit, reason)
+    {
+        return Some(wait);
+    }
+    servers.withdraw(draft, name)
+}
+
+/// Returns why the unit's work on this machine is not over.
+fn work_wait(
+    draft: &mut Draft<'_>,
+    jobs: &BTreeMap<&UnitName, RunningJob<'_>>,
+    name: &UnitName,
+    unit: &Unit,
+    reason: StopReason,
+) -> Option<Wait> {
     if reason == StopReason::Removed && awaits_handover(draft, name, unit) {
         return Some(Wait::Handover);
     }

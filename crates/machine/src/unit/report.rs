@@ -1,6 +1,6 @@
 //! The state of a unit as its machine publishes it.
 
-use fleet::{ActiveState, DesiredState, Status, UnitState};
+use fleet::{ActiveState, Activity, DesiredState, Status, UnitState};
 use unitfile::Hash;
 
 use super::Unit;
@@ -13,6 +13,18 @@ use crate::wait::Wait;
 impl Unit {
     /// Returns the state to publish; none while there is nothing to report.
     pub(crate) fn report(&self) -> Option<UnitState> {
+        let mut state = self.observed_state()?;
+        state.withdrawn = self.withdrawn_since.is_some() && state.activity() == Activity::Running;
+        Some(state)
+    }
+
+    /// Whether the unit is ready, even if it is withdrawn.
+    pub(crate) fn takes_requests(&self) -> bool {
+        let state = self.observed_state();
+        state.is_some_and(|state| state.activity() == Activity::Running)
+    }
+
+    fn observed_state(&self) -> Option<UnitState> {
         let ([load, active, sub], hash, current_state) = match self.effective_file() {
             Some(hash) => {
                 let Status {
@@ -44,6 +56,7 @@ impl Unit {
             hash,
             current_state,
             starting: self.is_starting(),
+            withdrawn: false,
             problem: self.problem().unwrap_or_default(),
             failures: self.restart_backoff.failures(),
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),

@@ -61,6 +61,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         start_request: 0,
         since: 0,

@@ -26,6 +26,7 @@ fn state(current: DesiredState) -> UnitState {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         start_request: 0,
         since: 0,

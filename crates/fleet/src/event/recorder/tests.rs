@@ -19,6 +19,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         start_request: 0,
         since: 0,

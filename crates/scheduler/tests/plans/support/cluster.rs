@@ -388,6 +388,7 @@ impl TestCluster {
             unwritable: false,
             rejected_hash: None,
             crash: String::new(),
+            withdrawn: false,
             start_failed: false,
             start_request: 0,
             since: 0,

@@ -239,6 +239,7 @@ impl TestRollouts {
             unwritable: false,
             rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
+            withdrawn: false,
             start_failed: false,
             start_request: 0,
             since: 0,

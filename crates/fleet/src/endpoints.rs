@@ -1,0 +1,122 @@
+//! Which copies of units take requests, and where. Endpoints and [names](crate::names) follow from it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use unitfile::UnitName;
+
+use crate::v2::Endpoint;
+use crate::{Activity, Cluster, Machine, Requirements, UnitState};
+
+/// A unit on one registered machine.
+#[derive(Debug, Clone)]
+pub struct UnitCopy<'a> {
+    /// The unit.
+    pub unit: &'a UnitName,
+    /// The machine.
+    pub machine: &'a Machine,
+    /// What the machine reports.
+    pub state: &'a UnitState,
+    /// The options of the version that the machine runs. During an update it is not the latest.
+    pub requirements: Arc<Requirements>,
+    /// Whether clients are sent to it.
+    pub availability: Availability,
+}
+
+/// Whether clients are sent to a copy of a unit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Availability {
+    /// It is ready.
+    Ready,
+    /// It is about to stop, and other copies of its service take its requests.
+    Withdrawn,
+    /// It is about to stop, but no copy of its service is ready. It takes requests until it stops.
+    LastResort,
+    /// It is not ready.
+    Down,
+}
+
+impl Availability {
+    /// Whether the copy is among the endpoints and names.
+    pub fn is_listed(self) -> bool {
+        matches!(self, Availability::Ready | Availability::LastResort)
+    }
+
+    fn of(state: &UnitState, machine: &Machine) -> Availability {
+        let is_running = state.activity() == Activity::Running;
+        // a machine that leaves publishes no further states
+        if state.withdrawn || (is_running && machine.leaving) {
+            Availability::Withdrawn
+        } else if is_running {
+            Availability::Ready
+        } else {
+            Availability::Down
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the copies of all units, ordered by unit and machine.
+    pub fn copies(&self) -> Vec<UnitCopy<'_>> {
+        let mut copies = Vec::new();
+        for (unit, states) in &self.unit_states {
+            copies.extend(states.iter().filter_map(|(id, state)| {
+                let machine = self.machines.get(id)?;
+                Some(UnitCopy {
+                    unit,
+                    machine,
+                    state,
+                    requirements: self.running_version(unit, state)?,
+                    availability: Availability::of(state, machine),
+                })
+            }));
+        }
+        let ready = copies
+            .iter()
+            .filter(|it| it.availability == Availability::Ready);
+        let served: BTreeSet<_> = ready.map(|copy| service(copy.unit)).collect();
+        for copy in &mut copies {
+            if copy.availability == Availability::Withdrawn && !served.contains(&service(copy.unit))
+            {
+                copy.availability = Availability::LastResort;
+            }
+        }
+        copies
+    }
+
+    fn running_version(&self, name: &UnitName, state: &UnitState) -> Option<Arc<Requirements>> {
+        if let Some(unit) = self.units.get(name).filter(|it| it.hash == state.hash) {
+            return unit.requirements.clone();
+        }
+        let file = &self.files.get(&state.hash)?.file;
+        Some(Arc::new(Requirements::from_unit_file(name, file)))
+    }
+}
+
+/// What the instances of a template have in common.
+fn service(unit: &UnitName) -> (&str, &str) {
+    (unit.prefix(), unit.suffix())
+}
+
+impl UnitCopy<'_> {
+    /// Returns an endpoint for each `Port=`; none unless the copy is listed.
+    pub fn endpoints(&self) -> Vec<Endpoint> {
+        let own_address = self.requirements.addresses.first();
+        let own_address = own_address.map(|it| it.ip().to_string());
+        let address = own_address.as_ref().unwrap_or(&self.machine.address);
+        // a machine may register any text, and clients copy endpoints into configuration files
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_".contains(c);
+        if !self.availability.is_listed() || address.is_empty() || !address.chars().all(is_plain) {
+            return Vec::new();
+        }
+        let endpoints = self.requirements.ports.iter().map(|port| Endpoint {
+            unit: self.unit.to_string(),
+            machine_id: self.machine.id.to_string(),
+            hostname: self.machine.hostname.clone(),
+            address: address.clone(),
+            port: port.number,
+            port_name: port.name.clone(),
+        });
+        endpoints.collect()
+    }
+}

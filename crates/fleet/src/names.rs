@@ -1,0 +1,53 @@
+//! The DNS names of units and machines, as a function of the records.
+//!
+//! | name in `fleet.internal` | addresses (A, AAAA) and ports (SRV) |
+//! |---|---|
+//! | `web` | of `web.service`, `web.socket` and their instances that take [requests](crate::endpoints) |
+//! | `1.web` | of `web@1.service` |
+//! | `_http._tcp.web` | the ports of `web` with the name `http` |
+//! | `n1.member` | of the machine with this host name or ID |
+//! | `member` | of all machines; it is the name in their certificates |
+//!
+//! The crate `names` serves the [`Zone`].
+
+mod explain;
+mod labels;
+mod zone;
+
+pub use explain::explain;
+pub use zone::{Records, Target, Zone};
+
+/// The domain of all names.
+pub const DOMAIN: &str = "fleet.internal";
+
+/// The label below which the machines are. No unit gets it.
+pub const MEMBER: &str = "member";
+
+/// How many seconds clients may keep an answer, including one that has no records.
+pub const TTL_SECONDS: u32 = 1;
+
+/// The socket at which services that use names send all their DNS queries.
+pub const RESOLVER_SOCKET: &str = "fleet-resolver.socket";
+
+/// The service behind [`RESOLVER_SOCKET`].
+pub const RESOLVER_SERVICE: &str = "fleet-resolver.service";
+
+/// The service that makes systemd-resolved ask for the names.
+pub const RESOLVED_LINK_SERVICE: &str = "fleet-resolved-link.service";
+
+/// Whether a text has a name of the cluster, or its domain.
+///
+/// `member.fleet.internal` alone does not count: programs check certificates against it, and need
+/// not resolve it.
+pub fn are_mentioned_in(text: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(text).to_ascii_lowercase();
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    text.match_indices(DOMAIN).any(|(start, _)| {
+        let (before, after) = (&text[..start], &text[start + DOMAIN.len()..]);
+        let labels = &before[before.trim_end_matches(is_in_name).len()..];
+        let is_in_domain = labels.is_empty() || labels.ends_with('.');
+        is_in_domain
+            && !after.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && labels.strip_suffix('.') != Some(MEMBER)
+    })
+}

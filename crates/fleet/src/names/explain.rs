@@ -1,0 +1,126 @@
+//! The answer for a name, and the reason for it (`fleetctl resolve`).
+
+use std::collections::BTreeSet;
+
+use unitfile::UnitName;
+
+use super::labels::UnitNaming;
+use super::zone::{Selector, split_selector};
+use super::{DOMAIN, MEMBER, Records, Zone};
+use crate::endpoints::{Availability, UnitCopy};
+use crate::v2::{NamedUnit, Resolution};
+use crate::{Cluster, DesiredState};
+
+/// Resolves a name with or without the domain, or the name of a unit.
+pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
+    let naming = UnitNaming::of(cluster);
+    let name = match find_unit(cluster, text) {
+        Some(unit) => match naming
+            .instance(unit)
+            .unwrap_or_else(|| naming.service(unit))
+        {
+            Ok(name) => name,
+            Err(reason) => {
+                return Resolution {
+                    reason: format!("{unit} has no name: {reason}"),
+                    ..Resolution::default()
+                };
+            }
+        },
+        None => without_domain(text),
+    };
+    let zone = Zone::of(cluster);
+    let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
+    let units = named_units(cluster, &naming, node);
+    let reason = match &records {
+        None => "no service, socket or machine has this name".to_owned(),
+        Some(records) => reason(records, &selector, node, &units),
+    };
+    let Records { addresses, targets } = records.unwrap_or_default();
+    let targets = targets.iter();
+    Resolution {
+        name: format!("{name}.{DOMAIN}"),
+        addresses,
+        ports: Vec::from_iter(targets.map(|it| format!("{}.{DOMAIN}:{}", it.host, it.port))),
+        reason,
+        units,
+    }
+}
+
+fn find_unit<'a>(cluster: &'a Cluster, text: &str) -> Option<&'a UnitName> {
+    let find = |name: &str| cluster.units.get_key_value(name).map(|(name, _)| name);
+    find(text).or_else(|| find(&format!("{text}.service")))
+}
+
+fn without_domain(text: &str) -> String {
+    let name = text.trim_end_matches('.').to_ascii_lowercase();
+    let relative = name
+        .strip_suffix(DOMAIN)
+        .and_then(|it| it.strip_suffix('.'));
+    relative.unwrap_or(&name).to_owned()
+}
+
+fn reason(records: &Records<'_>, selector: &Selector, node: &str, units: &[NamedUnit]) -> String {
+    let (listed, count) = (units.iter().filter(|it| it.listed).count(), units.len());
+    match selector {
+        _ if node == MEMBER => "the addresses of all machines".to_owned(),
+        _ if node.rsplit('.').next() == Some(MEMBER) => "the address of a machine".to_owned(),
+        _ if count == 0 => "the template has no instances".to_owned(),
+        Selector::Port(name) if listed > 0 && records.targets.is_empty() => {
+            format!("no ready unit has Port={name}:NUMBER in [X-Fleet]")
+        }
+        _ => format!("{listed} of {count} ready"),
+    }
+}
+
+/// Returns the copies of the units that have a name, and the units that have no copy.
+fn named_units(cluster: &Cluster, naming: &UnitNaming<'_>, name: &str) -> Vec<NamedUnit> {
+    let has_name = |unit: &UnitName| {
+        let mut names = naming
+            .instance(unit)
+            .into_iter()
+            .chain([naming.service(unit)]);
+        !unit.is_template() && names.any(|it| it.as_deref() == Ok(name))
+    };
+    let mut copies = cluster.copies();
+    copies.retain(|copy| has_name(copy.unit));
+    let mut units = Vec::from_iter(copies.iter().map(describe));
+    let with_copy: BTreeSet<&UnitName> = copies.iter().map(|copy| copy.unit).collect();
+    let others = cluster.units.values();
+    for unit in others.filter(|it| has_name(&it.name) && !with_copy.contains(&it.name)) {
+        let reason = match unit.desired {
+            DesiredState::Launched => "not on any machine",
+            DesiredState::Loaded | DesiredState::Inactive => "not started",
+        };
+        units.push(NamedUnit {
+            unit: unit.name.to_string(),
+            reason: reason.to_owned(),
+            ..NamedUnit::default()
+        });
+    }
+    units.sort_by(|a, b| a.unit.cmp(&b.unit));
+    units
+}
+
+fn describe(copy: &UnitCopy<'_>) -> NamedUnit {
+    let state = copy.state;
+    let reason = match copy.availability {
+        Availability::Ready => "ready".to_owned(),
+        Availability::Withdrawn if copy.machine.leaving => "its machine leaves".to_owned(),
+        Availability::Withdrawn => "about to stop".to_owned(),
+        Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
+        Availability::Down => {
+            let mut details = [&state.problem, &state.crash].into_iter();
+            match details.find(|it| !it.is_empty()) {
+                Some(detail) => format!("{}: {detail}", state.activity()),
+                None => state.activity().to_string(),
+            }
+        }
+    };
+    NamedUnit {
+        unit: copy.unit.to_string(),
+        machine_id: copy.machine.id.to_string(),
+        listed: copy.availability.is_listed(),
+        reason,
+    }
+}

@@ -1,0 +1,173 @@
+//! All names of a cluster, with their addresses and ports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::MEMBER;
+use super::labels::{UnitNaming, label, machine_names};
+use crate::endpoints::UnitCopy;
+use crate::{Cluster, Machine};
+
+/// All names of a cluster. Names are in lower case, and without the domain.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Zone {
+    nodes: BTreeMap<String, Node>,
+}
+
+/// A service, an instance or a machine. It exists even while it has no address.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+struct Node {
+    addresses: BTreeSet<IpAddr>,
+    targets: BTreeSet<Target>,
+}
+
+/// A port of a unit, as an SRV record has it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Target {
+    /// A name of the zone that has the address.
+    pub host: String,
+    /// The number of the port.
+    pub port: u16,
+    /// The name of the port as a label; may be empty.
+    pub port_name: String,
+}
+
+/// What a name has.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Records<'a> {
+    /// For A and AAAA records.
+    pub addresses: Vec<IpAddr>,
+    /// For SRV records.
+    pub targets: Vec<&'a Target>,
+}
+
+impl Zone {
+    /// Returns the names of a cluster.
+    pub fn of(cluster: &Cluster) -> Zone {
+        let (naming, mut zone) = (UnitNaming::of(cluster), Zone::default());
+        for name in naming.names().map(String::as_str).chain([MEMBER]) {
+            zone.node(name);
+        }
+        for machine in cluster.machines.values() {
+            let addresses = machine_addresses(cluster, machine);
+            let shared = (!machine.leaving).then(|| MEMBER.to_owned());
+            for name in machine_names(machine).chain(shared) {
+                zone.node(&name).addresses.extend(&addresses);
+            }
+        }
+        for copy in cluster.copies() {
+            if copy.availability.is_listed()
+                && let Ok(service) = naming.service(copy.unit)
+            {
+                zone.add(
+                    &copy,
+                    &service,
+                    naming.instance(copy.unit).and_then(Result::ok).as_deref(),
+                );
+            }
+        }
+        zone
+    }
+
+    /// Returns the records of a name; none if the name does not exist. The domain itself is empty.
+    pub fn records(&self, name: &str) -> Option<Records<'_>> {
+        let (selector, name) = split_selector(name);
+        if name.is_empty() && selector == Selector::All {
+            return Some(Records::default());
+        }
+        let node = self.nodes.get(name)?;
+        let mut records = Records::default();
+        match selector {
+            Selector::All => {
+                records.addresses.extend(&node.addresses);
+                records.targets.extend(&node.targets);
+            }
+            Selector::Port(name) => {
+                let targets = node.targets.iter();
+                records
+                    .targets
+                    .extend(targets.filter(|it| it.port_name == name));
+            }
+            Selector::Protocol => {}
+        }
+        // two names of one port are one record
+        records.targets.dedup_by_key(|it| (&it.host, it.port));
+        Some(records)
+    }
+
+    /// Returns the addresses of a service, an instance or a machine.
+    pub fn addresses(&self, name: &str) -> impl Iterator<Item = IpAddr> {
+        let node = self.nodes.get(name).into_iter();
+        node.flat_map(|node| &node.addresses).copied()
+    }
+
+    fn add(&mut self, copy: &UnitCopy<'_>, service: &str, instance: Option<&str>) {
+        let requirements = &copy.requirements;
+        let machine = machine_names(copy.machine).next().unwrap_or_default();
+        let mut addresses = Vec::from_iter(requirements.addresses.iter().map(|it| it.ip()));
+        // the host of a port must not have the addresses of copies with other ports
+        let host = match instance {
+            Some(instance) if !requirements.global => instance,
+            _ if addresses.is_empty() => &machine,
+            _ => service,
+        };
+        if addresses.is_empty() {
+            addresses.extend(self.addresses(&machine));
+        }
+        for name in instance.into_iter().chain([service]) {
+            let node = self.node(name);
+            node.addresses.extend(&addresses);
+            node.targets
+                .extend(requirements.ports.iter().map(|port| Target {
+                    host: host.to_owned(),
+                    port: port.number,
+                    port_name: label(&port.name).unwrap_or_default(),
+                }));
+        }
+    }
+
+    fn node(&mut self, name: &str) -> &mut Node {
+        self.nodes.entry(name.to_owned()).or_default()
+    }
+}
+
+/// What the labels with an underscore select from a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Selector {
+    All,
+    /// `_tcp`. It exists and has no records, for resolvers that ask label by label (RFC 9156).
+    Protocol,
+    /// `_http._tcp`. `Port=` names no protocol, so `_udp` selects the same ports.
+    Port(String),
+}
+
+/// Splits `_http._tcp.web` into the selector and `web`.
+pub(super) fn split_selector(name: &str) -> (Selector, &str) {
+    let after_protocol = |name| {
+        ["_tcp.", "_udp."]
+            .iter()
+            .find_map(|it| str::strip_prefix(name, it))
+    };
+    if let Some(rest) = after_protocol(name) {
+        return (Selector::Protocol, rest);
+    }
+    let with_port = name.strip_prefix('_').and_then(|name| {
+        let (port, rest) = name.split_once('.')?;
+        Some((Selector::Port(label(port)?), after_protocol(rest)?))
+    });
+    with_port.unwrap_or((Selector::All, name))
+}
+
+/// A machine whose `public_ip` is a DNS name gets the addresses of its interfaces, apart from those
+/// that other machines have too, such as that of a bridge for containers.
+fn machine_addresses(cluster: &Cluster, machine: &Machine) -> Vec<IpAddr> {
+    if let Ok(address) = machine.address.parse() {
+        return vec![address];
+    }
+    let others = || cluster.machines.values().filter(|it| it.id != machine.id);
+    let own = machine.own_addresses.iter().copied();
+    own.filter(|ip| !others().any(|other| other.own_addresses.contains(ip)))
+        .collect()
+}

@@ -9,6 +9,7 @@ mod fencing;
 mod handover;
 mod isolation;
 mod lost_connection;
+mod names;
 mod orphans;
 mod own_units;
 mod publishing;

@@ -109,7 +109,7 @@ fn a_large_reply_is_cut_to_the_size_that_the_client_accepts() {
         let reply = reply(Some(&zone), &query, transport);
         assert!((limit - 60..=limit).contains(&reply.as_slice().len()));
         assert!(reply.header().tc());
-        assert_eq!(reply.opt().is_some(), size.is_some());
+        assert_eq!(reply.for_slice_ref().opt().is_some(), size.is_some());
     }
     let query = query("_http._tcp.web.fleet.internal", Rtype::SRV, None);
     let reply = reply(Some(&zone), &query, Transport::Tcp);

@@ -6,10 +6,12 @@ mod cpu;
 mod detect;
 mod idle;
 mod journal;
+mod names;
 mod phases;
 mod plan;
 mod scale;
 mod script;
+mod serve;
 mod start;
 mod store;
 mod witness;
@@ -59,6 +61,10 @@ enum Benchmark {
     Detect(detect::Options),
     /// Time without an answer at an address, and double owners, beside keepalived and Pacemaker
     Address(address::Options),
+    /// Time of a DNS query beside dnsmasq, and until the answers of all machines follow a change
+    Names,
+    /// Failed requests behind a load balancer during changes and faults
+    Serve,
 }
 
 /// Builds and runs a benchmark.
@@ -75,6 +81,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             // the machines copy the users of these packages when they are created
             deps::ensure_peers()?;
             address::run(&boot_cluster(options)?, address_options)
+        }
+        Benchmark::Names => {
+            deps::ensure_applications()?;
+            names::run(&boot_cluster(options)?)
+        }
+        Benchmark::Serve => {
+            deps::ensure_applications()?;
+            serve::run(&boot_cluster(options)?)
         }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),

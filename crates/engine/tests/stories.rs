@@ -498,6 +498,8 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -48,6 +48,10 @@ pub enum Wait {
     Clients(UnitName),
     /// Units that are still stopping may need the file.
     OthersStopping,
+    /// The machine is restarting this unhealthy unit.
+    OtherRestart(UnitName),
+    /// Most instances of the service are unhealthy, and this one is restarted first.
+    PeerRestart(UnitName, MachineId),
     /// The leader has not confirmed the schedule.
     Confirmation,
 }
@@ -61,6 +65,8 @@ impl Wait {
                 | Wait::Handover
                 | Wait::Clients(_)
                 | Wait::OthersStopping
+                | Wait::OtherRestart(_)
+                | Wait::PeerRestart(..)
                 | Wait::Confirmation
         )
     }
@@ -107,6 +113,14 @@ impl fmt::Display for Wait {
             }
             Wait::Clients(unit) => write!(f, "waiting for clients to leave {unit} (StopDelaySec=)"),
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
+            Wait::OtherRestart(unit) => {
+                write!(f, "postponing the restart while it restarts {unit}")
+            }
+            Wait::PeerRestart(unit, machine) => write!(
+                f,
+                "postponing the restart: most instances fail their check, and {unit} on machine {} goes first",
+                machine.short()
+            ),
             Wait::Confirmation => {
                 f.write_str("waiting for the leader to confirm the machine's schedule")
             }

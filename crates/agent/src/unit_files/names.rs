@@ -70,8 +70,10 @@ fn uses_names(Version { file, spec, .. }: &Version, credentials: &Credentials) -
         Credential::Machine(path) => is_in_file(path),
     };
     let options = || file.section("Service").chain(file.section("X-Fleet"));
-    let with_files =
-        options().filter(|it| it.name.starts_with("Exec") || it.name == "EnvironmentFile");
+    let with_files = options().filter(|it| {
+        it.name.starts_with("Exec")
+            || ["EnvironmentFile", "HealthCheck"].contains(&it.name.as_str())
+    });
     let mut lines = with_files.map(|option| expand_specifiers(&option.value, name));
     options().any(|option| are_mentioned_in(option.value.as_bytes()))
         || credentials.values().any(in_credential)

@@ -45,6 +45,8 @@ async fn new_agent_adopts_units_and_changes_nothing() {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         since: 0,
         ..state.clone()
     };

@@ -123,6 +123,8 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

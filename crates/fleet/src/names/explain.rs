@@ -110,7 +110,8 @@ fn describe(copy: &UnitCopy<'_>) -> NamedUnit {
         Availability::Withdrawn => "about to stop".to_owned(),
         Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
         Availability::Down => {
-            let mut details = [&state.problem, &state.crash].into_iter();
+            let check = state.health.iter().map(|it| &it.output);
+            let mut details = check.chain([&state.problem, &state.crash]);
             match details.find(|it| !it.is_empty()) {
                 Some(detail) => format!("{}: {detail}", state.activity()),
                 None => state.activity().to_string(),

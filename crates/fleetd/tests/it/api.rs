@@ -150,6 +150,8 @@ impl TestApi {
                     crash: String::new(),
                     withdrawn: false,
                     start_failed: false,
+                    health: None,
+                    will_not_elapse: false,
                     start_request: 0,
                     since: 0,
                     ending: None,

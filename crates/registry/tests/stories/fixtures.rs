@@ -63,6 +63,8 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

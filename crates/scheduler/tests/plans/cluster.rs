@@ -28,6 +28,8 @@ fn state(current: DesiredState) -> UnitState {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -24,23 +24,26 @@ int main(int argc, char **argv) {
 }
 "#;
 
-/// Runs a shell command on the host, in the root directory of a machine.
-fn prepare(machine: &Machine, script: &str) -> Result<()> {
-    let mut shell = Command::new("sh");
-    let output = shell
+/// Runs a shell command on the host, and copies the file that it creates to a machine's `/opt`.
+fn provide(machine: &Machine, file: &str, script: &str) -> Result<()> {
+    let directory = machine.shared_storage();
+    let output = Command::new("sh")
         .args(["-ec", script])
-        .current_dir(machine.root())
+        .current_dir(directory)
         .output()?;
     ensure!(output.status.success(), "{script}: {}", stderr_of(&output));
-    Ok(())
+    machine.read(["mkdir", "-p", "/opt"])?;
+    machine
+        .read(["cp", &format!("/mnt/shared/{file}"), "/opt/"])
+        .map(drop)
 }
 
 /// The package is only unpacked: its installation would replace the host's resolv.conf.
 fn install_resolved(machine: &Machine) -> Result<()> {
-    let download =
-        "cd root; apt-get download systemd-resolved=$(dpkg-query -W -f '${Version}' systemd)";
-    prepare(machine, download)?;
-    let install = "cd /root; dpkg-deb -x systemd-resolved*.deb unpacked; cp -R unpacked/usr/* /usr/; \
+    let download = "apt-get download systemd-resolved=$(dpkg-query -W -f '${Version}' systemd); \
+                    mv systemd-resolved*.deb resolved.deb";
+    provide(machine, "resolved.deb", download)?;
+    let install = "cd /opt; dpkg-deb -x resolved.deb unpacked; cp -R unpacked/usr/* /usr/; \
                    cp -R unpacked/lib/* /usr/lib/; systemd-sysusers; systemctl reload dbus; \
                    (echo [Resolve]; sed 's/nameserver /DNS=/' /etc/resolv.conf; echo FallbackDNS=; \
                    echo LLMNR=no; echo MulticastDNS=no) >/etc/systemd/resolved.conf; \
@@ -59,8 +62,8 @@ fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
         cluster.write_unit("client.service", CLIENT)?;
         cluster.fleetctl("start web@1 client")?;
         let web = address_of(cluster, "web@1.service")?;
-        m1.write_file("/opt/lookup.c", LOOKUP)?;
-        prepare(m1, "musl-gcc -static -o opt/lookup opt/lookup.c")?;
+        std::fs::write(m1.shared_storage().join("lookup.c"), LOOKUP)?;
+        provide(m1, "lookup", "musl-gcc -static -o lookup lookup.c")?;
         wait_for_text(&[&web, INTRANET], || {
             in_service(
                 m1,

@@ -21,6 +21,8 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         crash: String::new(),
         withdrawn: false,
         start_failed: false,
+        health: None,
+        will_not_elapse: false,
         start_request: 0,
         since: 0,
         ending: None,

@@ -61,6 +61,13 @@ impl NameUnits {
             .start(&unit(SERVER_SOCKET)?)
             .await
             .map_err(io::Error::other)?;
+        // services have used it since the boot, and the removal of the package may have stopped it
+        if self.files.resolv_conf().exists() {
+            systemd
+                .start(&unit(RESOLVER_SOCKET)?)
+                .await
+                .map_err(io::Error::other)?;
+        }
         if is_up(systemd, RESOLVED).await? {
             let link = unit(RESOLVED_LINK_SERVICE)?;
             systemd.start(&link).await.map_err(io::Error::other)?;

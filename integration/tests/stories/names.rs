@@ -77,7 +77,7 @@ fn wait_for_page_of(machine: &Machine) -> Result<()> {
 
 #[test]
 fn services_find_the_ready_instances_by_name() -> Result<()> {
-    run_story("names-s", 2, Backing::EmbeddedStore, |cluster| {
+    run_story("dns-s", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         start_company_server(cluster, m1)?;
         cluster.write_unit("web@.service", &format!("{WEB}StopDelaySec=1h\n"))?;

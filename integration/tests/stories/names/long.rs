@@ -55,7 +55,7 @@ fn install_resolved(machine: &Machine) -> Result<()> {
 
 #[test]
 fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
-    run_story("names-resolved-s", 2, Backing::EmbeddedStore, |cluster| {
+    run_story("dns-resolved-s", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         start_company_server(cluster, m1)?;
         cluster.write_unit("web@.service", WEB)?;
@@ -96,7 +96,7 @@ fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
 
 #[test]
 fn answers_outlast_a_restart_of_fleetd_and_the_loss_of_the_leader() -> Result<()> {
-    run_story("names-faults-s", 2, Backing::EmbeddedStore, |cluster| {
+    run_story("dns-faults-s", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         let many = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
                     [X-Fleet]\nInstances=500\nPort=http:1%i\n";
@@ -122,7 +122,7 @@ fn answers_outlast_a_restart_of_fleetd_and_the_loss_of_the_leader() -> Result<()
 
 #[test]
 fn no_request_is_lost_in_an_update_a_drain_or_a_reboot() -> Result<()> {
-    run_story("names-planned-s", 3, Backing::EmbeddedStore, |cluster| {
+    run_story("dns-planned-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.write_unit(
             "app/web@.service",
             &format!("{WEB}Instances=3\nUpdateSettleSec=2\n"),

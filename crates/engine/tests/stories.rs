@@ -538,6 +538,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         unwritable: false,
         rejected_hash: None,
         crash: String::new(),
+        withdrawn: false,
         start_failed: false,
         health: None,
         will_not_elapse: false,

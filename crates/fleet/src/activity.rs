@@ -35,7 +35,7 @@ pub enum Activity {
     Unhealthy,
     /// The unit has crashed or was unhealthy, and is not running again yet.
     Restarting,
-    /// A stop job is running.
+    /// A stop job is running, or follows when clients have left the unit.
     Stopping,
     /// The unit has ended without an error, as a job does.
     Finished,
@@ -199,6 +199,9 @@ impl Observation<'_> {
 impl UnitState {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
+        if self.withdrawn {
+            return Activity::Stopping;
+        }
         let observation = Observation {
             state: self.active_state(),
             launched: self.current_state == DesiredState::Launched,

@@ -81,6 +81,8 @@ pub struct Requirements {
     pub addresses: Vec<UnitAddress>,
     /// `Port=`: the unit listens on these ports. They do not affect its placement.
     pub ports: BTreeSet<Port>,
+    /// `StopDelaySec=`; see [`UnitSpec::stop_delay`](crate::UnitSpec::stop_delay).
+    pub stop_delay: Option<u64>,
     /// `HealthCheck=` and its options. They do not affect the placement of the unit.
     pub health_check: Option<Box<HealthCheck>>,
     /// `RescheduleAfter=`: the unit is moved after this many consecutive failures.

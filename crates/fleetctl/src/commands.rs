@@ -28,6 +28,7 @@ mod load_start;
 mod man;
 mod move_unit;
 mod rebalance;
+mod resolve;
 mod restart;
 mod runs;
 mod scale;
@@ -88,6 +89,7 @@ pub(crate) enum Command {
     ListMachines(list_machines::Options),
     ListSets(list_sets::Options),
     ListEndpoints(list_endpoints::Options),
+    Resolve(resolve::Options),
     WhatIf(what_if::Options),
     Cordon(cordon::Options),
     Uncordon(uncordon::Options),
@@ -158,6 +160,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
         Command::Diff(options) => diff::run(&client().await?, options).await,
         Command::ListSets(options) => list_sets::run(&client().await?, options).await,
+        Command::Resolve(options) => resolve::run(&client().await?, options).await,
         Command::Undo(options) => undo::run(&client().await?, options).await,
         Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,

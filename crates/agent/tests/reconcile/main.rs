@@ -10,6 +10,7 @@ mod handover;
 mod health;
 mod isolation;
 mod lost_connection;
+mod names;
 mod orphans;
 mod own_units;
 mod publishing;

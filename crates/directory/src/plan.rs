@@ -7,7 +7,7 @@ use fleet::deployment::{self, Effect, Origin, Request};
 use fleet::{Cluster, requirements, v2};
 use unitfile::UnitName;
 
-use crate::describe::{Description, planned_progress};
+use crate::describe::{Description, planned_progress, progress};
 use crate::separated::separated_units;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_pruning, unused_files};
@@ -106,8 +106,12 @@ impl Plan {
             started_by: &self.started_by,
             with_unchanged: false,
         };
+        let progress = |unit: &_| match plan.effect {
+            Effect::Join(_) => progress(cluster, header, unit),
+            Effect::Record | Effect::Unchanged(_) => planned_progress(unit),
+        };
         v2::Plan {
-            deployment: description.deployment(&plan.set, header, planned_progress),
+            deployment: description.deployment(&plan.set, header, progress),
             changes: plan.has_changes(),
             joined: matches!(plan.effect, Effect::Join(_)),
             warnings: self.warnings.clone(),

@@ -85,7 +85,7 @@ async fn metrics_count_the_work_of_all_components() {
 }
 
 /// Compares the metrics with the table in `docs/reference/metrics.md`, which has more: they need a
-/// failed request, an address, real processes or a replicated store.
+/// failed request, an address, a health check, real processes or a replicated store.
 fn assert_documented(page: &str) {
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let served: BTreeSet<String> = types
@@ -103,13 +103,18 @@ fn assert_documented(page: &str) {
     let without_rows = [
         "| `fleet_agent_address` | gauge |",
         "| `fleet_agent_unit_cpu_seconds_total` | counter |",
+        "| `fleet_agent_unit_health_restarts` | gauge |",
         "| `fleet_agent_unit_memory_bytes` | gauge |",
+        "| `fleet_agent_unit_unhealthy` | gauge |",
         "| `fleet_job_has_run` | gauge |",
         "| `fleet_job_last_run_duration_seconds` | gauge |",
         "| `fleet_job_last_run_failed` | gauge |",
         "| `fleet_job_last_run_timestamp_seconds` | gauge |",
         "| `fleet_job_last_success_timestamp_seconds` | gauge |",
         "| `fleet_registry_operation_failed_count_total` | counter |",
+        "| `fleet_set_deploying` | gauge |",
+        "| `fleet_set_last_deployment_failed` | gauge |",
+        "| `fleet_set_last_deployment_timestamp_seconds` | gauge |",
         "| `fleet_store_backup_age_seconds` | gauge |",
         "| `fleet_store_tolerated_failures` | gauge |",
     ];

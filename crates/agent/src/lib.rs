@@ -11,6 +11,7 @@
 //! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `health` | runs the health checks of units (`HealthCheck=`) |
 //! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
 //! | `templates` | templates that systemd instantiates |
 //! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |
@@ -31,6 +32,7 @@ mod failure;
 mod fence;
 mod fetch;
 mod file_batch;
+mod health;
 mod isolation;
 mod last_schedule;
 mod leave;
@@ -53,4 +55,4 @@ pub use credentials::{CredentialResult, CredentialSource};
 pub use fetch::{ContentSource, FetchResult};
 pub use machine::LeaveLimits;
 pub use own_units::OwnUnits;
-pub use unit_files::{Directories, FileError, UnitHistory};
+pub use unit_files::{Directories, FileError, UnitHistory, own_program};

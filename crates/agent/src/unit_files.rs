@@ -9,8 +9,10 @@ mod addresses;
 mod credentials;
 mod error;
 mod fence;
+mod health;
 mod history;
 mod launch_marks;
+mod names;
 mod receipts;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,7 @@ use fleet::spec::UnitNames;
 use machine::{FileState, Found, Phase, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
+pub use addresses::own_program;
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
@@ -53,6 +56,8 @@ pub struct Directories {
     pub addresses: PathBuf,
     /// The files that travel with units (`Files=`).
     pub files: PathBuf,
+    /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
+    pub resolv_conf: Option<PathBuf>,
 }
 
 impl Directories {
@@ -66,6 +71,7 @@ impl Directories {
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
             files: root.join("files"),
+            resolv_conf: Some(root.join("resolv.conf")),
         }
     }
 }
@@ -80,6 +86,7 @@ impl Default for Directories {
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
             files: fleet::files::DIRECTORY.into(),
+            resolv_conf: None,
         }
     }
 }
@@ -112,6 +119,7 @@ impl UnitFiles {
             credentials: _,
             addresses: _,
             files: _,
+            resolv_conf: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
@@ -205,9 +213,11 @@ impl UnitFiles {
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
+        self.remove_names(name)?;
         self.remove_credentials(name)?;
         self.remove_tree(name)?;
         self.remove_marks(name)?;
+        self.remove_health_files(name)?;
         self.remove_receipt(name)?;
         self.history.end(name);
         Ok(())
@@ -226,6 +236,7 @@ impl UnitFiles {
             ending: self.marked_ending(name),
             is_outdated: self.is_outdated(name),
             start_request: self.marked_start_request(name),
+            health: self.marked_health(name),
         })
     }
 
@@ -263,6 +274,17 @@ impl UnitFiles {
     /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.
     fn remove_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
         let directory = self.drop_in_directory(name);
+        let path = directory.join(drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(&directory).map(|()| true)
+    }
+
+    /// Removes a drop-in that survives a reboot, if it exists. Returns whether it did.
+    fn remove_lasting_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
+        let directory = self.lasting_drop_in_directory(name);
         let path = directory.join(drop_in);
         if !path.exists() {
             return Ok(false);

@@ -69,6 +69,13 @@ limits! {
     MANIFEST: "the list of a unit's files", 32 << 20, "bytes", "a file takes its path and about 75 bytes";
     /// The name of a set of units.
     SET_NAME: "the name of a set", 255, "bytes", "";
+    /// The units of a deployment. The record of the set has a byte for each service.
+    SET_UNITS: "a set", 100_000, "units", "including those that a deployment removes";
+    /// The deployments that a set keeps.
+    DEPLOYMENTS: "the history of a set", 20, "deployments",
+        "the oldest one is deleted, unless it is the last that succeeded";
+    /// The message of a deployment.
+    MESSAGE: "the message of a deployment", 1024, "bytes", "";
     /// The reason of a cordon or a drain.
     CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.
@@ -76,7 +83,13 @@ limits! {
     /// A value of a machine's metadata that the API sets.
     METADATA_VALUE: "the value of metadata", 64 << 10, "bytes", "";
     /// The body of a request.
-    REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups";
+    REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups and directories";
+    /// The body of a request that carries a directory.
+    DIRECTORY_REQUEST: "a request to apply a directory", 32 << 20, "bytes",
+        "`fleetctl` applies a larger directory in several requests, without a deployment";
+    /// The unit files of a directory, in the memory of the fleetd that plans its deployment.
+    DIRECTORY: "a directory", 64 << 20, "bytes of unit files",
+        "each instance counts, and each option takes 32 bytes more";
     /// The units whose journals one request reads.
     JOURNAL_UNITS: "a request for journals", 4_000, "units", "";
     /// The units whose status one request follows.

@@ -6,6 +6,7 @@ mod check;
 mod cluster;
 mod content;
 mod credential;
+mod deployment;
 mod diagnosis;
 mod endpoint;
 mod event;
@@ -16,6 +17,7 @@ mod journal;
 mod machine;
 mod member_report;
 mod overrides;
+mod resolution;
 mod rollout;
 mod run;
 mod simulation;
@@ -30,6 +32,10 @@ pub use cluster::{
 };
 pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
+pub use deployment::{
+    ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
+    Plan, Set, SetDiff, UndoRequest,
+};
 pub use endpoint::Endpoint;
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
@@ -41,13 +47,14 @@ pub use machine::{
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use overrides::{Override, Overrides};
+pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
-    UnitAddress, UnitStatus, UnitSummary, WatchUnits,
+    UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
 

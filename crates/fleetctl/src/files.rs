@@ -5,8 +5,10 @@
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
 //! | `summary` | reads the files: their digests, and what `check` wants to know |
 //! | `directory` | gives the units of a directory the digests of their manifests |
+//! | `changes` | how the files of two versions differ |
 //! | `download` | writes the files of a version to a directory |
 
+mod changes;
 mod directory;
 mod download;
 mod scan;
@@ -25,6 +27,7 @@ use fleet::resources::format_size;
 use unitfile::{UnitFile, UnitName};
 
 use crate::output;
+pub(crate) use changes::describe_changes;
 pub(crate) use directory::{
     DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,
 };

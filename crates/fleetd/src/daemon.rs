@@ -35,7 +35,7 @@ use self::contents::AgentContents;
 use self::engine::EngineRunner;
 use self::liveness::Liveness;
 use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
-use self::task_group::TaskGroup;
+pub(crate) use self::task_group::TaskGroup;
 use crate::config::Config;
 use crate::external_etcd::EtcdMonitor;
 use crate::metrics::ComponentMetrics;

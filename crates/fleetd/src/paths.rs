@@ -30,6 +30,8 @@ pub struct Paths {
     pub addresses: PathBuf,
     /// The files that travel with units (`Files=`).
     pub files: PathBuf,
+    /// The files of the name servers. A user has none: they need port 53 and mounts.
+    pub names: Option<PathBuf>,
 }
 
 impl Paths {
@@ -53,6 +55,7 @@ impl Paths {
                 credentials: "/run/fleet/credentials".into(),
                 addresses: "/run/fleet/addresses".into(),
                 files: fleet::files::DIRECTORY.into(),
+                names: Some("/run/fleet/names".into()),
             });
         }
         let Some(runtime_dir) = environment("XDG_RUNTIME_DIR") else {
@@ -86,6 +89,7 @@ impl Paths {
             credentials: runtime_dir.join("fleet/credentials"),
             addresses: runtime_dir.join("fleet/addresses"),
             files: state_home.join("fleet/files"),
+            names: None,
         })
     }
 }

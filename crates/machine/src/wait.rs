@@ -47,8 +47,15 @@ pub enum Wait {
     Fetching,
     /// The next machine of this unit, or of one that moves with it, must fetch its version first.
     FetchElsewhere(UnitName),
+    /// The stop would disturb this unit, whose clients may not know yet that it has left names and
+    /// endpoints.
+    Clients(UnitName),
     /// Units that are still stopping may need the file.
     OthersStopping,
+    /// The machine is restarting this unhealthy unit.
+    OtherRestart(UnitName),
+    /// Most instances of the service are unhealthy, and this one is restarted first.
+    PeerRestart(UnitName, MachineId),
     /// The leader has not confirmed the schedule.
     Confirmation,
 }
@@ -62,7 +69,10 @@ impl Wait {
                 | Wait::Handover
                 | Wait::Fetching
                 | Wait::FetchElsewhere(_)
+                | Wait::Clients(_)
                 | Wait::OthersStopping
+                | Wait::OtherRestart(_)
+                | Wait::PeerRestart(..)
                 | Wait::Confirmation
         )
     }
@@ -111,7 +121,16 @@ impl fmt::Display for Wait {
             Wait::FetchElsewhere(unit) => {
                 write!(f, "waiting until the next machine has fetched {unit}")
             }
+            Wait::Clients(unit) => write!(f, "waiting for clients to leave {unit} (StopDelaySec=)"),
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
+            Wait::OtherRestart(unit) => {
+                write!(f, "postponing the restart while it restarts {unit}")
+            }
+            Wait::PeerRestart(unit, machine) => write!(
+                f,
+                "postponing the restart: most instances fail their check, and {unit} on machine {} goes first",
+                machine.short()
+            ),
             Wait::Confirmation => {
                 f.write_str("waiting for the leader to confirm the machine's schedule")
             }

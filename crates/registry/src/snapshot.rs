@@ -21,6 +21,8 @@ pub enum RecordKind {
     Claims,
     /// Machines that get no new units.
     Cordons,
+    /// The contents of deployments.
+    DeploymentParts,
     /// Units that were destroyed and whose removal has not been ordered yet.
     Destroyed,
     /// Unit files. Without them, the units in the snapshot have no requirements.
@@ -39,6 +41,8 @@ pub enum RecordKind {
     Rollouts,
     /// Schedules of all machines.
     Schedule,
+    /// The latest deployments of each set.
+    Sets,
     /// States of units on their machines.
     States,
     /// Machines of the units that are not global.
@@ -140,6 +144,22 @@ impl Registry {
         Ok(self.to_cluster(revision, &found).unit_states)
     }
 
+    /// Reads the states of these units and of all other instances of their templates.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn service_states(
+        &self,
+        units: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>, Error> {
+        let service = |unit: &UnitName| unit.template().unwrap_or_else(|| unit.clone());
+        let services = BTreeMap::from_iter(units.iter().map(|unit| (service(unit), unit)));
+        let range = |unit| self.keyspace.states_of_service(unit);
+        let ranges: Vec<Range> = services.into_values().map(range).collect();
+        let (revision, found) = self.read_ranges("reading unit states", 0, &ranges).await?;
+        Ok(self.to_cluster(revision, &found).unit_states)
+    }
+
     async fn try_unit_snapshot(&self, units: &[UnitName]) -> Result<UnitSnapshot, Error> {
         let (revision, found) = self.read_units(units).await?;
         let mut cluster = self.to_cluster(revision, &found);
@@ -194,6 +214,7 @@ impl Registry {
             RecordKind::LostMachines => keyspace.range::<records::Lost>(),
             RecordKind::Claims => keyspace.range::<records::Claim>(),
             RecordKind::Cordons => keyspace.range::<records::Cordon>(),
+            RecordKind::DeploymentParts => keyspace.range::<fleet::deployment::Content>(),
             RecordKind::Destroyed => keyspace.range::<records::Destroyed>(),
             RecordKind::Files => keyspace.range::<records::File>(),
             RecordKind::ForgottenMachines => keyspace.range::<records::Forgotten>(),
@@ -204,6 +225,7 @@ impl Registry {
             RecordKind::Rollouts => keyspace.range::<records::Rollout>(),
             // includes the headers
             RecordKind::Schedule => keyspace.range::<records::Assignment>(),
+            RecordKind::Sets => keyspace.range::<fleet::deployment::SetRecord>(),
             RecordKind::States => keyspace.range::<records::UnitState>(),
             RecordKind::Targets => keyspace.range::<records::Target>(),
             RecordKind::Units => keyspace.range::<records::Unit>(),

@@ -76,8 +76,13 @@ fn a_program_travels_with_its_unit() -> Result<()> {
         for configuration in ["2", "3", "4"] {
             deploy(cluster, configuration)?;
         }
-        cluster.fleetctl("undo web")?;
-        wait_for_configuration(cluster, "3")?;
+        let diff = cluster.fleetctl("diff --set app 1 4")?;
+        ensure!(
+            diff.contains("+++ web.toml") && diff.contains("\n+4"),
+            "{diff}"
+        );
+        cluster.fleetctl("undo --set app --to 1")?;
+        wait_for_configuration(cluster, "1")?;
         ensure!(home.main_pid("tool.service")? == tool);
 
         // a full disk stops nothing, neither in an update nor in a move

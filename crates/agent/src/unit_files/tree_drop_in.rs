@@ -4,10 +4,7 @@
 use machine::Version;
 use unitfile::UnitName;
 
-use super::{
-    FileError, UnitFiles, create_directory, escape_specifiers, remove_empty_directory, remove_file,
-    write_if_changed,
-};
+use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
 
 const DROP_IN: &str = "zz-fleet-files.conf";
 
@@ -41,18 +38,12 @@ impl UnitFiles {
     /// Takes a unit's files away. Returns whether systemd must reload its files.
     pub(super) fn remove_tree(&self, name: &UnitName) -> Result<bool, FileError> {
         self.trees.unlink(name)?;
-        let directory = self.lasting_drop_in_directory(name);
-        let path = directory.join(DROP_IN);
-        if !path.exists() {
-            return Ok(false);
-        }
-        remove_file(&path)?;
-        remove_empty_directory(&directory).map(|()| true)
+        self.remove_lasting_drop_in(name, DROP_IN)
     }
 }
 
 /// Whether a unit says `PrivateMounts=no`. `ReadOnlyPaths=` would hide its mounts from the machine.
-fn shares_mounts(version: &Version) -> bool {
+pub(super) fn shares_mounts(version: &Version) -> bool {
     let last = version.file.values("Service", "PrivateMounts").last();
     last.is_some_and(|value| !value.trim().is_empty())
         && !version.file.is_enabled("Service", "PrivateMounts")

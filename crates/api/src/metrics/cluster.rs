@@ -9,6 +9,7 @@ use fleet::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
 
 use super::Page;
+use super::sets::SetMetrics;
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
@@ -24,6 +25,7 @@ pub(super) struct ClusterMetrics {
     job_names: BTreeSet<UnitName>,
     jobs: Vec<JobHistory>,
     manifests: Vec<ManifestCopies>,
+    sets: SetMetrics,
 }
 
 impl ClusterMetrics {
@@ -44,6 +46,7 @@ impl ClusterMetrics {
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
                 manifests,
+                sets: SetMetrics::new(cluster),
             }
         })
         .await
@@ -82,6 +85,7 @@ impl ClusterMetrics {
             "Versions whose files are on no machine that is online",
             manifests.filter(|it| it.machines.is_empty()).count() as f64,
         );
+        self.sets.write(page);
         let with_runs = self.jobs.iter().filter(|job| last_run(job).is_some());
         let with_runs: BTreeSet<&UnitName> = with_runs.map(|job| &job.unit).collect();
         page.gauges(
@@ -130,6 +134,7 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
         let has_run = is_job && state.active_state() == fleet::ActiveState::Failed;
         (activity.is_down_unexpectedly() && !has_run)
             || matches!(activity, Activity::Waiting | Activity::Restarting)
+            || state.will_not_elapse
     };
     let states = cluster.unit_states.get(&unit.name);
     unit.desired == DesiredState::Launched && states.is_none_or(|it| it.values().any(is_down))

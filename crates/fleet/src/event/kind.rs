@@ -45,6 +45,12 @@ pub enum EventKind {
     RolloutFailed,
     /// All units of a service have the previous version again.
     RolloutRestored,
+    /// The leader has begun a deployment of a set.
+    DeploymentStarted,
+    /// A set is as its latest deployment describes it.
+    DeploymentFinished,
+    /// A deployment has ended without success.
+    DeploymentFailed,
     // Recorded by agents, except for `Pending`, which the leader records as well.
     /// A unit has started.
     Started,
@@ -52,8 +58,12 @@ pub enum EventKind {
     Exited,
     /// A unit was stopped.
     Stopped,
-    /// systemd has restarted a unit because of `Restart=`.
+    /// A unit was restarted, because of `Restart=` or because it was unhealthy.
     Restarted,
+    /// A unit fails its health check.
+    Unhealthy,
+    /// A unit that was unhealthy passes its health check.
+    Ready,
     /// A machine does not run a unit, because a condition is not met.
     Skipped,
     /// A unit has failed, or the agent could not carry out its assignment.
@@ -86,7 +96,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 34] = [
+    pub const ALL: [EventKind; 39] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -106,10 +116,15 @@ impl EventKind {
         EventKind::RolloutFinished,
         EventKind::RolloutFailed,
         EventKind::RolloutRestored,
+        EventKind::DeploymentStarted,
+        EventKind::DeploymentFinished,
+        EventKind::DeploymentFailed,
         EventKind::Started,
         EventKind::Exited,
         EventKind::Stopped,
         EventKind::Restarted,
+        EventKind::Unhealthy,
+        EventKind::Ready,
         EventKind::Skipped,
         EventKind::Failed,
         EventKind::Pending,
@@ -145,10 +160,15 @@ impl EventKind {
             EventKind::RolloutFinished => "rollout-finished",
             EventKind::RolloutFailed => "rollout-failed",
             EventKind::RolloutRestored => "rollout-restored",
+            EventKind::DeploymentStarted => "deployment-started",
+            EventKind::DeploymentFinished => "deployment-finished",
+            EventKind::DeploymentFailed => "deployment-failed",
             EventKind::Started => "started",
             EventKind::Exited => "exited",
             EventKind::Stopped => "stopped",
             EventKind::Restarted => "restarted",
+            EventKind::Unhealthy => "unhealthy",
+            EventKind::Ready => "ready",
             EventKind::Skipped => "skipped",
             EventKind::Failed => "failed",
             EventKind::Pending => "pending",

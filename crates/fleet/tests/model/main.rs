@@ -3,4 +3,5 @@
 
 mod api_json;
 mod files;
+mod health;
 mod requirements;

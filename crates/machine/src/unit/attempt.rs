@@ -21,6 +21,7 @@ pub(crate) enum Operation {
     Prepare(Hash),
     Fetch(Hash),
     Stop,
+    RestartUnhealthy,
     /// The unit is part of the batch.
     Change {
         write: Option<Arc<Version>>,
@@ -91,7 +92,13 @@ impl Attempt {
         match self.operation {
             Some(Operation::Change { then_start, .. }) => then_start,
             Some(Operation::ReadyToStart | Operation::Start { .. }) => true,
-            Some(Operation::Prepare(_) | Operation::Fetch(_) | Operation::Stop) | None => false,
+            Some(
+                Operation::Prepare(_)
+                | Operation::Fetch(_)
+                | Operation::Stop
+                | Operation::RestartUnhealthy,
+            )
+            | None => false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! The state of a unit as its machine publishes it.
 
-use fleet::{ActiveState, DesiredState, Status, UnitState};
+use fleet::{ActiveState, Activity, DesiredState, Health, Status, UnitState};
 use unitfile::Hash;
 
 use super::Unit;
@@ -13,6 +13,18 @@ use crate::wait::Wait;
 impl Unit {
     /// Returns the state to publish; none while there is nothing to report.
     pub(crate) fn report(&self) -> Option<UnitState> {
+        let mut state = self.observed_state()?;
+        state.withdrawn = self.withdrawn_since.is_some() && state.activity() == Activity::Running;
+        Some(state)
+    }
+
+    /// Whether the unit is ready, even if it is withdrawn.
+    pub(crate) fn takes_requests(&self) -> bool {
+        let state = self.observed_state();
+        state.is_some_and(|state| state.activity() == Activity::Running)
+    }
+
+    fn observed_state(&self) -> Option<UnitState> {
         let ([load, active, sub], hash, current_state) = match self.effective_file() {
             Some(hash) => {
                 let Status {
@@ -47,8 +59,9 @@ impl Unit {
             hash,
             current_state,
             starting: self.is_starting(),
+            withdrawn: false,
             problem: self.problem().unwrap_or_default(),
-            failures: self.restart_backoff.failures(),
+            failures: self.restart_backoff.failures().max(self.health.strikes()),
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),
             fetch_failed: self.attempt.failed_with(&FailureKind::NotFetched),
             rejected_hash: failed_intent
@@ -61,7 +74,15 @@ impl Unit {
             restarts: self.launch.restarts,
             start_request: self.order.start_request.unwrap_or_default(),
             wait: other_wait.map(Wait::to_string).unwrap_or_default(),
+            health: self.reported_health(),
+            will_not_elapse: false,
         })
+    }
+
+    fn reported_health(&self) -> Option<Health> {
+        let is_stopping = self.seen.state() == Some(ActiveState::Deactivating);
+        let is_up = self.seen.is_starting() || (self.seen.is_up() && !is_stopping);
+        (is_up && self.health_check().is_some()).then(|| self.health.report())
     }
 
     /// Returns the version that the status is about; none if the unit has none yet.

@@ -1,8 +1,11 @@
 //! Credentials: values that units read at their start. They are encrypted before they get here.
 
+use std::collections::BTreeMap;
+
 use etcd::{Error, Range};
-use etcd_client::{DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{Compare, DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use fleet::UnknownFields;
+use fleet::deployment::{CredentialAction, DeployedCredential, Deployment, WithdrawnValue};
 use fleet::limits::batches;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +39,17 @@ pub struct CredentialWrite {
     pub name: String,
     /// What is known without the value.
     pub record: CredentialRecord,
+    /// The encrypted value.
+    pub value: Vec<u8>,
+}
+
+/// The value of a version that is not the latest one yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CredentialValue {
+    /// The name of the credential.
+    pub name: String,
+    /// The version.
+    pub version: String,
     /// The encrypted value.
     pub value: Vec<u8>,
 }
@@ -134,6 +148,81 @@ impl IdentityRecords {
         Ok(())
     }
 
+    /// Writes values without making them the latest ones.
+    pub(crate) async fn put_values(&self, values: &[CredentialValue]) -> Result<(), Error> {
+        for batch in batches(values, MAX_TXN_OPS, MAX_TXN_BYTES, |it| it.value.len()) {
+            let puts = batch.iter().map(|it| {
+                let key = self.credential_value_key(&it.name, &it.version);
+                TxnOp::put(key, it.value.clone(), None)
+            });
+            let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
+            self.etcd.txn("writing credentials", txn).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the operations that set or delete credentials at the end of a deployment. The values
+    /// of a deleted one stay for as long as a deployment is kept that has them.
+    pub(crate) async fn deployment_writes(
+        &self,
+        set: &str,
+        deployment: &Deployment,
+        credentials: &[DeployedCredential],
+    ) -> Result<Vec<TxnOp>, Error> {
+        if credentials.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut latest: BTreeMap<_, _> = self.credentials().await?.into_iter().collect();
+        let write = |credential: &DeployedCredential| {
+            let key = self.credential_key(&credential.name);
+            let latest = latest.remove(&credential.name);
+            match credential.action {
+                CredentialAction::Unchanged => None,
+                CredentialAction::Delete => {
+                    let is_own = latest.is_some_and(|latest| latest.set == set);
+                    is_own.then(|| TxnOp::delete(key, None))
+                }
+                CredentialAction::Set => {
+                    let record = CredentialRecord {
+                        version: credential.version.clone(),
+                        time: deployment.time,
+                        author: deployment.author.to_string(),
+                        size: credential.size,
+                        set: set.to_owned(),
+                        unknown_fields: latest.map(|it| it.unknown_fields).unwrap_or_default(),
+                    };
+                    Some(put(key, &record))
+                }
+            }
+        };
+        Ok(credentials.iter().filter_map(write).collect())
+    }
+
+    /// Returns the operation that makes the previous value the latest one again, with its condition.
+    /// `None` if the withdrawn value is not the latest one.
+    pub(crate) async fn withdrawal(
+        &self,
+        value: &WithdrawnValue,
+    ) -> Result<Option<(Compare, TxnOp)>, Error> {
+        let (name, key) = (&value.name, self.credential_key(&value.name));
+        let stored = self.get("reading a credential", key.clone()).await?;
+        let withdrawn = self.credential_value(name, &value.version).await?;
+        let previous = self.credential_value(name, &value.previous).await?;
+        let write = || {
+            let latest: CredentialRecord = decode(stored.as_ref()?)?;
+            // the encryption adds the same number of bytes to each value
+            let overhead = (withdrawn?.len() as u64).saturating_sub(latest.size);
+            let record = CredentialRecord {
+                version: value.previous.clone(),
+                size: (previous?.len() as u64).saturating_sub(overhead),
+                ..latest.clone()
+            };
+            let write = (compare::unchanged(stored.as_ref()?), put(key, &record));
+            (latest.version == value.version).then_some(write)
+        };
+        Ok(write())
+    }
+
     /// Returns the versions of all credentials whose values exist, by name.
     ///
     /// # Errors
@@ -169,20 +258,20 @@ impl IdentityRecords {
         self.delete("deleting a credential", key).await.map(drop)
     }
 
-    /// Deletes a credential with all its versions. Returns false if it does not exist.
+    /// Deletes a credential with all its versions, including those that only deployments keep. Returns
+    /// false if there are none.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn delete_credential(&self, name: &str) -> Result<bool, Error> {
         let values = DeleteOptions::new().with_prefix();
-        let txn = Txn::new()
-            .when([compare::absent(self.credential_key(name))])
-            .or_else([
-                TxnOp::delete(self.credential_key(name), None),
-                TxnOp::delete(self.credential_value_key(name, ""), Some(values)),
-            ]);
+        let txn = Txn::new().and_then([
+            TxnOp::delete(self.credential_key(name), None),
+            TxnOp::delete(self.credential_value_key(name, ""), Some(values)),
+        ]);
         let response = self.etcd.txn("deleting a credential", txn).await?;
-        Ok(!response.succeeded())
+        let has_deleted = |it: &_| matches!(it, TxnOpResponse::Delete(it) if it.deleted() > 0);
+        Ok(response.op_responses().iter().any(has_deleted))
     }
 
     /// Reads the records whose keys begin with `prefix`, each with the rest of its key.

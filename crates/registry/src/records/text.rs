@@ -29,7 +29,7 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display!(UnitName, MachineId, Hash, Digest, String);
+text_by_display!(UnitName, MachineId, Hash, Digest, String, u32);
 
 /// The id of a record that exists once.
 impl Text for () {

@@ -16,7 +16,7 @@ const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of a version on one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Health {
+pub(crate) enum Health {
     /// It is not known yet.
     Unsettled,
     Healthy,
@@ -29,12 +29,12 @@ pub(super) enum Health {
 ///
 /// A new leader starts counting again.
 #[derive(Debug, Default)]
-pub(super) struct HealthMonitor {
+pub(crate) struct HealthMonitor {
     observations: BTreeMap<TargetId, Observation>,
     /// What was known about each updated target when it was healthy.
     updated: BTreeMap<TargetId, UpdatedTarget>,
     /// The earliest time at which a target changes its health although no record changes.
-    pub(super) check_at: Option<Duration>,
+    pub(crate) check_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -68,14 +68,14 @@ enum Condition {
 
 impl HealthMonitor {
     /// Forgets all targets but those that an unfinished rollout changes.
-    pub(super) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
         self.observations.retain(|target, _| is_needed(target));
         self.updated.retain(|target, _| is_needed(target));
         self.check_at = None;
     }
 
     /// Judges a target that got the version `target.current`.
-    pub(super) fn judge(
+    pub(crate) fn judge(
         &mut self,
         cluster: &Cluster,
         id: &TargetId,
@@ -102,8 +102,8 @@ impl HealthMonitor {
         condition.into_health(id)
     }
 
-    /// Returns the crash of a target that was healthy with its new version at first. A crash much later
-    /// says little about the version.
+    /// Returns the crash or the failed health check of a target that was healthy with its new version at
+    /// first. A failure much later says little about the version.
     pub(super) fn later_crash(
         &mut self,
         cluster: &Cluster,
@@ -121,11 +121,16 @@ impl HealthMonitor {
         let is_new = (state.restarts, &state.crash) != (known.restarts, &known.crash);
         let is_early = now < known.since.saturating_add(MAX_SETTLE_TIME);
         let is_crash = is_new && is_early && !state.crash.is_empty();
+        let is_unhealthy = is_early && state.activity() == Activity::Unhealthy;
         let is_of_update = target.from != target.to && state.hash == target.to;
-        (is_crash && is_of_update).then(|| RolloutFailure {
+        ((is_crash || is_unhealthy) && is_of_update).then(|| RolloutFailure {
             unit: id.unit.clone(),
             machine: Some(machine.clone()),
-            reason: state.crash.clone(),
+            reason: if is_crash {
+                state.crash.clone()
+            } else {
+                state.explanation()
+            },
         })
     }
 
@@ -197,6 +202,7 @@ impl Condition {
             Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
                 Condition::InProgress
             }
+            Activity::Unhealthy => failed(state.explanation()),
             Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
             // releases before Ending did not tell a job from a service that has exited
             Activity::Finished

@@ -5,12 +5,15 @@ mod apply;
 mod cpu;
 mod detect;
 mod files;
+mod health;
 mod idle;
 mod journal;
+mod names;
 mod phases;
 mod plan;
 mod scale;
 mod script;
+mod serve;
 mod start;
 mod store;
 mod witness;
@@ -44,7 +47,7 @@ pub(crate) struct Options {
 enum Benchmark {
     /// Time to start one unit, and 300 units on three machines, compared with systemctl
     Start(start::Options),
-    /// Time to apply a directory with 1,000 units that all run already
+    /// Time and memory to apply directories of 1,000 and 10,000 files, changed and unchanged
     Apply(apply::Options),
     /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
     Files(files::Options),
@@ -54,6 +57,8 @@ enum Benchmark {
     Scale(scale::Options),
     /// Processor time and memory of an idle fleetd, with 300 units on three machines
     Idle(idle::Options),
+    /// Processor time of 300 HTTP health checks on one machine, beside the same units without them
+    Health(health::Options),
     /// Memory of fleetd while it merges the journals of three machines
     Journal(journal::Options),
     /// Throughput, latency and failover of three replicated stores, compared with three etcds
@@ -62,6 +67,10 @@ enum Benchmark {
     Detect(detect::Options),
     /// Time without an answer at an address, and double owners, beside keepalived and Pacemaker
     Address(address::Options),
+    /// Time of a DNS query beside dnsmasq, and until the answers of all machines follow a change
+    Names,
+    /// Failed requests behind a load balancer during changes and faults
+    Serve,
 }
 
 /// Builds and runs a benchmark.
@@ -79,10 +88,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             deps::ensure_peers()?;
             address::run(&boot_cluster(options)?, address_options)
         }
+        Benchmark::Names => {
+            deps::ensure_applications()?;
+            names::run(&boot_cluster(options)?)
+        }
+        Benchmark::Serve => {
+            deps::ensure_applications()?;
+            serve::run(&boot_cluster(options)?)
+        }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
         Benchmark::Files(files_options) => files::run(&boot_cluster(options)?, files_options),
         Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
+        Benchmark::Health(health_options) => health::run(&boot_cluster(options)?, health_options),
         Benchmark::Journal(journal_options) => {
             journal::run(&boot_cluster(options)?, journal_options)
         }

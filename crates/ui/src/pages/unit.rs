@@ -155,17 +155,22 @@ fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
     }
 }
 
-/// The ports, memory and processor time of a unit that runs on one machine, as far as they can be read.
+/// The name, ports, memory and processor time of a unit that runs on one machine, as far as they can be
+/// read.
 async fn resources(client: &Client, unit: &UnitStatus) -> Markup {
     if unit.machine_id.is_empty() {
         return html! {};
     }
     let selected = std::slice::from_ref(&unit.name);
-    let (endpoints, usage) = tokio::join!(
+    let (resolution, endpoints, usage) = tokio::join!(
+        client.resolve(&unit.name),
         client.unit_endpoints(selected, None),
         client.usage(selected, None)
     );
     html! {
+        @if let Some(resolution) = resolution.ok().filter(|it| !it.name.is_empty()) {
+            (fact("DNS name", html! { code { (resolution.name) } }))
+        }
         @for endpoint in endpoints.unwrap_or_default() {
             (fact("Port", html! { code { (endpoint.host_and_port()) } " " (endpoint.port_name) }))
         }

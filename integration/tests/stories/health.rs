@@ -1,10 +1,10 @@
 //! Health checks, and services that are down although systemd does not say so.
 
 use anyhow::{Result, ensure};
-use integration::{Cluster, Machine};
+use integration::{Cluster, Fleet, Machine, Version};
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{edit, ensure_failed_with, stories};
+use crate::support::{SLEEP, edit, ensure_failed_with, stories};
 
 /// A web server that does not start while `/root/hold` exists, and whose check needs the "database"
 /// `/root/www/db`.
@@ -157,7 +157,7 @@ fn a_crash_loop_and_an_elapsed_timer_are_problems(cluster: &Cluster) -> Result<(
     wait_for_page(
         cluster,
         "fleet/ui/",
-        &["2 problems", "will never elapse again"],
+        &[r#"badge bad">restarting"#, "will never elapse again"],
     )
 }
 
@@ -190,6 +190,40 @@ stories! {
         wait_for_text(&["8081", "8082", "8083", "8084"], || cluster.fleetctl("list-endpoints")).map(drop)
     }
 
+    an_address_follows_readiness_and_an_unhealthy_unit_is_rescheduled(2, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let has_address = |name: &str| shell(cluster.machine(name)?, "ip address | grep -c 10.99.200.50/; true");
+        let mark = |name: &str, command| shell(cluster.machine(name)?, &format!("{command} /root/ready"));
+        mark("m1", "touch")?;
+        mark("m2", "touch")?;
+        let options = "Address=10.99.200.50/16\nMoveOrder=start-first\nRescheduleAfter=1\n\
+                       HealthCheck=test -e /root/ready\nHealthCheckIntervalSec=200ms\n";
+        cluster.start("front.service", &format!("{SLEEP}[X-Fleet]\n{options}"))?;
+        let old = cluster.wait_active("front.service")?;
+        let new = if old == "m1" { "m2" } else { "m1" };
+        mark(new, "rm")?;
+        cluster.fleetctl(&format!("move --no-block front {new}"))?;
+        wait_for_output(cluster, "why front", "has not passed yet: exit status 1")?;
+        ensure!((has_address(&old)?.trim(), has_address(new)?.trim()) == ("1", "0"));
+        mark(new, "touch")?;
+        wait_for_text(&["1"], || has_address(new))?;
+
+        mark(new, "rm")?;
+        wait_for_output(cluster, "events --kind moved front", "is excluded after 1 failure")?;
+        wait_for_text(&["1"], || has_address(&old)).map(drop)
+    }
+
+    a_check_waits_for_the_last_upgrade(2, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.write_unit("web.service", &format!("{SLEEP}[X-Fleet]\nHealthCheck=/bin/true\n"))?;
+        cluster.machine("m2")?.replace_fleet(&Fleet::released(Version::V1_1)?)?;
+        wait_for_output(cluster, "list-machines --fields=version", "1.1.0")?;
+        let refusal = "HealthCheck= cannot be used before all machines are upgraded";
+        ensure_failed_with(&cluster.try_fleetctl("start web")?, refusal)?;
+        cluster.machine("m2")?.replace_fleet(&Fleet::built()?)?;
+        wait_for_output(cluster, "start web", "launched")
+    }
+
     tls_and_tcp_are_checked_and_a_hanging_command_is_killed(1, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let machine = cluster.machine("m1")?;
@@ -197,7 +231,7 @@ stories! {
         let server = "[Service]\nExecStart=/usr/bin/openssl s_server -www -accept 8443 -key /root/key -cert /root/cert\n";
         cluster.start("tls.service", &format!("{server}[X-Fleet]\nHealthCheck=https://localhost:8443/\n"))?;
         let checked = |check: &str| {
-            format!("{}[X-Fleet]\nHealthCheck={check}\nHealthCheckIntervalSec=100ms\nHealthCheckStartSec=0\nHealthCheckAction=report\n", crate::support::SLEEP)
+            format!("{SLEEP}[X-Fleet]\nHealthCheck={check}\nHealthCheckIntervalSec=100ms\nHealthCheckStartSec=0\nHealthCheckAction=report\n")
         };
         cluster.start("tcp.service", &checked("tcp://127.0.0.1:8443"))?;
         for (name, check, output) in [

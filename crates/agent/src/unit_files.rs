@@ -12,6 +12,7 @@ mod fence;
 mod health;
 mod history;
 mod launch_marks;
+mod names;
 mod receipts;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use fleet::spec::UnitNames;
 use machine::{FileState, Found, Phase, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
+pub use addresses::own_program;
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
@@ -48,6 +50,8 @@ pub struct Directories {
     pub credentials: PathBuf,
     /// The addresses that this machine may have. Must not survive a reboot.
     pub addresses: PathBuf,
+    /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
+    pub resolv_conf: Option<PathBuf>,
 }
 
 impl Directories {
@@ -60,6 +64,7 @@ impl Directories {
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
+            resolv_conf: Some(root.join("resolv.conf")),
         }
     }
 }
@@ -73,6 +78,7 @@ impl Default for Directories {
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
+            resolv_conf: None,
         }
     }
 }
@@ -103,6 +109,7 @@ impl UnitFiles {
             runtime_units,
             credentials: _,
             addresses: _,
+            resolv_conf: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
@@ -194,6 +201,7 @@ impl UnitFiles {
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
+        self.remove_names(name)?;
         self.remove_credentials(name)?;
         self.remove_marks(name)?;
         self.remove_health_files(name)?;
@@ -251,6 +259,17 @@ impl UnitFiles {
     /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.
     fn remove_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
         let directory = self.drop_in_directory(name);
+        let path = directory.join(drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(&directory).map(|()| true)
+    }
+
+    /// Removes a drop-in that survives a reboot, if it exists. Returns whether it did.
+    fn remove_lasting_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
+        let directory = self.lasting_drop_in_directory(name);
         let path = directory.join(drop_in);
         if !path.exists() {
             return Ok(false);

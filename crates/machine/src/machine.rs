@@ -7,7 +7,7 @@ use std::time::Duration;
 use fleet::{ActiveState, HealthStatus, Status, UnitSpec, UnitState};
 use unitfile::{UnitName, UnitType};
 
-use crate::begin::begin;
+use crate::begin::{begin, note_withdrawn};
 use crate::check::Check;
 use crate::decide::decide;
 use crate::follow::follow;
@@ -49,7 +49,9 @@ impl Machine {
         follow(&mut self.state, intents, now.monotonic);
         let draft = decide(&self.state, now.monotonic);
         let (plan, topics, starts) = (draft.plan, draft.topics, draft.starts);
+        let withdrawn = draft.withdrawn;
         self.state.inquiries.retain(&topics);
+        note_withdrawn(&mut self.state, &withdrawn, now);
         begin(&mut self.state, &plan, &starts, now);
         plan
     }

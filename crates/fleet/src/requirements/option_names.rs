@@ -33,6 +33,7 @@ pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
+pub(super) const STOP_DELAY: &str = "StopDelaySec";
 pub(super) const HEALTH_CHECK: &str = "HealthCheck";
 pub(super) const HEALTH_CHECK_INTERVAL: &str = "HealthCheckIntervalSec";
 pub(super) const HEALTH_CHECK_TIMEOUT: &str = "HealthCheckTimeoutSec";
@@ -49,7 +50,7 @@ pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 37] = [
+pub const ALL: [&str; 38] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -74,6 +75,7 @@ pub const ALL: [&str; 37] = [
     FENCE,
     ADDRESS,
     PORT,
+    STOP_DELAY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,
@@ -106,8 +108,9 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 11] = [
+const WITHOUT_PLACEMENT: [&str; 12] = [
     PORT,
+    STOP_DELAY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,

@@ -400,6 +400,7 @@ impl TestCluster {
             unwritable: false,
             rejected_hash: None,
             crash: String::new(),
+            withdrawn: false,
             start_failed: false,
             health: None,
             will_not_elapse: false,

@@ -79,11 +79,10 @@ impl Peers {
         unit: &UnitName,
         machine: &MachineId,
     ) -> Peers {
-        let template = unit.template();
         let mut peers = Peers::default();
         let mut queue = Vec::new();
         for (name, states) in states {
-            let is_of_service = name == unit || (template.is_some() && name.template() == template);
+            let is_of_service = service(name) == service(unit);
             for (id, state) in states.iter().filter(|_| is_of_service) {
                 let Some(health) = &state.health else {
                     continue;
@@ -109,6 +108,11 @@ impl Peers {
     pub fn fail_together(&self) -> bool {
         self.failing > 0 && 2 * (self.failing + 1) > self.count + 1
     }
+}
+
+/// What the instances of a template have in common, and no other unit has.
+fn service(unit: &UnitName) -> (&str, bool, &str) {
+    (unit.prefix(), unit.instance().is_some(), unit.suffix())
 }
 
 /// A text that is not the name of a [`HealthStatus`].

@@ -83,10 +83,7 @@ impl<'a> UnitRow<'a> {
             health,
             state: name,
             reason,
-            since: match &state.health {
-                Some(health) if activity == Activity::Unhealthy => health.since,
-                _ => state.since,
-            },
+            since: state.activity_since(),
         }
     }
 

@@ -209,7 +209,7 @@ stories! {
         wait_for_text(&["1"], || has_address(new))?;
 
         mark(new, "rm")?;
-        wait_for_output(cluster, "events --kind moved front", "is excluded after 1 failure")?;
+        wait_for_output(cluster, "events --kind moved front", "unit failed")?;
         wait_for_text(&["1"], || has_address(&old)).map(drop)
     }
 

@@ -305,6 +305,14 @@ impl MachineUnitState {
         })
     }
 
+    /// Returns since when the unit has been unhealthy, or else since when it has had its ActiveState.
+    pub fn activity_since(&self) -> u64 {
+        match &self.health {
+            Some(health) if self.activity() == Activity::Unhealthy => health.since,
+            _ => self.since,
+        }
+    }
+
     /// How often the unit was restarted, by systemd or because it was unhealthy.
     pub fn all_restarts(&self) -> u64 {
         let by_check = self.health.as_ref().map_or(0, |health| health.restarts);

@@ -73,7 +73,7 @@ impl Row {
                 systemd_sub_state: state.sub.clone(),
             },
             activity: Some(state.activity()),
-            since: state.since,
+            since: state.activity_since(),
             has_check: state.health.is_some(),
             restarts: state.all_restarts(),
             reason: state.reason().to_owned(),

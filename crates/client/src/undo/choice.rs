@@ -32,6 +32,17 @@ struct Change<'a> {
     lines: BTreeSet<String>,
 }
 
+impl Version {
+    /// The lines that only one of two versions has.
+    fn lines_unlike(&self, other: &Version) -> BTreeSet<String> {
+        let [own, others] = [self, other].map(|version| {
+            let text = version.plain.to_string();
+            text.lines().map(str::to_owned).collect::<BTreeSet<_>>()
+        });
+        &own ^ &others
+    }
+}
+
 impl History {
     /// `None` if the unit has no version.
     pub(super) fn new(name: String, all: Vec<UnitVersion>) -> Result<Option<Self>, ParseError> {
@@ -61,14 +72,10 @@ impl History {
     fn last_change(&self) -> Option<Change<'_>> {
         let mut pairs = self.versions.iter().zip(&self.versions[1..]);
         let (new, previous) = pairs.find(|(new, old)| new.plain != old.plain)?;
-        let [new_lines, old_lines] = [new, previous].map(|version| {
-            let text = version.plain.to_string();
-            text.lines().map(str::to_owned).collect::<BTreeSet<_>>()
-        });
         Some(Change {
             time: new.version.time,
             previous,
-            lines: &new_lines ^ &old_lines,
+            lines: new.lines_unlike(previous),
         })
     }
 
@@ -118,13 +125,14 @@ pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, 
     })?;
     let files = histories.iter().map(|unit| {
         let versions = || unit.versions.iter();
-        let simultaneous = || versions().filter(|it| it.version.time == target.version.time);
-        let follows = unit.present().plain == model.present().plain;
+        let simultaneous = versions().filter(|it| it.version.time == target.version.time);
+        // what the drop-ins of the instance add
+        let own_lines = unit.present().lines_unlike(model.present());
         let chosen = (unit.name == model.name)
             .then_some(target)
-            .or_else(|| simultaneous().find(|it| it.plain == target.plain))
-            .or_else(|| simultaneous().next())
-            .or(follows.then_some(target))
+            .or_else(|| versions().find(|it| it.lines_unlike(target) == own_lines))
+            .or(own_lines.is_empty().then_some(target))
+            .or_else(|| simultaneous.min_by_key(|it| it.lines_unlike(target).len()))
             .or_else(|| versions().find(|it| it.version.time <= target.version.time));
         let chosen = chosen.ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
         Ok(unit.returning_to(chosen))

@@ -27,6 +27,15 @@ const BEGIN_LIMIT: Duration = Duration::from_secs(2);
 /// How many statuses one request reads.
 const MAX_STATUSES: usize = 10_000;
 
+/// The progress of units whose turn has come. A line of the stream may skip some of them.
+const BEGUN: [Progress; 5] = [
+    Progress::InProgress,
+    Progress::Done,
+    Progress::Failed,
+    Progress::Withdrawing,
+    Progress::Withdrawn,
+];
+
 /// Waits briefly until the leader has begun, so that the next command of a script finds the new units.
 pub(crate) async fn until_deployment_begins(client: &Client, plan: &Deployment) {
     let begun = async {
@@ -126,7 +135,7 @@ impl<'a> Report<'a> {
             let units = changed.iter().filter(move |(_, it)| selected.contains(it));
             units.map(|(unit, _)| *unit)
         };
-        let begun = with(&[Progress::InProgress, Progress::Done, Progress::Failed]);
+        let begun = with(&BEGUN);
         self.report_begun(&begun.collect::<Vec<_>>());
         self.report_done(with(&[Progress::Done]).collect()).await;
         self.report_failures(&change.failures).await;
@@ -151,7 +160,9 @@ impl<'a> Report<'a> {
     fn report_begun(&mut self, units: &[&DeploymentUnit]) {
         for unit in units.iter().filter(|unit| unit.previous_hash != unit.hash) {
             let is_in_rollout = is_update(unit)
-                || (is_template(&unit.name) && self.updated_services.contains(&unit.name));
+                || (is_template(&unit.name)
+                    && unit.action != Action::Add
+                    && self.updated_services.contains(&unit.name));
             if !is_in_rollout {
                 self.once(format!("Unit {} inactive", unit.name), output::print);
             }

@@ -176,6 +176,7 @@ impl TestEnvironment {
             }
             "behavior" => *self.server.behavior.lock().unwrap() = parse_behavior(arguments),
             "$" if arguments == "requests" => return self.take_requests(),
+            "$" if arguments == "requests >/dev/null" => drop(self.take_requests()),
             "$" => return self.run(arguments),
             "" | "#" | "server" => {}
             _ => panic!("unknown directive in a transcript: {line}"),

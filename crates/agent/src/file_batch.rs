@@ -6,7 +6,7 @@ mod remove;
 mod results;
 mod write;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet::Assignment;
@@ -28,6 +28,8 @@ pub(crate) struct FileBatch {
     /// Each with whether other units refer to it.
     pub(crate) removals: Vec<(UnitName, bool)>,
     pub(crate) writes: Vec<Arc<Version>>,
+    /// The written units that keep running, each with whether it must reload.
+    pub(crate) running: BTreeMap<UnitName, bool>,
     pub(crate) checks: Vec<UnitName>,
     pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
     pub(crate) must_reload: bool,
@@ -56,6 +58,7 @@ impl FileBatch {
         self.mark_outdated(files);
         let writer = FileWriter {
             files,
+            running: &self.running,
             own_units: &agent.own_units,
             credentials: agent.credentials.as_deref(),
         };
@@ -122,11 +125,13 @@ impl FileBatch {
     }
 
     /// Marks the units that keep running while their files are replaced. The mark exists until systemd
-    /// has accepted the restart: if fleetd ends in between, the next agent completes it.
+    /// has accepted the restart, or the unit has reloaded: if fleetd ends in between, the next agent
+    /// restarts the unit.
     fn mark_outdated(&self, files: &UnitFiles) {
         for unit in self.writes.iter().map(|it| &it.spec.names.record) {
+            let is_outdated = self.restarts.contains(unit) || self.running.get(unit) == Some(&true);
             // without its mark, the unit is updated all the same
-            if let Err(error) = files.mark_outdated(unit, self.restarts.contains(unit)) {
+            if let Err(error) = files.mark_outdated(unit, is_outdated) {
                 tracing::warn!(%unit, error = %with_causes(&error), "cannot write restart mark");
             }
         }

@@ -92,7 +92,7 @@ impl<S: Systemd> Reconciler<S> {
     pub(crate) async fn run(&mut self) {
         self.reconcile();
         // the first plan has noted the requests that it found
-        if let Err(error) = self.agent.files.begin_marking_start_requests() {
+        if let Err(error) = self.agent.files.begin_marking_requests() {
             tracing::warn!(error = %with_causes(&error), "cannot write launch mark");
         }
         loop {
@@ -159,6 +159,9 @@ impl<S: Systemd> Reconciler<S> {
         let removed = self.schedule.removals.keys();
         let removed = removed.map(|name| (name.clone(), Intent::Remove));
         self.intents.units = assigned.chain(removed).collect();
+        let assigned = self.schedule.assignments.iter();
+        let orders = assigned.filter_map(|(name, it)| Some((name.clone(), it.order?)));
+        self.intents.orders = orders.collect();
     }
 
     /// Publishes the states that may have changed, and those of `more_units`.

@@ -1,9 +1,10 @@
-//! Starts and stops units, and keeps their launch marks.
+//! Starts, reloads and stops units, and keeps their launch marks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
+use fleet::requirements::can_reload;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use machine::{Failure, StartResult, UnitEvent, Version};
@@ -166,6 +167,30 @@ impl<S: Systemd> StartStop<'_, S> {
             .results
             .send(TaskResult::of_units([(name.clone(), event)]));
     }
+}
+
+/// Runs the `ExecReload=` of a unit, and waits for its end.
+pub(crate) async fn reload_unit(systemd: &impl Systemd, version: &Version) -> TaskResult {
+    let (names, requested_at) = (&version.spec.names, SystemTime::now());
+    tracing::info!(unit = %names.record, "reloading unit");
+    let result = match systemd.reload_unit(&names.systemd).await {
+        Ok(queued) => match queued.result().await {
+            JobResult::Done => Ok(()),
+            result => {
+                let line = systemd.explain_failure(&names.systemd, requested_at).await;
+                Err(line.unwrap_or_else(|| format!("the result of systemd's job is \"{result}\"")))
+            }
+        },
+        // otherwise a drop-in of the machine may have the command
+        Err(error) if !error.is_transient() && !can_reload(&version.file) => {
+            Err("the unit has no ExecReload=".to_owned())
+        }
+        Err(error) => Err(with_causes(&error)),
+    };
+    if let Err(reason) = &result {
+        tracing::warn!(unit = %names.record, reason, "reload failed");
+    }
+    TaskResult::of_units([(names.record.clone(), UnitEvent::ReloadEnded(result))])
 }
 
 /// Runs futures concurrently. They are first polled in their order.

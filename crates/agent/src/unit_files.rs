@@ -213,6 +213,7 @@ impl UnitFiles {
             ending: self.marked_ending(name),
             is_outdated: self.is_outdated(name),
             start_request: self.marked_start_request(name),
+            order: self.marked_order(name),
         })
     }
 

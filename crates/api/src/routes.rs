@@ -96,6 +96,8 @@ fn v2() -> Vec<Route> {
         GET "/units/{name}/status" Viewer => unit_report::get;
         /// moves a unit: `{"machineID":"..."}`
         PUT "/units/{name}/machine" Operator => v2::units::put_machine;
+        /// restarts, reloads or stops units: `{"verb":"restart","units":["web@1.service"]}`; a status for each
+        POST "/orders" Operator => v2::orders::post;
         /// the status of all units on their machines, as a watch has it
         GET "/state" Viewer => watch::list;
         /// a stream: one line per unit, then one for each change

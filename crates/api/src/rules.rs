@@ -8,9 +8,11 @@
 //! | `unit_request` | whether a request is valid, and what it changes |
 //! | `unit_write` | whether the state of the cluster permits the change, and which record to write |
 //! | `addresses` | whether a unit may have its addresses |
+//! | `order` | whether units are restarted, reloaded or stopped at once, or in rollouts |
 //! | `rollout` | which changes become a rollout, and what the rollout updates |
 
 mod addresses;
+mod order;
 mod rollout;
 mod unit_request;
 mod unit_write;
@@ -19,10 +21,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 pub(crate) use addresses::{ChangedUnit, check_addresses};
+pub(crate) use order::{OrderPlan, OrderRequest};
 pub(crate) use rollout::{RolloutChange, RolloutRequest, split_updates};
 pub(crate) use unit_request::{UnitChange, UnitRequest};
 pub(crate) use unit_write::{
-    check_credentials, check_machine, check_start, leaves_job_unchanged, unit_write,
+    check_credentials, check_machine, check_start, leaves_job_unchanged, shutdown_event, unit_write,
 };
 
 /// How the units of a request are written.

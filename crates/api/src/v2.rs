@@ -11,6 +11,7 @@ pub(super) mod fencing;
 pub(super) mod journal;
 pub(super) mod lost_machines;
 pub(super) mod machines;
+pub(super) mod orders;
 pub(super) mod orphans;
 pub(super) mod rebalance;
 pub(super) mod revision;

@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use fleet::protocol::START_AGAIN;
-use fleet::{Machine, MachineId, Rollout};
-use registry::{RecordKind, StoredRollout, UnitSnapshot, WriteOutcome};
+use fleet::protocol::{LARGE_ROLLOUTS, START_AGAIN};
+use fleet::rollout::MAX_LISTED_TARGETS;
+use fleet::{Event, Machine, MachineId, Rollout};
+use registry::{RecordKind, StoredRollout, UnitEvents, UnitSnapshot, UnitWrite, WriteOutcome};
 use unitfile::{Hash, UnitName};
 
 use super::Api;
@@ -17,13 +18,13 @@ use super::error::ApiError;
 use super::rules::{
     ChangedUnit, IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange,
     UnitRequest, WriteMode, check_addresses, check_credentials, check_machine, check_start,
-    leaves_job_unchanged, split_updates, unit_write,
+    leaves_job_unchanged, shutdown_event, split_updates, unit_write,
 };
 use super::worker;
 use crate::clock;
 
 /// Maximum number of attempts when other clients keep changing the same units.
-const MAX_ATTEMPTS: usize = 10;
+pub(super) const MAX_ATTEMPTS: usize = 10;
 
 type UnitResult = Result<Accepted, ApiError>;
 
@@ -59,11 +60,7 @@ impl Api {
             self.write_batch(&requests, &batch, mode, &mut results)
                 .await?;
         }
-        let gave_up = || {
-            Err(ApiError::conflict(
-                "other clients keep changing the unit: try again",
-            ))
-        };
+        let gave_up = || Err(keeps_changing());
         Ok(results
             .into_iter()
             .map(|result| result.unwrap_or_else(gave_up))
@@ -190,7 +187,7 @@ impl Api {
     }
 
     /// Reads the rollouts of the services to which these units belong.
-    async fn read_rollouts(
+    pub(super) async fn read_rollouts(
         &self,
         units: &[UnitName],
     ) -> Result<BTreeMap<UnitName, StoredRollout>, ApiError> {
@@ -221,7 +218,7 @@ impl Api {
             let id = uuid::Uuid::new_v4().simple().to_string().into();
             let rollout = previous.rollout.as_ref();
             let request = RolloutRequest::new(id, author, now, &changes, snapshot, rollout);
-            let request = match request {
+            let request = match self.check_large_rollout(request).await? {
                 Ok(request) => request,
                 Err(error) => {
                     let refused = changes.iter();
@@ -248,6 +245,45 @@ impl Api {
         Ok(outcomes)
     }
 
+    /// Refuses a rollout that a machine of an earlier release could not read.
+    async fn check_large_rollout<'a>(
+        &self,
+        request: Result<RolloutRequest<'a>, RequestError>,
+    ) -> Result<Result<RolloutRequest<'a>, RequestError>, ApiError> {
+        if !request.as_ref().is_ok_and(RolloutRequest::is_large) {
+            return Ok(request);
+        }
+        let cluster = self.read_records(&[RecordKind::Machines]).await?;
+        Ok(match cluster.machine_without(LARGE_ROLLOUTS) {
+            Some(machine) => Err(RequestError::TooLarge(format!(
+                "a rollout can have at most {MAX_LISTED_TARGETS} units and machines before all machines \
+                 are upgraded: machine {} runs fleetd {}",
+                machine.id.short(),
+                machine.version
+            ))),
+            None => request,
+        })
+    }
+
+    /// Writes the records of units, with events about those that are written.
+    pub(super) async fn put_units(
+        &self,
+        writes: &[UnitWrite<'_>],
+        events: Vec<Event>,
+    ) -> Result<Vec<WriteOutcome>, ApiError> {
+        let events = events
+            .into_iter()
+            .filter_map(|it| Some((it.unit.clone()?, it)));
+        let events = self.this_machine().ok().map(|(writer, _)| UnitEvents {
+            writer,
+            events: events.collect(),
+        });
+        self.registry
+            .put_units_with_events(writes, events.as_ref())
+            .await
+            .map_err(|error| ApiError::registry("writing units", &error))
+    }
+
     /// Writes the records of units. Returns the status for each request that was carried out.
     async fn put_changes(
         &self,
@@ -267,11 +303,10 @@ impl Api {
                 records.push(write);
             }
         }
-        let outcomes = self
-            .registry
-            .put_units(&records)
-            .await
-            .map_err(|error| ApiError::registry("writing units", &error))?;
+        let events = records
+            .iter()
+            .filter_map(|it| shutdown_event(it, snapshot, &mode.author));
+        let outcomes = self.put_units(&records, events.collect()).await?;
         let written = changed
             .into_iter()
             .zip(outcomes)
@@ -298,6 +333,11 @@ impl Api {
         let cluster = self.read_records(&[RecordKind::Machines]).await?;
         Ok(cluster.machines.into_keys().collect())
     }
+}
+
+/// The error after the last attempt.
+pub(super) fn keeps_changing() -> ApiError {
+    ApiError::conflict("other clients keep changing the unit: try again")
 }
 
 /// The response status when a change has been written.

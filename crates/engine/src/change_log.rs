@@ -68,6 +68,9 @@ pub(crate) fn log_rollout_step(step: &RolloutStep) {
             VersionChange::Restore { to, .. } => {
                 tracing::info!(%unit, version = to.short(), "restored previous version of unit");
             }
+            VersionChange::Order { order, .. } => {
+                tracing::info!(%unit, verb = %order.verb, "gave order to unit");
+            }
         }
     }
     for event in &step.events {

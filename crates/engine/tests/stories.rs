@@ -502,6 +502,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: fleet::OrderResult::default(),
     }
 }
 

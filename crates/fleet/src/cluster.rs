@@ -243,6 +243,7 @@ impl Cluster {
             set: record.set,
             versions: record.versions,
             start_request: record.start_request,
+            order: record.order,
             unknown_fields: record.unknown_fields,
         });
         self.set_unit(name, unit);

@@ -89,10 +89,14 @@ pub(crate) mod lenient {
 }
 
 /// A name that counts as none if only a later release knows it.
-pub(crate) mod lenient_option {
+pub mod lenient_option {
     use super::*;
 
-    pub(crate) fn serialize<S: Serializer>(
+    /// Writes the name, or an empty text.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize<S: Serializer>(
         value: &Option<impl Display>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
@@ -102,7 +106,11 @@ pub(crate) mod lenient_option {
         }
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: FromStr>(
+    /// Reads the name.
+    ///
+    /// # Errors
+    /// The value is no text.
+    pub fn deserialize<'de, D: Deserializer<'de>, T: FromStr>(
         from: D,
     ) -> Result<Option<T>, D::Error> {
         String::deserialize(from).map(|name| name.parse().ok())

@@ -62,6 +62,16 @@ impl Event {
         }
     }
 
+    /// Creates the event that an operator has asked for something, such as `stop`. `author` is empty if
+    /// the client is anonymous.
+    pub fn requested(unit: &UnitName, request: &str, author: &str) -> Self {
+        let event = Event::new(EventKind::Requested).for_unit(unit);
+        match author {
+            "" => event.with_reason(request),
+            author => event.with_reason(format!("{request} by {author}")),
+        }
+    }
+
     /// Sets the unit.
     #[must_use]
     pub fn for_unit(mut self, unit: &UnitName) -> Self {

@@ -86,6 +86,7 @@ mod tests {
             ending: None,
             restarts: 0,
             wait: String::new(),
+            order: crate::OrderResult::default(),
         }
     }
 

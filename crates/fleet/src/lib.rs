@@ -13,6 +13,7 @@
 //! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
 //! | [`rollout`] | how a new version reaches the units of a service |
+//! | [`order`] | requests to restart, reload or stop a unit |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
 //! | [`event`] | what `fleetctl events` shows |
@@ -40,6 +41,7 @@ mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
+pub mod order;
 mod pending_reason;
 pub mod protocol;
 mod record_change;
@@ -67,12 +69,13 @@ pub use event::{Event, EventKind};
 pub use kind::Kind;
 pub use losses::Losses;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};
+pub use order::{Order, OrderResult, Verb};
 pub use pending_reason::{is_skipped, pending_reason};
 pub use protocol::Protocols;
 pub use record_change::{FileRecord, RecordChange, ScheduleHeader};
 pub use refusal::Refusal;
 pub use remedy::closest_machine;
-pub use requirements::Requirements;
+pub use requirements::{Requirements, UpdateAction};
 pub use resources::Resources;
 pub use rollout::Rollout;
 pub use spec::UnitSpec;

@@ -52,7 +52,10 @@ limits! {
     /// The instances that `Instances=` may ask for.
     INSTANCES: "a template", 10_000, "instances", "as `Instances=` and `fleetctl scale` start them";
     /// The units of a rollout, and the machines of its global units.
-    ROLLOUT: "a rollout", 2_000, "units and machines", "";
+    ROLLOUT: "a rollout", 20_000, "units and machines", "2,000 while a machine runs a release before 1.2.0";
+    /// The record of a rollout. The new unit files are part of the same request to the store.
+    ROLLOUT_RECORD: "the record of a rollout", 1_000_000, "bytes",
+        "an instance takes its name, or about 150 bytes if its unit file differs from the others";
     /// A credential.
     CREDENTIAL: "a credential", 1 << 20, "bytes", "a unit can use it only if its name fits in, too";
     /// What systemd passes to one unit.

@@ -79,8 +79,12 @@ pub const ADDRESSES: u32 = 2;
 /// The protocol that has added deployments. An earlier leader would not carry them out.
 pub const DEPLOYMENTS: u32 = 3;
 
-/// The protocol that has added rollouts that restart or reload units.
-pub const RESTART_ROLLOUTS: u32 = 3;
+/// The protocol that has added [orders](crate::order), and rollouts that restart or reload units.
+pub const ORDERS: u32 = 3;
+
+/// The protocol that has added rollouts with more than
+/// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
+pub const LARGE_ROLLOUTS: u32 = 3;
 
 /// The protocol that has added `HealthCheck=`. Earlier releases run such a unit without its check.
 pub const HEALTH_CHECKS: u32 = 3;

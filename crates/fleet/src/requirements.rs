@@ -13,6 +13,7 @@ mod references;
 mod section;
 mod selector;
 mod ties;
+mod update_action;
 mod update_policy;
 mod validate;
 
@@ -25,13 +26,15 @@ use crate::address::UnitAddress;
 pub use expression::{Expression, ExpressionError};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use option_names::{
-    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, MACHINE_CHOICE, has_placement,
+    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE,
+    has_placement,
 };
 pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};
+pub use update_action::{UpdateAction, can_reload};
 pub use update_policy::UpdatePolicy;
 pub use validate::{RequirementsError, validate};
 

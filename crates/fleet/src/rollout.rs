@@ -3,8 +3,12 @@
 //! The API creates a [`Rollout`] when running units get new unit files. The leader carries it out:
 //! it replaces the next unit when the previous one is healthy, and restores all of them when one
 //! fails (`scheduler/src/rollout.rs`).
+//!
+//! A rollout can also give an [`Order`] to the units in place of a version. That has no way back: the
+//! rollout ends at the first failure.
 
 mod list;
+mod request;
 mod step;
 
 use std::collections::BTreeMap;
@@ -16,9 +20,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
-use crate::encoding::{is_default, seconds, shared};
-use crate::{MachineId, UnknownFields};
+use crate::encoding::{is_default, lenient_option, seconds, shared};
+use crate::limits::{self, LimitExceeded};
+use crate::{MachineId, Order, UnknownFields};
 
+pub use request::{joins_rollout, needs_rollout};
 pub use step::{RolloutStep, VersionChange};
 
 /// The maximum of `UpdateSettleSec=`. Agents observe units for as long after each start.
@@ -27,8 +33,8 @@ pub const MAX_SETTLE_TIME: Duration = Duration::from_secs(600);
 /// The default of `UpdateSettleSec=`.
 pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of targets in a rollout, which is one record of limited size.
-pub const MAX_TARGETS: usize = crate::limits::ROLLOUT.max;
+/// The maximum number of targets that releases before 1.2.0 can read.
+pub const MAX_LISTED_TARGETS: usize = 2_000;
 
 /// The record `rollout/<service>`: the latest update of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +60,12 @@ pub struct Rollout {
     /// What is updated.
     #[serde(rename = "copies", with = "list")]
     pub targets: BTreeMap<TargetId, TargetUpdate>,
+    /// The order that the targets get, if they keep their versions.
+    #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
+    pub order: Option<Order>,
+    /// The rollouts of one order have the same `id`, and run one after the other by this number.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub turn: u32,
     /// The revision of the record's last write. A write that is based on an earlier one fails.
     #[serde(skip)]
     pub revision: i64,
@@ -73,7 +85,7 @@ pub enum RolloutPhase {
     Restoring,
     /// All targets have the new version.
     Succeeded,
-    /// All targets have the previous version again.
+    /// All targets have the previous version again, or an order has failed.
     Failed,
 }
 
@@ -144,8 +156,31 @@ impl Rollout {
         !matches!(self.phase, RolloutPhase::Succeeded | RolloutPhase::Failed)
     }
 
+    /// Whether the rollout still changes the versions of units.
+    pub fn is_active_update(&self) -> bool {
+        self.is_active() && self.order.is_none()
+    }
+
+    /// Checks that the rollout fits into a record.
+    ///
+    /// # Errors
+    /// It exceeds a limit.
+    pub fn check_size(&self) -> Result<(), LimitExceeded> {
+        limits::ROLLOUT.check(self.targets.len())?;
+        limits::ROLLOUT_RECORD.check(serde_json::to_vec(self).map_or(0, |record| record.len()))
+    }
+
     /// The unfinished updates of a unit: one for each machine if it is global.
     pub fn targets_of<'a>(
+        &'a self,
+        unit: &'a UnitName,
+    ) -> impl Iterator<Item = (&'a TargetId, &'a TargetUpdate)> {
+        let targets = self.open_targets_of(unit);
+        targets.take_while(|_| self.order.is_none())
+    }
+
+    /// The targets of a unit in an unfinished rollout, which may be that of an order.
+    pub fn open_targets_of<'a>(
         &'a self,
         unit: &'a UnitName,
     ) -> impl Iterator<Item = (&'a TargetId, &'a TargetUpdate)> {
@@ -181,12 +216,12 @@ impl Rollout {
         targets.map(|id| &id.unit)
     }
 
-    /// Continues an unfinished rollout of the same service, which this one replaces.
+    /// Continues an unfinished update of the same service, which this one replaces.
     ///
     /// A target that fails returns to the last version that was rolled out completely. Targets that
     /// this rollout does not name are still updated as before.
     pub fn continue_from(&mut self, previous: &Rollout) {
-        if !previous.is_active() {
+        if !previous.is_active_update() {
             return;
         }
         let is_withdrawn = previous.phase == RolloutPhase::Restoring;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
 use crate::encoding::{is_default, lenient, lenient_option, millis};
-use crate::{Ending, MachineId, Requirements, UnknownFields, Versions};
+use crate::{Ending, MachineId, Order, OrderResult, Requirements, UnknownFields, Versions};
 
 /// A unit of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub struct Unit {
     /// When a client last asked to start the unit although it was launched already, in milliseconds
     /// since the Unix epoch; 0 if never.
     pub start_request: u64,
+    /// The latest request to restart, reload or stop the unit.
+    pub order: Option<Order>,
     /// What a later release has added to the record.
     pub unknown_fields: UnknownFields,
 }
@@ -112,6 +114,8 @@ pub struct UnitRecord {
     /// When a client last asked to start the unit although it was launched already, in milliseconds
     /// since the Unix epoch; 0 if never.
     pub start_request: u64,
+    /// The latest request to restart, reload or stop the unit.
+    pub order: Option<Order>,
     /// What a later release has added to the record.
     pub unknown_fields: UnknownFields,
 }
@@ -125,6 +129,7 @@ impl UnitRecord {
             set: None,
             versions: None,
             start_request: 0,
+            order: None,
             unknown_fields: UnknownFields::default(),
         }
     }
@@ -138,6 +143,7 @@ impl From<&Unit> for UnitRecord {
             set: unit.set.clone(),
             versions: unit.versions.clone(),
             start_request: unit.start_request,
+            order: unit.order,
             unknown_fields: unit.unknown_fields.clone(),
         }
     }
@@ -153,6 +159,8 @@ pub struct Assignment {
     pub desired: DesiredState,
     /// The `start_request` of the unit. When it changes, a machine starts the unit if it is down.
     pub start_request: u64,
+    /// The latest order for the unit on this machine.
+    pub order: Option<Order>,
 }
 
 impl Assignment {
@@ -162,6 +170,7 @@ impl Assignment {
             hash,
             desired,
             start_request: 0,
+            order: None,
         }
     }
 }
@@ -226,6 +235,9 @@ pub struct UnitState {
     /// postponed start is in `problem`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wait: String,
+    /// The latest [`Assignment::order`] that the machine has carried out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub order: OrderResult,
     /// The latest [`Assignment::start_request`] that the machine has handled; 0 if there is none. It
     /// tells a new attempt from an earlier one that ended in the same way.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -14,6 +14,7 @@ mod fault_tolerance;
 mod journal;
 mod machine;
 mod member_report;
+mod order;
 mod rollout;
 mod run;
 mod simulation;
@@ -37,6 +38,7 @@ pub use machine::{
     PoweredOff,
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
+pub use order::{OrderRequest, OrderResponse};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};

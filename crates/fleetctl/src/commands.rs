@@ -28,8 +28,10 @@ mod load_start;
 mod machine_selection;
 mod man;
 mod move_unit;
+mod orders;
 mod planned_changes;
 mod rebalance;
+mod reload;
 mod restart;
 mod runs;
 mod scale;
@@ -72,6 +74,7 @@ pub(crate) enum Command {
     Check(check::Options),
     Scale(scale::Options),
     Restart(restart::Options),
+    Reload(reload::Options),
     History(history::Options),
     Undo(undo::Options),
     Credential(credential::Options),
@@ -154,6 +157,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,
+        Command::Reload(options) => reload::run(&client().await?, options).await,
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,

@@ -5,6 +5,7 @@
 //! | `goal` | what a command wants a unit to become |
 //! | `phase` | how far a unit is, judged from one status |
 //! | `tracked_unit` | one unit from the request to the outcome |
+//! | `order` | a unit with an order to restart, reload or stop it |
 //! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `progress`, `failure` | messages during and after the wait |
@@ -18,6 +19,7 @@
 mod failure;
 mod goal;
 mod moves;
+mod order;
 mod phase;
 mod progress;
 mod rollout;
@@ -27,6 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::{Client, ClientError, UnitWatch};
+use fleet::Order;
 use fleet::v2::{PutResult, UnitStatus};
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -83,7 +86,7 @@ impl Wait {
             started: Instant::now(),
             names: BTreeSet::new(),
             units: BTreeMap::new(),
-            rollouts: FollowedRollouts::new(results),
+            rollouts: FollowedRollouts::new(goal, results),
             progress: Progress::new(),
             unreported: Vec::new(),
             failed: Vec::new(),
@@ -107,6 +110,13 @@ impl Wait {
         if self.goal == Goal::Started && before.name.ends_with(".service") {
             unit.settle_time = settle_time.unwrap_or_default();
         }
+        self.names.insert(before.name.clone());
+        self.units.insert(before.name.clone(), unit);
+    }
+
+    /// Adds a unit that has got an order. `before` is its status before the request.
+    pub(crate) fn add_ordered(&mut self, before: &UnitStatus, order: Order) {
+        let unit = TrackedUnit::new(self.goal, before, None).with_order(order);
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
     }
@@ -191,7 +201,11 @@ impl Wait {
         };
         match unit.outcome(is_polled) {
             Some(Ok(())) => {
-                output::print(&success_message(&unit.status));
+                let message = success_message(&unit.status);
+                match unit.order {
+                    Some(order) => order::print_success(order.verb, &unit.status, &message),
+                    None => output::print(&message),
+                }
                 self.progress.record_outcome();
                 self.units.remove(name);
             }

@@ -59,6 +59,12 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
             unit.launch = Launch::at(now);
             Operation::Start { is_revoked: false }
         }
+        Action::KeepRunning { must_reload } => {
+            unit.reload.follows_write = Some(*must_reload);
+            unit.reload.is_marked |= must_reload;
+            return;
+        }
+        Action::ReloadUnit => return unit.begin_reload(now),
         Action::ExplainCrash(_) => {
             unit.launch.crash = Crash::Searching;
             return;

@@ -112,7 +112,8 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
             draft.wait(name, wait);
             continue;
         }
-        let may_return = reason == StopReason::Stopped && *is_triggered;
+        let is_order = matches!(reason, StopReason::Stopped | StopReason::Restarted);
+        let may_return = is_order && *is_triggered;
         draft.act(name, Action::Stop { may_return });
         if reason != StopReason::Removed {
             stopping.staying.insert(name);
@@ -165,6 +166,7 @@ fn change_files(
                     changes.push((*name, *unit, change, false));
                 }
             },
+            Need::Reload => draft.act(name, Action::ReloadUnit),
             Need::Stop(_) | Need::Start => {}
         }
     }
@@ -204,12 +206,17 @@ fn change_unit(
     change: &Change,
     may_start: bool,
 ) {
-    let start = unit.starting_version().zip(unit.order.intent.to_run());
+    let start = unit
+        .starting_version()
+        .zip(unit.order.intent.to_run(unit.orders.latest));
     let start = start.filter(|_| may_start);
     match &change.write {
         Some(version) => draft.act(name, Action::WriteFile(version.clone())),
         None if may_start => draft.act(name, Action::CheckFile),
         None => {}
+    }
+    if let Some(must_reload) = change.in_place {
+        draft.act(name, Action::KeepRunning { must_reload });
     }
     if let Some((version, assignment)) = &start
         && version.spec.requirements.fence

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fleet::ActiveState;
+use fleet::{ActiveState, Order, Verb};
 use unitfile::UnitName;
 
 use crate::intent::{Basis, Intent, Intents, LeaveLimits};
@@ -39,6 +39,14 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         let mut has_changed = follow_intent(unit, intent, intents.basis, now);
         has_changed |= follow_start_request(unit, now, &mut note);
         has_changed |= follow_stop(unit, intents.basis, &mut note);
+        let order = intent.hash().and(intents.orders.get(name).copied());
+        has_changed |= follow_order(unit, order, intents.basis, now, &mut note);
+        has_changed |= follow_reload(unit, &mut note);
+        if unit.has_failed() && unit.retry_until.take().is_some_and(|until| now < until) {
+            unit.start_again(now);
+            note(Note::NotLaunched);
+            has_changed = true;
+        }
         if unit.restart_backoff.take_due(now) && unit.order.intent.is_run() {
             unit.advance(Transition::RestartDue);
             unit.order.due_since = now;
@@ -127,6 +135,59 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
         note(Note::StartRequest(start_request));
     }
     true
+}
+
+/// Takes the latest order, and ends it if it needs no action. Returns whether an order has ended.
+fn follow_order(
+    unit: &mut Unit,
+    order: Option<Order>,
+    basis: Basis,
+    now: Duration,
+    note: &mut impl FnMut(Note),
+) -> bool {
+    let is_new = std::mem::replace(&mut unit.orders.latest, order) != order;
+    let intent = unit.order.intent;
+    // the note belongs to the unit's files, and is removed with them
+    if unit.file.version().is_none() {
+        return is_new;
+    }
+    if intent.hash().is_some() && basis.is_schedule() {
+        unit.orders.adopt();
+    }
+    if let Some(order) = unit.orders.open() {
+        // as another intent, it is another chance
+        unit.attempt.failure.take_if(|_| is_new);
+        let is_down = !unit.may_be_up();
+        match order.verb {
+            _ if unit.attempt.is_changing() => {}
+            Verb::Restart if !intent.is_run() => unit.orders.finish(order, ""),
+            Verb::Restart if is_down => {
+                unit.restart_backoff = RestartBackoff::default();
+                unit.start_again(now);
+                note(Note::NotLaunched);
+                unit.orders.finish(order, "");
+            }
+            Verb::Stop if is_down || intent.is_run() => unit.orders.finish(order, ""),
+            Verb::Reload if is_down || unit.is_restarting() => {
+                unit.orders
+                    .finish(order, "reload failed: the unit is not running");
+            }
+            Verb::Restart | Verb::Stop | Verb::Reload => {}
+        }
+    }
+    let serial = unit.orders.take_note();
+    serial.map(|serial| note(Note::Order(serial))).is_some()
+}
+
+/// Notes when a unit no longer runs with earlier files. Returns whether it has gone down with them.
+fn follow_reload(unit: &mut Unit, note: &mut impl FnMut(Note)) -> bool {
+    let is_down = !unit.may_be_up();
+    let has_ended = unit.reload.read_version.take_if(|_| is_down).is_some();
+    if unit.reload.is_marked && unit.reload.read_version.is_none() && !unit.attempt.is_changing() {
+        unit.reload.is_marked = false;
+        note(Note::UpToDate);
+    }
+    has_ended
 }
 
 /// Ends a stop that has no operation: its result was lost, or an earlier agent has requested it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fleet::{Assignment, DesiredState};
+use fleet::{Assignment, DesiredState, Order};
 use unitfile::{Hash, UnitName};
 
 /// What must become of a unit on this machine.
@@ -35,7 +35,7 @@ impl Intent {
     }
 
     /// Returns the assignment of a unit that must run.
-    pub(crate) fn to_run(self) -> Option<Assignment> {
+    pub(crate) fn to_run(self, order: Option<Order>) -> Option<Assignment> {
         let Intent::Run {
             hash,
             start_request,
@@ -45,6 +45,7 @@ impl Intent {
         };
         Some(Assignment {
             start_request,
+            order,
             ..Assignment::new(hash, DesiredState::Launched)
         })
     }
@@ -71,6 +72,8 @@ impl From<&Assignment> for Intent {
 pub struct Intents {
     /// A unit that is not listed has [`Intent::Keep`].
     pub units: BTreeMap<UnitName, Intent>,
+    /// The latest orders to restart, reload or stop units. They may have been carried out.
+    pub orders: BTreeMap<UnitName, Order>,
     /// Where the intents come from.
     pub basis: Basis,
 }
@@ -80,6 +83,7 @@ impl Intents {
     pub fn leaving(units: impl Iterator<Item = UnitName>, limits: LeaveLimits) -> Intents {
         Intents {
             units: units.map(|name| (name, Intent::Remove)).collect(),
+            orders: BTreeMap::new(),
             basis: Basis::Leaving(limits),
         }
     }

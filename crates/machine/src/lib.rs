@@ -8,6 +8,7 @@
 //!
 //! ```text
 //! Prepare ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//! Prepare ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
 //!            Stop ─▶ RemoveFile ─▶ Release
 //! ```
 //!

@@ -78,6 +78,7 @@ impl Machine {
         };
         Intents {
             units: saved.iter().filter_map(intent).collect(),
+            orders: BTreeMap::new(),
             basis: Basis::Alone,
         }
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use unitfile::{Hash, UnitName, UnitType};
+use fleet::{UpdateAction, Verb};
+use unitfile::{Hash, UnitName};
 
 use crate::intent::Intent;
 use crate::unit::attempt::Operation;
@@ -18,12 +19,15 @@ pub(crate) enum Need {
     RemoveFile,
     Change(Change),
     Start,
+    Reload,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StopReason {
     /// An operator has stopped the unit, which keeps its version.
     Stopped,
+    /// An operator restarts the unit.
+    Restarted,
     /// The unit gets another version.
     Replaced,
     /// The unit leaves the machine.
@@ -38,13 +42,15 @@ pub(crate) struct Change {
     pub(crate) write: Option<Arc<Version>>,
     pub(crate) restart: bool,
     pub(crate) start: bool,
+    /// Set if the unit keeps running with its new version: whether it must reload then.
+    pub(crate) in_place: Option<bool>,
 }
 
 impl Need {
     /// Whether the step ends or replaces something that is there.
     pub(crate) fn is_disruptive(&self, unit: &Unit) -> bool {
         match self {
-            Need::Stop(_) | Need::RemoveFile => true,
+            Need::Stop(_) | Need::RemoveFile | Need::Reload => true,
             Need::Change(change) if change.write.is_some() => {
                 unit.file.present_hash().is_some() || (change.restart && unit.may_be_up())
             }
@@ -66,6 +72,9 @@ pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
         _ if unit.origin.has_lost_claim && unit.may_be_up() => {
             Some(Need::Stop(StopReason::LostClaim))
         }
+        Intent::Load(_) if unit.orders.ask_for(Verb::Stop) && unit.may_be_up() => {
+            Some(Need::Stop(StopReason::Stopped))
+        }
         Intent::Run { .. } | Intent::Load(_) if unit.has_intended_file() => with_its_version(unit),
         Intent::Run { hash, .. } | Intent::Load(hash) => {
             Some(new_version(unit, hash, is_triggered))
@@ -83,13 +92,19 @@ fn with_its_version(unit: &Unit) -> Option<Need> {
     if is_launched && matches!(unit.order.intent, Intent::Load(_)) {
         return Some(Need::Stop(StopReason::Stopped));
     }
+    if unit.order.intent.is_run() && unit.orders.ask_for(Verb::Restart) && unit.may_be_up() {
+        return Some(Need::Stop(StopReason::Restarted));
+    }
     let start = unit.order.intent.is_run() && !is_launched;
     // systemd would let a start wait for `RestartSec=`
     let restart = unit.origin.is_outdated || (start && unit.is_restarting());
-    (start || restart).then_some(Need::Change(Change {
-        write: None,
+    if !start && !restart {
+        return unit.needs_reload().then_some(Need::Reload);
+    }
+    Some(Need::Change(Change {
         restart,
         start,
+        ..Change::default()
     }))
 }
 
@@ -97,6 +112,15 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     let Some(version) = &unit.next_version else {
         return Need::Prepare(hash);
     };
+    let action = unit.update_action(version);
+    if action != UpdateAction::Restart {
+        let must_reload = action == UpdateAction::Reload || unit.reload.read_version.is_some();
+        return Need::Change(Change {
+            write: Some(Arc::clone(version)),
+            in_place: Some(must_reload),
+            ..Change::default()
+        });
+    }
     let has_other_version = unit.file.version().is_some_and(|it| it.hash != hash);
     if has_other_version && unit.may_be_up() && !is_triggered {
         return Need::Stop(StopReason::Replaced);
@@ -106,6 +130,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         write: Some(Arc::clone(version)),
         restart: is_triggered || (start && unit.is_restarting()),
         start,
+        in_place: None,
     })
 }
 
@@ -122,10 +147,12 @@ fn removal(unit: &Unit) -> Option<Need> {
 ///
 /// Jobs end by themselves instead, and a unit with a claim must be down before it changes.
 pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
-    let activated = units.iter().filter_map(|(name, trigger)| {
-        let activated = trigger.spec()?.kind.activated_unit()?;
-        let stays = trigger.order.intent.is_run() && trigger.has_intended_file();
-        (stays && trigger.seen.is_up() && name.unit_type() != UnitType::Timer).then_some(activated)
+    let activated = units.values().filter_map(|trigger| {
+        // one that has failed starts again when its service has the new version
+        let listens = trigger.seen.is_up() || trigger.has_failed();
+        trigger
+            .triggered_unit()
+            .filter(|_| listens && trigger.has_intended_file())
     });
     let may_keep_running = |name: &&UnitName| {
         units.get(*name).and_then(Unit::spec).is_some_and(|spec| {

@@ -44,6 +44,8 @@ pub struct Found {
     pub is_outdated: bool,
     /// The latest request to start it that was handled, if that is known.
     pub start_request: Option<u64>,
+    /// The serial number of the latest order that was carried out, if that is known.
+    pub order: Option<u64>,
 }
 
 /// Something that has happened to a unit, or the result of an [`Action`](crate::Action).
@@ -63,6 +65,8 @@ pub enum UnitEvent {
     StartQueued(Result<(), Failure>),
     /// Its start has ended.
     StartEnded(StartResult),
+    /// Its `ExecReload=` has succeeded, or has failed for this reason.
+    ReloadEnded(Result<(), String>),
     /// The reason of its first crash since its start.
     CrashExplained(String),
     /// The fenced unit runs here, but this machine cannot claim it.

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use fleet::{ActiveState, Ending};
+use fleet::{ActiveState, Ending, Status, Verb};
 use unitfile::UnitName;
 
 use crate::failure::Failure;
+use crate::intent::Intent;
 use crate::observation::{
     FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent,
 };
@@ -13,11 +14,17 @@ use crate::phase::Transition;
 use crate::plan::Note;
 use crate::state::State;
 use crate::time::Time;
+use crate::unit::activation::Activation;
 use crate::unit::attempt::Operation;
 use crate::unit::launch::{Crash, Launch};
+use crate::unit::orders::Orders;
 use crate::unit::restart_backoff::RestartBackoff;
 use crate::unit::{Origin, Unit};
 use crate::version::{FileState, Version};
+
+/// For how long after the update of its service a socket or path unit may still fail because of the
+/// previous version.
+const TRIGGER_RETRY_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
     match observation {
@@ -38,6 +45,7 @@ fn adopt(found: Found, now: Time) -> Unit {
     let mut unit = Unit {
         file: found.file,
         phase: found.phase,
+        orders: Orders::found(found.order),
         // the journal knows when the unit was started
         launch: Launch::at(Time {
             unix: Duration::ZERO,
@@ -53,6 +61,7 @@ fn adopt(found: Found, now: Time) -> Unit {
 
 fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time) {
     update_other_units(state, name, &event);
+    let has_trigger = is_replacement(state, name, &event) && renew_triggers(state, name, now);
     let Some(unit) = state.units.get_mut(name) else {
         return;
     };
@@ -69,8 +78,13 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.attempt.succeed();
             });
         }
-        UnitEvent::Stopped(status) => result = status.map(|it| stopped(unit, it.into(), now)),
-        UnitEvent::Changed(change, outcome) => result = changed(unit, change, outcome),
+        UnitEvent::Stopped(status) => result = stop_ended(unit, status, now),
+        UnitEvent::Changed(change, outcome) => {
+            result = changed(unit, change, outcome, now);
+            if has_trigger && matches!(unit.order.intent, Intent::Load(_)) {
+                unit.watch_activation(now);
+            }
+        }
         UnitEvent::StartQueued(queued) => {
             let is_revoked = unit.attempt.operation == Some(Operation::Start { is_revoked: true });
             result = queued.map(|()| start_queued(unit));
@@ -80,10 +94,11 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             }
         }
         UnitEvent::StartEnded(result) => start_ended(unit, result),
+        UnitEvent::ReloadEnded(result) => unit.end_reload(result),
         UnitEvent::CrashExplained(reason) => {
             // otherwise the unit was started again meanwhile
             if unit.launch.crash == Crash::Searching {
-                unit.launch.crash = Crash::Explained(reason);
+                unit.explain_crash(reason);
             }
         }
         UnitEvent::ClaimLost => {
@@ -127,6 +142,26 @@ fn update_other_units(state: &mut State, name: &UnitName, event: &UnitEvent) {
     }
 }
 
+/// Whether an event says that a service has got another version, with which it starts next.
+fn is_replacement(state: &State, name: &UnitName, event: &UnitEvent) -> bool {
+    let is_replaced = |unit: &Unit| {
+        unit.reload.follows_write.is_none() && unit.spec().is_some_and(|it| !it.kind.is_job())
+    };
+    matches!(
+        event,
+        UnitEvent::Changed(FileChange::Written { .. }, Outcome::Done)
+    ) && state.units.get(name).is_some_and(is_replaced)
+}
+
+/// Gives the socket and path units of a service another start: systemd lets them fail when the service
+/// keeps crashing. Returns whether there are any.
+fn renew_triggers(state: &mut State, service: &UnitName, now: Time) -> bool {
+    let units = state.units.values_mut();
+    let triggers = units.filter(|unit| unit.triggered_unit() == Some(service));
+    let until = Some(now.monotonic + TRIGGER_RETRY_TIME);
+    triggers.map(|trigger| trigger.retry_until = until).count() > 0
+}
+
 fn read(unit: &mut Unit, reading: Reading, now: Time) {
     let Reading {
         status,
@@ -147,22 +182,51 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
     }
     unit.advance(Transition::Observed { active });
     unit.seen.update(status, since, now.unix);
+    unit.follow_activation(now);
+}
+
+fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Result<(), Failure> {
+    let order = unit.orders.open().filter(|it| it.verb != Verb::Reload);
+    let restart = order.filter(|it| it.verb == Verb::Restart);
+    match (result, restart) {
+        (Ok(status), _) => {
+            stopped(unit, status.into(), now);
+            if let Some(order) = order {
+                unit.orders.finish(order, "");
+                unit.launch.forget_crash();
+            }
+        }
+        // a restart is tried once: the units that depend on this one stay down while it is being stopped
+        (Err(failure), Some(order)) if unit.order.intent.is_run() && unit.has_intended_file() => {
+            unit.orders.finish(order, &failure.problem);
+            unit.attempt.succeed();
+        }
+        (Err(failure), _) => return Err(failure),
+    }
+    Ok(())
 }
 
 fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
     unit.advance(Transition::Stopped);
     unit.restart_backoff = RestartBackoff::default();
     unit.origin = Origin::default();
+    (unit.reload.read_version, unit.launch.activation) = (None, Activation::Unwatched);
     read(unit, reading, now);
     unit.launch.problem = None;
     unit.order.due_since = now.monotonic;
     unit.attempt.succeed();
 }
 
-fn changed(unit: &mut Unit, change: FileChange, outcome: Outcome) -> Result<(), Failure> {
+fn changed(
+    unit: &mut Unit,
+    change: FileChange,
+    outcome: Outcome,
+    now: Time,
+) -> Result<(), Failure> {
     let Some(Operation::Change { write, then_start }) = unit.attempt.operation.clone() else {
         return Ok(());
     };
+    let in_place = unit.reload.follows_write.take();
     match (change, write) {
         (FileChange::Removed, _) => {
             *unit = Unit {
@@ -172,11 +236,20 @@ fn changed(unit: &mut Unit, change: FileChange, outcome: Outcome) -> Result<(), 
             unit.order.start_request = None;
         }
         (FileChange::Written { install_problem }, Some(version)) => {
+            let previous = unit
+                .reload
+                .read_version
+                .or(unit.file.version().map(|it| it.hash));
+            unit.reload.read_version = previous.filter(|_| in_place == Some(true));
             unit.file = FileState::Present(version);
             (unit.next_version, unit.install_problem) = (None, install_problem);
-            unit.advance(Transition::FileWritten);
             unit.restart_backoff = RestartBackoff::default();
-            unit.launch.forget_crash();
+            if in_place.is_some() {
+                unit.watch_running(now);
+            } else {
+                unit.advance(Transition::FileWritten);
+                unit.launch.forget_crash();
+            }
         }
         (FileChange::Uncertain, write) => {
             let version = unit.file.version().cloned().or(write);

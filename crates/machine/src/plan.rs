@@ -46,6 +46,11 @@ pub enum Action {
     },
     /// Write the unit's files and create its links.
     WriteFile(Arc<Version>),
+    /// Let the unit count as started although its files are replaced.
+    KeepRunning {
+        /// Whether it must read them. If the agent ends before, the next one restarts the unit.
+        must_reload: bool,
+    },
     /// Make sure that the unit's file is still there.
     CheckFile,
     /// Claim the fenced unit under this assignment, and bind it to the machine's lease.
@@ -60,6 +65,8 @@ pub enum Action {
     Resume(Arc<Version>, Assignment),
     /// Start the unit. `StartQueued`, and later `StartEnded`.
     Start,
+    /// Run the unit's `ExecReload=`. `ReloadEnded`.
+    ReloadUnit,
     /// Search the journal for the reason of a crash since this Unix time. `CrashExplained`.
     ExplainCrash(Duration),
     /// Release the claim on the fenced unit.
@@ -77,4 +84,8 @@ pub enum Note {
     NotLaunched,
     /// This request to start the unit was handled.
     StartRequest(u64),
+    /// The order with this serial number was carried out.
+    Order(u64),
+    /// The unit needs no restart to read its files.
+    UpToDate,
 }

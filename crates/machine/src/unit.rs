@@ -1,7 +1,10 @@
 //! What a machine knows about one unit.
 
+pub(crate) mod activation;
 pub(crate) mod attempt;
 pub(crate) mod launch;
+pub(crate) mod orders;
+mod reload;
 mod report;
 pub(crate) mod restart_backoff;
 mod seen;
@@ -19,6 +22,8 @@ use crate::version::{FileState, Version};
 use crate::wait::Wait;
 use attempt::Attempt;
 use launch::{Crash, Launch};
+use orders::Orders;
+use reload::Reload;
 use restart_backoff::RestartBackoff;
 use seen::Seen;
 
@@ -29,6 +34,7 @@ pub(crate) type Units = BTreeMap<UnitName, Unit>;
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
     pub(crate) order: Order,
+    pub(crate) orders: Orders,
     pub(crate) file: FileState,
     /// The version that was fetched for the intent, and is not in place yet.
     pub(crate) next_version: Option<Arc<Version>>,
@@ -40,6 +46,9 @@ pub(crate) struct Unit {
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
     pub(crate) origin: Origin,
+    pub(crate) reload: Reload,
+    /// Until when a socket or path unit gets another start if it fails: its service has a new version.
+    pub(crate) retry_until: Option<Duration>,
     /// Why the latest plan has postponed the next step.
     pub(crate) wait: Option<Wait>,
 }
@@ -92,6 +101,12 @@ impl Unit {
         (spec.names.systemd.unit_type() == UnitType::Timer).then_some(job)
     }
 
+    /// Returns the unit that a socket or path unit starts, if that is to run; none for other units.
+    pub(crate) fn triggered_unit(&self) -> Option<&UnitName> {
+        let activated = self.spec()?.kind.activated_unit()?;
+        (self.order.intent.is_run() && self.timer_job().is_none()).then_some(activated)
+    }
+
     pub(crate) fn is_fenced(&self) -> bool {
         self.spec().is_some_and(|spec| spec.requirements.fence)
     }
@@ -141,6 +156,7 @@ impl Unit {
         // as in the launch mark, from which the next agent reads it
         if !self.phase.is_launched() {
             (self.launch.ending, self.launch.restarts) = (None, 0);
+            self.launch.earlier_restarts = 0;
         }
     }
 

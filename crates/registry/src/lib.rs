@@ -73,7 +73,7 @@ pub use rollouts::StoredRollout;
 pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
-pub use units::{Precondition, UnitWrite, WriteOutcome};
+pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
 
 use epoch::RequiredEpoch;
 use etcd::{Etcd, Range, RangeUpdate, RangeWatch};

@@ -12,11 +12,16 @@ use crate::{EventBatch, Registry, compare, records};
 
 impl Registry {
     /// Cordons a machine or, with `None`, uncordons it. The machine may be lost or unknown. A
-    /// request that changes nothing writes no event.
+    /// request that changes nothing writes no event. The event names `author`, unless that is empty.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
-    pub async fn cordon(&self, machine: &MachineId, cordon: Option<&Cordon>) -> Result<(), Error> {
+    pub async fn cordon(
+        &self,
+        machine: &MachineId,
+        cordon: Option<&Cordon>,
+        author: &str,
+    ) -> Result<(), Error> {
         let key = self.keyspace.key::<Cordon>(machine);
         let (is_in_effect, write) = match cordon {
             Some(cordon) => (
@@ -28,7 +33,8 @@ impl Registry {
                 self.keyspace.delete::<Cordon>(machine),
             ),
         };
-        let event_batch = EventBatch::new(self, machine, vec![cordon_event(machine, cordon)]);
+        let event = with_author(cordon_event(machine, cordon), author);
+        let event_batch = EventBatch::new(self, machine, vec![event]);
         let mut writes = vec![write];
         writes.extend(event_batch.map(|batch| batch.put(self)));
         let txn = Txn::new().when([is_in_effect]).or_else(writes);
@@ -40,11 +46,19 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
-    pub async fn request_move(&self, unit: &UnitName, machine: &MachineId) -> Result<(), Error> {
+    pub async fn request_move(
+        &self,
+        unit: &UnitName,
+        machine: &MachineId,
+        author: &str,
+    ) -> Result<(), Error> {
         let request = records::MoveRequest {
             machine: machine.clone(),
         };
-        let txn = Txn::new().and_then([self.keyspace.put(unit, &request)]);
+        let event = Event::requested(unit, "move", author).on_machine(machine);
+        let mut writes = vec![self.keyspace.put(unit, &request)];
+        writes.extend(EventBatch::new(self, machine, vec![event]).map(|batch| batch.put(self)));
+        let txn = Txn::new().and_then(writes);
         self.etcd.txn("moving a unit", txn).await.map(drop)
     }
 
@@ -57,6 +71,16 @@ impl Registry {
         let txn = Txn::new().and_then([self.keyspace.put(machine, &records::Forgotten {})]);
         self.etcd.txn("forgetting a machine", txn).await.map(drop)
     }
+}
+
+/// Names the operator before the reason, whose end may be cut off.
+fn with_author(event: Event, author: &str) -> Event {
+    let reason = match (author, event.reason.as_str()) {
+        ("", _) => return event,
+        (author, "") => format!("by {author}"),
+        (author, reason) => format!("by {author}; {reason}"),
+    };
+    event.with_reason(reason)
 }
 
 /// Describes a cordon, such as "2 units at a time, units retained for 10min: kernel update".

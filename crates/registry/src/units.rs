@@ -3,15 +3,15 @@
 //! Many units share few transactions. Each unit has a precondition. If a transaction fails, its
 //! reads show which units did not meet theirs, and the others are written again without them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcd::{Error, txn_records};
 use etcd_client::{DeleteOptions, KeyValue, Txn, TxnOp};
-use fleet::{MachineId, UnitRecord};
+use fleet::{Event, MachineId, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::records::{self, Destroyed, File, MoveRequest, Unit};
-use crate::{MAX_TXN_OPS, MemberError, Membership, Registry, compare};
+use crate::{EventBatch, MAX_TXN_OPS, MemberError, Membership, Registry, compare};
 
 /// Maximum size of the unit files in a transaction. etcd refuses requests of more than 1.5 MiB
 /// (`--max-request-bytes`); the rest is left for keys.
@@ -31,6 +31,15 @@ pub struct UnitWrite<'a> {
     pub precondition: Precondition,
     /// The machine that the unit is moved to, if the leader finds it suitable.
     pub machine: Option<MachineId>,
+}
+
+/// Events that are recorded together with the writes of their units.
+#[derive(Debug)]
+pub struct UnitEvents<'a> {
+    /// The machine that writes them.
+    pub writer: &'a MachineId,
+    /// The event of each unit that has one. The write of such a unit must have no file.
+    pub events: BTreeMap<UnitName, Event>,
 }
 
 /// What must hold for a unit to be written.
@@ -85,9 +94,21 @@ impl Registry {
     /// Fails if etcd does not answer in time, or refuses a request, such as a unit file of more
     /// than 1.5 MiB. Some of the units may have been written.
     pub async fn put_units(&self, writes: &[UnitWrite<'_>]) -> Result<Vec<WriteOutcome>, Error> {
+        self.put_units_with_events(writes, None).await
+    }
+
+    /// As [`put_units`](Self::put_units), and records the events of the units that are written.
+    ///
+    /// # Errors
+    /// As [`put_units`](Self::put_units).
+    pub async fn put_units_with_events(
+        &self,
+        writes: &[UnitWrite<'_>],
+        events: Option<&UnitEvents<'_>>,
+    ) -> Result<Vec<WriteOutcome>, Error> {
         let mut outcomes = vec![WriteOutcome::Conflict; writes.len()];
         for batch in batches(writes) {
-            self.put_batch(writes, batch, &mut outcomes).await?;
+            self.put_batch(writes, events, batch, &mut outcomes).await?;
         }
         Ok(outcomes)
     }
@@ -134,11 +155,12 @@ impl Registry {
     async fn put_batch(
         &self,
         writes: &[UnitWrite<'_>],
+        events: Option<&UnitEvents<'_>>,
         mut batch: Vec<usize>,
         outcomes: &mut [WriteOutcome],
     ) -> Result<(), Error> {
         while !batch.is_empty() {
-            let txn = self.put_txn(writes, &batch);
+            let txn = self.put_txn(writes, events, &batch);
             let response = self.etcd.txn("writing units", txn).await?;
             if response.succeeded() {
                 let revision = response.header().map_or(0, |header| header.revision());
@@ -164,7 +186,12 @@ impl Registry {
         Ok(())
     }
 
-    fn put_txn(&self, writes: &[UnitWrite<'_>], batch: &[usize]) -> Txn {
+    fn put_txn(
+        &self,
+        writes: &[UnitWrite<'_>],
+        events: Option<&UnitEvents<'_>>,
+        batch: &[usize],
+    ) -> Txn {
         let (mut comparisons, mut puts, mut reads) = (Vec::new(), Vec::new(), Vec::new());
         let mut files = BTreeSet::new();
         for write in batch.iter().map(|&index| &writes[index]) {
@@ -185,6 +212,12 @@ impl Registry {
             }
             puts.push(self.keyspace.put(name, &Unit::from(&write.record)));
             reads.push(self.keyspace.get::<Unit>(name));
+        }
+        if let Some(UnitEvents { writer, events }) = events {
+            // the record takes the place that `batches` has left for a file
+            let events = batch.iter().filter_map(|&it| events.get(&writes[it].name));
+            let events = EventBatch::new(self, writer, events.cloned().collect());
+            puts.extend(events.map(|events| events.put(self)));
         }
         Txn::new().when(comparisons).and_then(puts).or_else(reads)
     }

@@ -24,8 +24,13 @@
 //! A lost machine does not fail a rollout and does not keep it open: a target that no machine can run
 //! now gets the new version and is `Pending`. If a machine can run it before the rollout ends, it
 //! must become healthy like the others.
+//!
+//! A rollout with an order restarts or reloads its targets in the same way (`order`). It has no way back,
+//! and no ties: at the first failure it is `Failed`.
 
-mod health;
+mod condition;
+pub(crate) mod health;
+mod order;
 mod placement;
 mod ties;
 mod update;
@@ -64,7 +69,7 @@ impl RolloutPlanner {
             return RolloutPlan::default();
         }
         self.monitor.retain(|id| is_in_progress(cluster, id));
-        let mut steps = Vec::new();
+        let mut steps = order::plan_orders(cluster, context, &mut self.monitor);
         for services in tied_services(cluster) {
             steps.extend(self.plan_together(cluster, context, &services));
         }

@@ -62,6 +62,8 @@ pub(crate) struct Snapshot {
     pub(crate) move_requests: BTreeMap<UnitKey, MachineId>,
     /// The versions of global units that machines run during a rollout.
     pub(crate) rollout_versions: BTreeMap<UnitKey, BTreeMap<MachineId, Hash>>,
+    /// The orders that single machines have for global units during a rollout.
+    pub(crate) rollout_orders: BTreeMap<UnitKey, BTreeMap<MachineId, fleet::Order>>,
     /// Members that have not renewed their lease lately.
     pub(crate) unresponsive_machines: BTreeSet<MachineId>,
     /// Machines that were lost several times within minutes.

@@ -254,7 +254,7 @@ impl SimCluster {
         let machines = Vec::from_iter(self.machines.keys());
         let (unit, machine) = (self.rng.choose(&placed), self.rng.pick(&machines));
         if let Some((unit, api)) = unit.zip(self.machines.values().find_map(SimMachine::api)) {
-            let is_accepted = api.request_move(&unit, machine).await.is_ok();
+            let is_accepted = api.request_move(&unit, machine, "").await.is_ok();
             self.trace
                 .log(format_args!("move {unit} to {machine}: {is_accepted}"));
         }

@@ -121,6 +121,10 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.try_restart(name)).await
     }
 
+    async fn reload_unit(&self, name: &UnitName) -> Result<Job, SystemdError> {
+        self.when_running(self.inner.reload_unit(name)).await
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<(), SystemdError> {
         self.when_running(self.inner.reset_failed(name)).await
     }

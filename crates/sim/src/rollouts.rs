@@ -97,6 +97,8 @@ async fn request(
         settle_time: Duration::from_secs(3),
         phase: RolloutPhase::Requested,
         failure: None,
+        order: None,
+        turn: 0,
         targets: snapshot.cluster.units.values().map(target).collect(),
         revision: 0,
         unknown_fields: fleet::UnknownFields::default(),
@@ -146,7 +148,7 @@ fn unit_file(version: u64) -> UnitFile {
         VERSIONS => "/bin/false",
         _ => "/bin/sleep infinity",
     };
-    let text = format!("[Unit]\nDescription=version {version}\n[Service]\nExecStart={command}\n");
+    let text = format!("[Unit]\nX-Version={version}\n[Service]\nExecStart={command}\n");
     UnitFile::parse(text.as_bytes()).unwrap_or_default()
 }
 

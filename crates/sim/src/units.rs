@@ -129,7 +129,7 @@ pub(crate) fn unit_file(name: &UnitName, version: u64) -> UnitFile {
         _ => String::new(),
     };
     let options = kind.options.replace('#', &number(name.as_str()));
-    let text = format!("[Unit]\nDescription={name}, version {version}\n{service}{options}");
+    let text = format!("[Unit]\nX-Version={name} {version}\n{service}{options}");
     UnitFile::parse(text.as_bytes()).unwrap_or_default()
 }
 

@@ -183,6 +183,10 @@ impl Systemd for DbusSystemd {
         restarted.map(drop)
     }
 
+    async fn reload_unit(&self, name: &UnitName) -> Result<Job, SystemdError> {
+        self.queue_job("ReloadUnit", name).await
+    }
+
     async fn kill(&self, name: &UnitName) -> Result<(), SystemdError> {
         const SIGKILL: i32 = 9;
         self.call_manager("KillUnit", &(name.as_str(), "all", SIGKILL))

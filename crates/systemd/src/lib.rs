@@ -178,6 +178,9 @@ pub trait Systemd: Send + Sync + 'static {
     /// starts does not apply.
     fn try_restart(&self, name: &UnitName) -> impl Reply<()>;
 
+    /// Queues a reload of an active unit, as `systemctl reload` does.
+    fn reload_unit(&self, name: &UnitName) -> impl Reply<Job>;
+
     /// Sends SIGKILL to the processes of a unit. Unlike a stop job, this leaves the units that require
     /// it running.
     fn kill(&self, _name: &UnitName) -> impl Reply<()> {

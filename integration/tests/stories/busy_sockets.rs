@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Machine};
 
 use crate::eventually::wait_for_text;
-use crate::support::{SLEEP, run_story};
+use crate::support::{SLEEP, ensure_failed_with, run_story};
 
 /// Answers each client with its argument.
 const SERVER: &str = "import socket, sys\nlistener = socket.socket(fileno=3)\n\
@@ -67,6 +67,13 @@ fn a_busy_socket_listens_while_its_service_is_updated() -> Result<()> {
             ensure!(m1.main_pid("echo.service")? == "0", "not stopped");
             wait_for_answer(m1, 7403, "v3")?;
         }
+
+        // the waiting client keeps starting the broken version, until systemd lets the socket fail
+        let client = "until cat </dev/tcp/127.0.0.1/7403 | grep -q never; do sleep 0.1; done";
+        m1.read(["systemd-run", "--unit=waiting", "bash", "-c", client])?;
+        cluster.write_unit("app/echo.service", "[Service]\nExecStart=/bin/false\n")?;
+        ensure_failed_with(&cluster.try_fleetctl("apply app")?, "echo.service")?;
+        wait_for_answer(m1, 7403, "v3")?;
         Ok(())
     })
 }

@@ -47,6 +47,7 @@ mod recovery;
 mod refusals;
 mod releases;
 mod replication;
+mod restarts;
 mod restored_records;
 mod rollouts;
 mod setup_machine;

@@ -149,7 +149,9 @@ fn a_failed_start_names_the_dependency_and_its_cause() -> Result<()> {
 fn start_and_restart_wait_for_a_global_unit_that_has_failed() -> Result<()> {
     run_story("global-start-s", 2, Backing::EmbeddedStore, |cluster| {
         let m2 = cluster.machine("m2")?;
-        let unit = format!("{SLEEP}ExecStartPre=/usr/bin/test -e /srv/ok\n[X-Fleet]\nGlobal=yes\n");
+        let unit = format!(
+            "{SLEEP}ExecStartPre=/usr/bin/test -e /srv/ok\n[X-Fleet]\nGlobal=yes\nUpdateSettleSec=0\n"
+        );
         cluster.machine("m1")?.write_file("/srv/ok", "")?;
         cluster.start("probe.service", &unit)?;
         wait_for_output(cluster, "list-units --state failed", "probe.service")?;

@@ -14,7 +14,7 @@ use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
 use crate::lookup::{Asker, fetch_files};
-use crate::start_stop::Stop;
+use crate::start_stop::{Stop, reload_unit};
 use crate::task_result::TaskResult;
 
 /// The actions of a plan, grouped into the tasks that carry them out.
@@ -76,6 +76,7 @@ impl<S: Systemd> Driver<S> {
             }
             Action::RemoveFile { is_referenced } => batch.removals.push((name, is_referenced)),
             Action::WriteFile(version) => batch.writes.push(version),
+            Action::KeepRunning { must_reload } => drop(batch.running.insert(name, must_reload)),
             Action::CheckFile => batch.checks.push(name),
             Action::Claim(version, assignment) => batch.claims.push((version, assignment)),
             Action::Reload => batch.must_reload = true,
@@ -83,6 +84,11 @@ impl<S: Systemd> Driver<S> {
             Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
             Action::Start => work.starts.extend(version),
+            Action::ReloadUnit => {
+                if let Some(version) = version {
+                    self.run(|agent| async move { reload_unit(agent.systemd(), &version).await });
+                }
+            }
             Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
             Action::Release => {
                 let fence = Arc::clone(&self.agent.fence);
@@ -152,6 +158,8 @@ impl<S: Systemd> Driver<S> {
             Note::Launched => files.mark_launched(unit),
             Note::NotLaunched => files.remove_launch_mark(unit),
             Note::StartRequest(request) => files.mark_start_request(unit, request),
+            Note::Order(serial) => files.mark_order(unit, serial),
+            Note::UpToDate => files.mark_outdated(unit, false),
         };
         if let Err(error) = written {
             tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");

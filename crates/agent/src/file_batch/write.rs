@@ -1,5 +1,6 @@
 //! Writes unit files and their credentials to disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use machine::{Failure, FileChange, Outcome, Version};
@@ -16,6 +17,8 @@ use crate::unit_files::{Credentials, UnitFiles};
 /// The parts of an agent that put unit files and their credentials in place.
 pub(super) struct FileWriter<'a, S> {
     pub(super) files: &'a Arc<UnitFiles>,
+    /// The units that stay started.
+    pub(super) running: &'a BTreeMap<UnitName, bool>,
     pub(super) own_units: &'a OwnUnitGuard<S>,
     pub(super) credentials: Option<&'a dyn CredentialSource>,
 }
@@ -33,15 +36,14 @@ impl<S: Systemd> FileWriter<'_, S> {
         }
         let names: Vec<UnitName> = accepted.iter().map(name).collect();
         let credentials = read_credentials(self.credentials, self.files, &accepted).await;
-        let files = Arc::clone(self.files);
+        let (files, running) = (Arc::clone(self.files), self.running.clone());
         let written = run_blocking(move || {
-            let write = |version: &Arc<Version>| match credentials.get(&version.hash) {
-                Some(credentials) => write_file(
-                    &files,
-                    version,
-                    credentials.as_ref().map_err(Failure::clone)?,
-                ),
-                None => write_file(&files, version, &Credentials::new()),
+            let none = Ok(Credentials::new());
+            let write = |version: &Arc<Version>| {
+                let credentials = credentials.get(&version.hash).unwrap_or(&none);
+                let credentials = credentials.as_ref().map_err(Failure::clone)?;
+                let keeps_running = running.contains_key(&version.spec.names.record);
+                write_file(&files, version, credentials, keeps_running)
             };
             Vec::from_iter(accepted.iter().map(write))
         });
@@ -92,11 +94,14 @@ fn write_file(
     files: &UnitFiles,
     version: &Version,
     credentials: &Credentials,
+    keeps_running: bool,
 ) -> Result<bool, Failure> {
     let name = &version.spec.names.record;
     tracing::info!(unit = %name, hash = %version.hash, "writing unit file");
     // if this process ends before the unit is started, the next agent must not take it for started
-    files.remove_launch_mark(name)?;
+    if !keeps_running {
+        files.remove_launch_mark(name)?;
+    }
     let has_new_credentials = files.write_credentials(name, credentials)?;
     Ok(files.write(version)? || has_new_credentials)
 }

@@ -6,7 +6,7 @@
 //! reboot removes all marks.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use fleet::Ending;
 use machine::Phase;
@@ -89,33 +89,43 @@ impl UnitFiles {
         name: &UnitName,
         request: u64,
     ) -> Result<(), FileError> {
-        self.begin_marking_start_requests()?;
-        let path = self.start_requests().join(name.as_str());
-        fs::write(&path, request.to_string()).or_file_error("write", &path)
+        write_number(&self.start_requests(), name, request)
     }
 
-    /// Notes that a unit without the mark of a request has had none. Earlier releases write no such marks.
-    pub(crate) fn begin_marking_start_requests(&self) -> Result<(), FileError> {
-        create_directory(&self.start_requests(), 0o755)
+    /// Notes the serial number of the latest order that was carried out.
+    pub(crate) fn mark_order(&self, name: &UnitName, serial: u64) -> Result<(), FileError> {
+        write_number(&self.orders(), name, serial)
+    }
+
+    /// Notes that a unit without the mark of a request or an order has had none. Earlier releases write no
+    /// such marks.
+    pub(crate) fn begin_marking_requests(&self) -> Result<(), FileError> {
+        create_directory(&self.start_requests(), 0o755)?;
+        create_directory(&self.orders(), 0o755)
     }
 
     pub(super) fn marked_start_request(&self, name: &UnitName) -> Option<u64> {
-        let directory = self.start_requests();
-        match fs::read_to_string(directory.join(name.as_str())) {
-            Ok(text) => text.parse().ok(),
-            Err(_) => directory.exists().then_some(0),
-        }
+        read_number(&self.start_requests(), name)
+    }
+
+    pub(super) fn marked_order(&self, name: &UnitName) -> Option<u64> {
+        read_number(&self.orders(), name)
     }
 
     /// Removes all marks of a unit.
     pub(super) fn remove_marks(&self, name: &UnitName) -> Result<(), FileError> {
         self.remove_launch_mark(name)?;
         self.mark_outdated(name, false)?;
+        remove_file(&self.orders().join(name.as_str()))?;
         remove_file(&self.start_requests().join(name.as_str()))
     }
 
     fn start_requests(&self) -> PathBuf {
         self.directories.marks.join(".fleet-start-requests")
+    }
+
+    fn orders(&self) -> PathBuf {
+        self.directories.marks.join(".fleet-orders")
     }
 
     fn outdated_mark(&self, name: &UnitName) -> PathBuf {
@@ -131,5 +141,19 @@ impl UnitFiles {
 
     fn launch_mark(&self, name: &UnitName) -> PathBuf {
         self.directories.marks.join(name.as_str())
+    }
+}
+
+fn write_number(directory: &Path, name: &UnitName, number: u64) -> Result<(), FileError> {
+    create_directory(directory, 0o755)?;
+    let path = directory.join(name.as_str());
+    fs::write(&path, number.to_string()).or_file_error("write", &path)
+}
+
+/// Returns 0 for a unit without a mark, and none if no agent has written such marks since the boot.
+fn read_number(directory: &Path, name: &UnitName) -> Option<u64> {
+    match fs::read_to_string(directory.join(name.as_str())) {
+        Ok(text) => text.parse().ok(),
+        Err(_) => directory.exists().then_some(0),
     }
 }

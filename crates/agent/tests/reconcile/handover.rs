@@ -127,6 +127,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: fleet::OrderResult::default(),
     };
     let states = [(unit("web.service"), Some(stopping))];
     other.publish(&states).await.unwrap();

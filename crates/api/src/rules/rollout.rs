@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::requirements::{UpdatePolicy, ties};
-use fleet::rollout::{MAX_TARGETS, RolloutPhase, TargetId, TargetUpdate};
-use fleet::{DesiredState, Requirements, Rollout, Unit, UnknownFields};
+use fleet::requirements::ties;
+use fleet::rollout::{self, MAX_LISTED_TARGETS, needs_rollout};
+use fleet::{DesiredState, Rollout};
 use registry::{StoredRollout, UnitSnapshot};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -15,10 +15,6 @@ use super::{IndexedChange, RequestError, UnitChange, UnitRequest};
 /// Maximum size of the new unit files in one request to the registry. The rest follows in further
 /// requests, which continue the same rollout.
 const MAX_FILE_BYTES: usize = 512 * 1024;
-
-/// How long a unit must run without a crash after its return to an earlier version: the later one is
-/// probably broken, and users are waiting.
-const PROVEN_SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// A change that belongs in a rollout, with the index of its request.
 pub(crate) struct RolloutChange<'a> {
@@ -49,18 +45,7 @@ impl<'a> RolloutRequest<'a> {
         previous: Option<&Rollout>,
     ) -> Result<Self, RequestError> {
         let mut request = RolloutRequest {
-            rollout: Rollout {
-                id,
-                author: Arc::clone(author),
-                time: time.as_secs(),
-                parallelism: u32::MAX,
-                settle_time: Duration::ZERO,
-                phase: RolloutPhase::Requested,
-                failure: None,
-                targets: BTreeMap::new(),
-                revision: 0,
-                unknown_fields: UnknownFields::default(),
-            },
+            rollout: Rollout::new(id, Arc::clone(author), time.as_secs()),
             files: BTreeMap::new(),
             file_bytes: 0,
             added: Vec::new(),
@@ -71,12 +56,16 @@ impl<'a> RolloutRequest<'a> {
         if let Some(previous) = previous {
             request.rollout.continue_from(previous);
         }
-        if request.rollout.targets.len() > MAX_TARGETS {
-            return Err(RequestError::too_large(format!(
-                "a rollout can have at most {MAX_TARGETS} units and machines"
-            )));
-        }
+        request
+            .rollout
+            .check_size()
+            .map_err(RequestError::too_large)?;
         Ok(request)
+    }
+
+    /// Whether only machines with [`LARGE_ROLLOUTS`](fleet::protocol::LARGE_ROLLOUTS) can read the rollout.
+    pub(crate) fn is_large(&self) -> bool {
+        self.rollout.targets.len() > MAX_LISTED_TARGETS
     }
 
     fn add(
@@ -104,36 +93,10 @@ impl<'a> RolloutRequest<'a> {
             }
             UnitChange::SetState(hash, _) => (*hash, stored_file.map(|record| &*record.file)),
         };
-        if let Some(file) = file.filter(|_| !name.is_template()) {
-            let policy = UpdatePolicy::from_unit_file(name, file);
-            let settle_time = if has_run(unit, version) {
-                policy.settle_time.min(PROVEN_SETTLE_TIME)
-            } else {
-                policy.settle_time
-            };
-            self.rollout.parallelism = self.rollout.parallelism.min(policy.parallelism);
-            self.rollout.settle_time = self.rollout.settle_time.max(settle_time);
-        }
-        let mut targets = targets(snapshot, unit, previous);
-        if targets.is_empty() {
-            // it is down and not global, or a template
-            targets.insert(TargetId {
-                unit: name.clone(),
-                machine: None,
-            });
-        }
-        for id in targets {
-            let update = TargetUpdate::new(unit.hash, version);
-            self.rollout.targets.insert(id, update);
-        }
+        self.rollout
+            .add_update(&snapshot.cluster, unit, (version, file), previous);
         self.added.push(change.index);
     }
-}
-
-/// Whether a version was rolled out to a unit before. Versions that were withdrawn are forgotten.
-fn has_run(unit: &Unit, version: Hash) -> bool {
-    let mut versions = unit.versions.iter().flat_map(|versions| versions.iter());
-    versions.any(|known| known.hash == version)
 }
 
 /// Separates the changes that belong in rollouts from those to write at once.
@@ -185,36 +148,28 @@ fn is_update(
     let Some(unit) = snapshot.cluster.units.get(&request.name) else {
         return false;
     };
-    let is_launched =
-        change.desired_state() == DesiredState::Launched && unit.desired == DesiredState::Launched;
-    is_launched
-        && match change {
-            UnitChange::PutFile(_, file, _) => {
-                let requirements = Requirements::from_unit_file(&unit.name, file);
-                requirements.global == is_global(unit)
-                    && !targets(snapshot, unit, rollout).is_empty()
-            }
-            // an unfinished rollout would replace the file that the client wants to keep
-            UnitChange::SetState(..) => {
-                request.has_file() && !unfinished_targets(unit, rollout).is_empty()
-            }
+    let desired = change.desired_state();
+    match change {
+        UnitChange::PutFile(_, file, _) => {
+            needs_rollout(&snapshot.cluster, unit, file, desired, rollout)
         }
+        // an unfinished rollout would replace the file that the client wants to keep
+        UnitChange::SetState(..) => {
+            let is_being_updated = rollout.is_some_and(|it| it.next_version(&unit.name).is_some());
+            let stays = desired == unit.desired && desired != DesiredState::Inactive;
+            request.has_file() && stays && is_being_updated
+        }
+    }
 }
 
-/// Whether a change replaces the file of a unit that is to run on one machine, before and after, or
-/// that of a template. Such units join the rollout of their service.
+/// Whether a change that needs no rollout joins that of its service.
 fn joins_rollout(request: &UnitRequest, change: &UnitChange, snapshot: &UnitSnapshot) -> bool {
-    let (UnitChange::PutFile(_, file, desired), Some(unit)) =
-        (change, snapshot.cluster.units.get(&request.name))
-    else {
-        return false;
-    };
-    if unit.name.is_template() {
-        return true;
+    match (change, snapshot.cluster.units.get(&request.name)) {
+        (UnitChange::PutFile(_, file, desired), Some(unit)) => {
+            rollout::joins_rollout(unit, file, *desired)
+        }
+        _ => false,
     }
-    let requirements = Requirements::from_unit_file(&unit.name, file);
-    let is_launched = [*desired, unit.desired] == [DesiredState::Launched; 2];
-    is_launched && !is_global(unit) && !requirements.global
 }
 
 /// Adds the services that new unit files tie to these, directly or through others.
@@ -240,33 +195,6 @@ fn with_tied_services<'a>(
         services.extend(reached.into_iter().flatten());
         pairs = others;
     }
-}
-
-/// The targets of a unit that run or are being updated. The leader adds further machines of a global
-/// unit.
-fn targets(snapshot: &UnitSnapshot, unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<TargetId> {
-    let states = snapshot.cluster.unit_states.get(&unit.name);
-    let running = states.into_iter().flatten();
-    let running = running.filter(|(_, state)| state.occupies_machine());
-    let mut targets = unfinished_targets(unit, rollout);
-    targets.extend(running.map(|(machine, _)| TargetId {
-        unit: unit.name.clone(),
-        machine: is_global(unit).then(|| machine.clone()),
-    }));
-    targets
-}
-
-fn unfinished_targets(unit: &Unit, rollout: Option<&Rollout>) -> BTreeSet<TargetId> {
-    let targets = rollout
-        .into_iter()
-        .flat_map(|rollout| rollout.targets_of(&unit.name));
-    targets.map(|(id, _)| id.clone()).collect()
-}
-
-fn is_global(unit: &Unit) -> bool {
-    unit.requirements
-        .as_ref()
-        .is_some_and(|requirements| requirements.global)
 }
 
 #[cfg(test)]

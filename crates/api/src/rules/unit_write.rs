@@ -7,7 +7,8 @@ use std::time::Duration;
 use fleet::credentials::used_credentials;
 use fleet::limits;
 use fleet::{
-    Activity, Cluster, DesiredState, Machine, MachineId, Unit, UnitRecord, UnknownFields, Version,
+    Activity, Cluster, DesiredState, Event, Machine, MachineId, Unit, UnitRecord, UnknownFields,
+    Version,
 };
 use registry::{Precondition, UnitSnapshot, UnitWrite};
 use unitfile::UnitName;
@@ -90,9 +91,7 @@ pub(crate) fn unit_write<'a>(
         });
     }
     if mode.start && stored.is_some_and(|unit| is_down(&snapshot.cluster, unit)) {
-        let request_time = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        // increases even if the clock was set back
-        record.start_request = request_time.max(record.start_request.saturating_add(1));
+        request_start(&mut record, now);
     }
     // malformed records have a revision, too, and are overwritten
     let revision = snapshot.revisions.get(&request.name);
@@ -105,6 +104,28 @@ pub(crate) fn unit_write<'a>(
         }),
         machine: request.machine.clone().filter(|_| revision.is_none()),
     }
+}
+
+/// Asks for another attempt to run a launched unit. `now` is the time since the Unix epoch.
+pub(super) fn request_start(record: &mut UnitRecord, now: Duration) {
+    let request_time = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    // increases even if the clock was set back
+    record.start_request = request_time.max(record.start_request.saturating_add(1));
+}
+
+/// The event that a write stops or unloads a unit; none for other writes.
+pub(crate) fn shutdown_event(
+    write: &UnitWrite<'_>,
+    snapshot: &UnitSnapshot,
+    author: &str,
+) -> Option<Event> {
+    let before = snapshot.cluster.units.get(&write.name)?.desired;
+    let request = match write.record.desired {
+        desired if desired >= before || write.file.is_some() => return None,
+        DesiredState::Inactive => "unload",
+        DesiredState::Loaded | DesiredState::Launched => "stop",
+    };
+    Some(Event::requested(&write.name, request, author))
 }
 
 /// Whether a write repeats the record of a job. It must be skipped: with a new revision, a finished job

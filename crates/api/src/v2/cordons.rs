@@ -14,6 +14,7 @@ use fleet::{Cordon, MachineId, v2};
 use registry::RecordKind;
 
 use crate::Api;
+use crate::author::Author;
 use crate::error::ApiError;
 use crate::json;
 use crate::request::read_json;
@@ -33,6 +34,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
+    author: Author,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let cordon = validate(read_json(body).await?)?;
@@ -40,16 +42,17 @@ pub(crate) async fn put(
     if !api.knows_machine(&machine).await? {
         return Err(ApiError::no_such_machine());
     }
-    write(&api, &machine, Some(&cordon)).await
+    write(&api, &machine, Some(&cordon), &author).await
 }
 
 /// `DELETE /fleet/v2/machines/ID/cordon` lets the machine take units again.
 pub(crate) async fn delete(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
+    author: Author,
 ) -> Result<StatusCode, ApiError> {
     let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
-    write(&api, &machine, None).await
+    write(&api, &machine, None, &author).await
 }
 
 fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
@@ -92,9 +95,14 @@ impl Api {
     }
 }
 
-async fn write(api: &Api, id: &MachineId, cordon: Option<&Cordon>) -> Result<StatusCode, ApiError> {
+async fn write(
+    api: &Api,
+    id: &MachineId,
+    cordon: Option<&Cordon>,
+    author: &Author,
+) -> Result<StatusCode, ApiError> {
     api.registry
-        .cordon(id, cordon)
+        .cordon(id, cordon, &author.0)
         .await
         .map_err(|error| ApiError::registry("cordoning a machine", &error))?;
     Ok(StatusCode::NO_CONTENT)

@@ -236,6 +236,8 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
             .map_or_else(String::new, Ending::explanation),
         restarts: state.restarts.into(),
         wait: state.wait.clone(),
+        order: state.order.serial,
+        order_failure: state.order.failure.clone(),
         start_request: state.start_request,
     }
 }

@@ -135,7 +135,7 @@ pub(super) fn parse_set(name: &str) -> Result<Option<Arc<str>>, ApiError> {
     Ok((!name.is_empty()).then(|| name.into()))
 }
 
-fn put_result(name: String, result: Result<Accepted, ApiError>) -> PutResult {
+pub(super) fn put_result(name: String, result: Result<Accepted, ApiError>) -> PutResult {
     match result {
         Ok(Accepted { status, rollout }) => PutResult {
             name,
@@ -156,6 +156,7 @@ fn put_result(name: String, result: Result<Accepted, ApiError>) -> PutResult {
 pub(crate) async fn put_machine(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
+    Author(author): Author,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let MoveRequest { machine_id } = read_json(body).await?;
@@ -165,7 +166,7 @@ pub(crate) async fn put_machine(
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine))
         .await??;
     api.registry
-        .request_move(&unit, &machine)
+        .request_move(&unit, &machine, &author)
         .await
         .map_err(|error| ApiError::registry("moving a unit", &error))?;
     Ok(StatusCode::NO_CONTENT)

@@ -77,13 +77,19 @@ fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
 fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
     let service = Rollout::service(name);
     let rollout = cluster.rollouts.get(&service)?;
-    let next = rollout.next_version(name)?.short();
-    let (_, target) = rollout.targets_of(name).next()?;
+    let (_, target) = rollout.open_targets_of(name).next()?;
     let updated = |target: &&TargetUpdate| target.state == TargetState::Updated;
     let (updated, total) = (
         rollout.targets.values().filter(updated).count(),
         rollout.targets.len(),
     );
+    if let Some(order) = rollout.order {
+        let (verb, done) = (order.verb, order.verb.participle());
+        return Some(format!(
+            "The {verb} of {service} is in progress: {updated} of {total} {done}"
+        ));
+    }
+    let next = rollout.next_version(name)?.short();
     Some(match (rollout.phase, target.state) {
         (RolloutPhase::Restoring, _) => {
             format!("{service} returns to its previous version, for this unit {next}")

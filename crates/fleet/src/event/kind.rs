@@ -71,6 +71,8 @@ pub enum EventKind {
     /// `fence_command` has failed.
     FenceFailed,
     // Recorded when an operator asks for it.
+    /// An operator asked to stop, unload, restart, reload or move a unit.
+    Requested,
     /// A machine was cordoned.
     Cordoned,
     /// A drain of a machine began.
@@ -86,7 +88,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 34] = [
+    pub const ALL: [EventKind; 35] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -118,6 +120,7 @@ impl EventKind {
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
+        EventKind::Requested,
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
@@ -157,6 +160,7 @@ impl EventKind {
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",
+            EventKind::Requested => "requested",
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",

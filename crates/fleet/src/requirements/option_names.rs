@@ -36,14 +36,20 @@ pub(super) const PORT: &str = "Port";
 pub(super) const RESCHEDULE_AFTER: &str = "RescheduleAfter";
 pub(super) const MOVE_ORDER: &str = "MoveOrder";
 pub(super) const INSTANCES: &str = "Instances";
+pub(super) const UPDATE_MODE: &str = "UpdateMode";
+pub(super) const UPDATE_TIMEOUT: &str = "UpdateTimeoutSec";
 pub(super) const UPDATE_PARALLELISM: &str = "UpdateParallelism";
 pub(super) const UPDATE_SETTLE: &str = "UpdateSettleSec";
 pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
+/// See [`files`](crate::files).
+pub const FILES: &str = "Files";
+/// Written by fleetctl; see [`files`](crate::files).
+pub const FILES_VERSION: &str = "FilesVersion";
 /// Written by fleetctl; see [`credentials`](crate::credentials).
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 31] = [
+pub const ALL: [&str; 33] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -71,6 +77,8 @@ pub const ALL: [&str; 31] = [
     RESCHEDULE_AFTER,
     MOVE_ORDER,
     INSTANCES,
+    UPDATE_MODE,
+    UPDATE_TIMEOUT,
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
@@ -94,8 +102,10 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 5] = [
+const WITHOUT_PLACEMENT: [&str; 7] = [
     PORT,
+    UPDATE_MODE,
+    UPDATE_TIMEOUT,
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
@@ -106,6 +116,15 @@ const WITHOUT_PLACEMENT: [&str; 5] = [
 pub fn has_placement(file: &UnitFile) -> bool {
     let mut options = file.section(SECTION);
     options.any(|option| !WITHOUT_PLACEMENT.contains(&option.name.as_str()))
+}
+
+/// The options that take effect when a unit starts.
+const READ_AT_START: [&str; 5] = [FENCE, ADDRESS, CREDENTIAL_VERSION, FILES, FILES_VERSION];
+
+/// Whether the change of an option takes effect while the unit keeps running: only the scheduler, a
+/// rollout or the agent reads it.
+pub(super) fn is_read_later(option: &str) -> bool {
+    ALL.contains(&option) && !READ_AT_START.contains(&option)
 }
 
 /// The options whose values are expressions over the metadata of a machine.

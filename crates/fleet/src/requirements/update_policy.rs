@@ -1,13 +1,18 @@
-//! How the new version of a unit is rolled out: `UpdateParallelism=` and `UpdateSettleSec=`.
+//! How the new version of a unit is rolled out: `UpdateParallelism=`, `UpdateSettleSec=` and
+//! `UpdateTimeoutSec=`.
 
 use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
-use super::option_names::{UPDATE_PARALLELISM, UPDATE_SETTLE};
+use super::option_names::{UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT};
 use super::section::Section;
+use crate::kind::is_job;
 use crate::rollout::{DEFAULT_SETTLE_TIME, MAX_SETTLE_TIME};
 use crate::time_span::parse_duration;
+
+/// The default of `UpdateTimeoutSec=` for a unit that has no time limits of its own.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The options of a unit file that concern rollouts.
 ///
@@ -18,6 +23,8 @@ pub struct UpdatePolicy {
     pub parallelism: u32,
     /// `UpdateSettleSec=`: how long a unit must run without a crash until the next one follows.
     pub settle_time: Duration,
+    /// `UpdateTimeoutSec=`: how long a unit may take to become healthy; none if there is no limit.
+    pub timeout: Option<Duration>,
 }
 
 impl UpdatePolicy {
@@ -29,6 +36,7 @@ impl UpdatePolicy {
         };
         let parallelism = section.last_value(UPDATE_PARALLELISM);
         let settle_time = section.last_value(UPDATE_SETTLE);
+        let timeout = section.last_value(UPDATE_TIMEOUT);
         UpdatePolicy {
             parallelism: parallelism
                 .and_then(|text| text.parse().ok())
@@ -38,8 +46,49 @@ impl UpdatePolicy {
                 .and_then(|text| parse_duration(&text))
                 .unwrap_or(DEFAULT_SETTLE_TIME)
                 .min(MAX_SETTLE_TIME),
+            timeout: timeout
+                .and_then(|text| parse_limit(&text))
+                .map_or_else(|| default_timeout(file), |it| (!it.is_zero()).then_some(it)),
         }
     }
+}
+
+/// Parses a time limit. As in systemd, zero and `infinity` mean that there is none; both are zero here.
+pub(super) fn parse_limit(text: &str) -> Option<Duration> {
+    match text {
+        "infinity" => Some(Duration::ZERO),
+        text => parse_duration(text),
+    }
+}
+
+/// The default leaves room for all that the unit's own limits allow. A job runs for as long as it takes.
+fn default_timeout(file: &UnitFile) -> Option<Duration> {
+    let limit = |option: &str| {
+        let options = file.section("Service");
+        let last = options
+            .filter(|it| it.name == option || it.name == "TimeoutSec")
+            .last();
+        last.and_then(|it| parse_limit(&it.value))
+            .unwrap_or_default()
+    };
+    // systemd applies `TimeoutStartSec=` to each command
+    let commands = [
+        "ExecCondition",
+        "ExecStartPre",
+        "ExecStart",
+        "ExecStartPost",
+    ];
+    let commands = commands.iter().flat_map(|it| file.values("Service", it));
+    let commands = u32::try_from(commands.count()).unwrap_or(u32::MAX).max(1);
+    let own_limits = [
+        limit("TimeoutStopSec"),
+        limit("TimeoutStartSec").saturating_mul(commands),
+    ];
+    (!is_job(file)).then(|| {
+        own_limits
+            .into_iter()
+            .fold(DEFAULT_TIMEOUT, Duration::saturating_add)
+    })
 }
 
 #[cfg(test)]
@@ -62,5 +111,27 @@ mod tests {
         assert_eq!(policy("UpdateSettleSec=0.5min"), (1, 30));
         let invalid = "UpdateParallelism=0\nUpdateSettleSec=2h";
         assert_eq!(policy(invalid), (1, 600));
+    }
+
+    #[test]
+    fn default_timeout_is_longer_than_the_limits_of_the_unit() {
+        for (options, minutes) in [
+            ("", Some(30)),
+            ("[Service]\nTimeoutStartSec=0", Some(30)),
+            ("[Service]\nTimeoutStartSec=2h", Some(150)),
+            (
+                "[Service]\nTimeoutSec=1h\nExecStartPre=a\nExecStart=b",
+                Some(210),
+            ),
+            ("[Service]\nType=oneshot", None),
+            ("UpdateTimeoutSec=5min\n[Service]\nType=oneshot", Some(5)),
+            ("UpdateTimeoutSec=infinity", None),
+            ("UpdateTimeoutSec=0", None),
+        ] {
+            let file = UnitFile::parse(format!("[X-Fleet]\n{options}\n").as_bytes()).unwrap();
+            let name = UnitName::parse("web.service").unwrap();
+            let timeout = UpdatePolicy::from_unit_file(&name, &file).timeout;
+            assert_eq!(timeout.map(|it| it.as_secs() / 60), minutes, "{options}");
+        }
     }
 }

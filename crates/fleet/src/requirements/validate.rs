@@ -7,10 +7,12 @@ use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
     FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
     MEMORY_RESERVATION, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD, STICKY,
-    UPDATE_PARALLELISM, UPDATE_SETTLE, WAIT_FOR_JOB,
+    UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT, WAIT_FOR_JOB,
 };
 use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
+use super::update_action::{RELOAD, can_reload, reloads};
+use super::update_policy::parse_limit;
 use super::{Expression, ExpressionError, Peer, Port, Requirements, SECTION, instances, port};
 use crate::address::{self, UnitAddress};
 use crate::credentials::split_version;
@@ -55,6 +57,9 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
         check_weights(&section)?;
         check_expressions(&section)?;
         check_scalar_values(&section)?;
+    }
+    if reloads(file) && !can_reload(file) {
+        return Err(RequirementsError::NoReloadCommand);
     }
     if requirements.fence {
         max_stop_time(unit, file)?;
@@ -117,6 +122,9 @@ pub enum RequirementsError {
     /// An option of templates in another unit.
     #[error("{0} can only be used in a template such as web@.service")]
     NotTemplate(&'static str),
+    /// `UpdateMode=reload` in a unit that systemd cannot reload.
+    #[error("UpdateMode=reload needs ExecReload= or Type=notify-reload in [Service]")]
+    NoReloadCommand,
     /// `Fence=` in a unit that cannot be fenced.
     #[error(transparent)]
     Fence(#[from] FenceError),
@@ -319,6 +327,10 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
     check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;
     check(MOVE_ORDER, &is_move_order, "stop-first or start-first")?;
+    let is_update_mode = |value: &str| ["restart", RELOAD].contains(&value);
+    check(UPDATE_MODE, &is_update_mode, "restart or reload")?;
+    let is_limit = |value: &str| parse_limit(value).is_some();
+    check(UPDATE_TIMEOUT, &is_limit, "a time span, or infinity")?;
     check(UPDATE_PARALLELISM, &is_positive, "a positive number")?;
     check(
         WAIT_FOR_JOB,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::rollout::{RolloutPhase, TargetState};
-use crate::v1;
+use crate::{Verb, v1};
 
 /// The latest rollout of a service: the update of its units, a few at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,6 +30,9 @@ pub struct Rollout {
     /// The unit that failed with the new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<RolloutFailure>,
+    /// Whether the units are restarted or reloaded; absent if they get a new version.
+    #[serde(skip_serializing_if = "Extensible::is_absent")]
+    pub verb: Extensible<Verb>,
 }
 
 /// The update of a unit.
@@ -112,6 +115,7 @@ impl Rollout {
             settle_seconds: rollout.settle_time.as_secs(),
             units: units.collect(),
             failure: rollout.failure.as_ref().map(RolloutFailure::from),
+            verb: rollout.order.map(|it| it.verb.into()).unwrap_or_default(),
         }
     }
 }

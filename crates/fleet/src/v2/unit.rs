@@ -258,6 +258,13 @@ pub struct MachineUnitState {
     /// Why the machine postpones the unit's next stop, update or address; empty if not.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub wait: String,
+    /// The serial number of the latest order to restart, reload or stop the unit that the machine has
+    /// carried out; 0 if there is none.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub order: u64,
+    /// Why that order failed; empty if it did not.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub order_failure: String,
     /// The time of the latest request to start the launched unit again that the machine has handled, in
     /// milliseconds since the Unix epoch; 0 if there is none.
     #[serde(skip_serializing_if = "super::is_zero")]

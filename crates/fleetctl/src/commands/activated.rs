@@ -1,5 +1,5 @@
 //! Units that a socket, timer or path unit has started. Their desired state is `loaded`, so a request
-//! for that state does not stop them.
+//! for that state does not stop them: that takes an order.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ pub(super) fn is_activated(status: &UnitStatus) -> bool {
         && status.states.iter().any(is_running)
 }
 
-/// Makes an activated unit a launched one, which can be stopped. The unit keeps running.
+/// Makes an activated unit a launched one, which can be stopped in a cluster that takes no orders yet.
+/// The unit keeps running.
 ///
 /// # Errors
 /// If the server cannot be reached, or the machine does not report the change.

@@ -64,7 +64,7 @@ Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, mac
 machine-returned, machine-forgotten, machine-unstable, machine-stable, mass-failure,
 mass-failure-over, drained, leader-elected, rollout-started, rollout-finished, rollout-failed,
 rollout-restored, started, exited, stopped, restarted, skipped, failed, pending, address-added,
-address-lost, adopted, machine-fenced, fence-failed, cordoned, draining, uncordoned
+address-lost, adopted, machine-fenced, fence-failed, requested, cordoned, draining, uncordoned
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

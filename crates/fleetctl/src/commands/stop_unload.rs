@@ -1,15 +1,17 @@
 //! `fleetctl stop UNIT...` and `fleetctl unload UNIT...`: stop units, and take them off their
 //! machines.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
-use fleet::DesiredState;
 use fleet::v2::UnitStatus;
+use fleet::{DesiredState, Verb};
 use unitfile::UnitName;
 
 use super::activated::{is_activated, launch};
+use super::orders::give_order;
 use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
@@ -60,16 +62,7 @@ pub(crate) async fn run(
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let mut existing = existing_units(client, &arguments).await?;
-    let units = existing.iter().flat_map(|(units, _)| units);
-    let activated: Vec<&UnitStatus> = units.filter(|unit| is_activated(unit)).collect();
-    if goal == Goal::Stopped && !activated.is_empty() {
-        for unit in activated {
-            launch(client, unit).await?;
-        }
-        existing = existing_units(client, &arguments).await?;
-    }
-    let Some((units, watch)) = existing else {
+    let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
         return Ok(report_orphans(client, &arguments).await);
     };
@@ -79,18 +72,47 @@ pub(crate) async fn run(
             suggest_instances("unload", &unit.name);
         }
     }
-    let changes: Vec<UnitChange> = units
+    let (activated, others): (Vec<UnitStatus>, _) = units
         .into_iter()
-        .filter_map(|unit| change(goal, unit))
-        .collect();
-    let failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
+        .partition(|unit| goal == Goal::Stopped && runs_while_loaded(unit));
+    let changes = Vec::from_iter(others.into_iter().filter_map(|unit| change(goal, unit)));
+    // a socket that is stopped, too, must not start its service again
+    let mut failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
+    failed.extend(stop_activated(client, &activated, &options.blocking).await?);
     let done: Vec<&str> = changes
         .iter()
-        .filter(|change| !change.global && !failed.contains(&change.before.name))
-        .map(|change| change.before.name.as_str())
+        .map(|change| &change.before)
+        .chain(&activated)
+        .filter(|unit| !unit.global && !failed.contains(&unit.name))
+        .map(|unit| unit.name.as_str())
         .collect();
     print_success(goal, &done, failed.is_empty());
     Ok(exit_code(failed.is_empty() && !any_refused))
+}
+
+/// Whether a unit runs that the cluster has not started, on its machine or, if it is global, on any.
+fn runs_while_loaded(unit: &UnitStatus) -> bool {
+    let is_loaded = unit.desired_state == DesiredState::Loaded;
+    let mut states = unit.states.iter();
+    is_activated(unit) || unit.global && is_loaded && states.any(|it| it.active_state().is_up())
+}
+
+/// Stops units that a socket, timer or path unit has started. Returns those that failed.
+async fn stop_activated(
+    client: &Client,
+    units: &[UnitStatus],
+    blocking: &Blocking,
+) -> anyhow::Result<HashSet<String>> {
+    let names = Vec::from_iter(units.iter().map(|unit| unit.name.clone()));
+    if let Ok(failed) = give_order(client, Verb::Stop, names.clone(), blocking).await? {
+        return Ok(failed);
+    }
+    for unit in units.iter().filter(|unit| is_activated(unit)) {
+        launch(client, unit).await?;
+    }
+    let (units, watch) = client.watch_units(names).await?;
+    let changes = Vec::from_iter(units.into_iter().filter_map(|it| change(Goal::Stopped, it)));
+    apply_changes(client, Goal::Stopped, &changes, blocking, watch).await
 }
 
 /// The status of the units that the cluster has, and a watch on them. `None` if it has none.

@@ -85,9 +85,10 @@ impl UnitChange {
         is_template(self.name())
     }
 
-    /// Whether the change replaces the file of a unit that is to run.
+    /// Whether the change replaces the file of a unit that is to run, or that its socket has started.
     fn is_update(&self) -> bool {
-        self.file.is_some() && self.before.desired_state == Goal::Started.desired_state()
+        let is_launched = self.before.desired_state == DesiredState::Launched;
+        self.file.is_some() && (is_launched || is_activated_service(&self.before))
     }
 
     /// Whether there is something to send. Otherwise the command only waits for the unit.
@@ -113,6 +114,12 @@ impl UnitChange {
     }
 }
 
+/// Whether a service runs that the cluster has only loaded.
+fn is_activated_service(status: &UnitStatus) -> bool {
+    let is_up = status.states.iter().any(|it| it.active_state().is_up());
+    status.desired_state == DesiredState::Loaded && is_up && !status.job
+}
+
 /// Gives units new files, and waits until those that run have them. Their desired states stay. Returns
 /// whether all units have their files.
 pub(crate) async fn replace_files(
@@ -123,20 +130,22 @@ pub(crate) async fn replace_files(
     if files.is_empty() {
         return Ok(true);
     }
-    let names = files.iter().map(|(name, _)| name.clone()).collect();
-    let (statuses, watch) = client
-        .watch_units(names)
-        .await
-        .context("Error retrieving units")?;
-    let mut changes = replacements(files, statuses);
-    let launched = changes.remove(&DesiredState::Launched).unwrap_or_default();
+    let names: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
+    let watch = async || {
+        let opened = client.watch_units(Vec::clone(&names)).await;
+        opened.context("Error retrieving units")
+    };
     let mut is_complete = true;
-    for (desired, changes) in changes {
-        let sent = send_changes(client, Goal::from(desired), &changes).await?;
-        is_complete &= sent.refused.is_empty();
+    for (desired, changes) in replacements(files, watch().await?.0) {
+        let goal = Goal::from(desired);
+        let failed = if goal == Goal::Started || changes.iter().any(UnitChange::is_update) {
+            apply_changes(client, goal, &changes, blocking, watch().await?.1).await?
+        } else {
+            send_changes(client, goal, &changes).await?.refused
+        };
+        is_complete &= failed.is_empty();
     }
-    let failed = apply_changes(client, Goal::Started, &launched, blocking, watch).await?;
-    Ok(is_complete && failed.is_empty())
+    Ok(is_complete)
 }
 
 /// The changes for the units that have another file, or are about to get one, by desired state.
@@ -144,13 +153,18 @@ fn replacements(
     files: Vec<(String, UnitFile)>,
     statuses: Vec<UnitStatus>,
 ) -> BTreeMap<DesiredState, Vec<UnitChange>> {
+    let is_launched = |status: &UnitStatus| status.desired_state == DesiredState::Launched;
+    let of_instances = match statuses.iter().any(is_launched) {
+        false if statuses.iter().any(is_activated_service) => DesiredState::Loaded,
+        _ => DesiredState::Launched,
+    };
     let mut by_state: BTreeMap<DesiredState, Vec<UnitChange>> = BTreeMap::new();
     for ((_, file), status) in files.into_iter().zip(statuses) {
         let is_current = status.hash == file.hash().to_string() && status.next_hash.is_empty();
         if status.exists && !is_current {
             let desired = if is_template(&status.name) {
                 // it is updated together with its instances
-                DesiredState::Launched
+                of_instances
             } else {
                 status.desired_state.known().unwrap_or_default()
             };
@@ -229,7 +243,7 @@ pub(super) async fn wait_for_changes(
     // a rollout does not tell the machines that skip a global unit from those that run it
     let mut global_updates = Vec::new();
     for change in changes.iter().filter(|it| it.global && !it.is_template()) {
-        if in_rollout.contains(change.name()) {
+        if goal == Goal::Started && in_rollout.contains(change.name()) {
             wait.omit_success_of(change.name());
             global_updates.push(change.name().to_owned());
         }

@@ -12,6 +12,8 @@ pub(crate) enum Goal {
     Loaded,
     /// systemd has finished starting the unit.
     Started,
+    /// The unit has run its `ExecReload=`.
+    Reloaded,
     /// The unit is down; its machine still has it.
     Stopped,
     /// No machine has the unit.
@@ -34,7 +36,7 @@ impl Goal {
     pub(crate) fn desired_state(self) -> DesiredState {
         match self {
             Goal::Loaded | Goal::Stopped => DesiredState::Loaded,
-            Goal::Started => DesiredState::Launched,
+            Goal::Started | Goal::Reloaded => DesiredState::Launched,
             Goal::Submitted | Goal::Unloaded => DesiredState::Inactive,
         }
     }
@@ -51,6 +53,7 @@ impl Goal {
             Goal::Submitted => "submit",
             Goal::Loaded => "load",
             Goal::Started => "start",
+            Goal::Reloaded => "reload",
             Goal::Stopped => "stop",
             Goal::Unloaded => "unload",
         }
@@ -62,6 +65,7 @@ impl Goal {
             Goal::Submitted => "Error creating units",
             Goal::Loaded => "Error loading units",
             Goal::Started => "Error starting units",
+            Goal::Reloaded => "Error reloading units",
             Goal::Stopped => "Failed to stop units",
             Goal::Unloaded => "Failed to unload units",
         }

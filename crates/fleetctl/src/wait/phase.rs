@@ -60,7 +60,7 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
     match goal {
         Goal::Submitted => Phase::Reached,
         Goal::Loaded => load_phase(status),
-        Goal::Started => start_phase(status),
+        Goal::Started | Goal::Reloaded => start_phase(status),
         Goal::Stopped => stop_phase(status),
         Goal::Unloaded => unload_phase(status),
     }
@@ -77,7 +77,9 @@ fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<Str
             status.hash
         ));
     }
-    if status.desired_state != goal.desired_state() {
+    // a unit that its socket has started can be reloaded, too
+    let is_activated = goal == Goal::Reloaded && status.desired_state == DesiredState::Loaded;
+    if status.desired_state != goal.desired_state() && !is_activated {
         return Some(format!(
             "another client set its desired state to {}",
             status.desired_state
@@ -188,7 +190,7 @@ pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
     state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
 }
 
-fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
+pub(super) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
     status
         .states
         .iter()

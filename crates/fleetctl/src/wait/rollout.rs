@@ -1,19 +1,24 @@
 //! Follows the rollouts that a command has requested, and reports their outcome.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use client::{Client, ClientError};
+use fleet::Verb;
 use fleet::rollout::{RolloutPhase, TargetState};
-use fleet::v2::{Extensible, PutResult, Rollout, RolloutUnit};
+use fleet::v2::{PutResult, Rollout, RolloutUnit};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
+use super::{Goal, order};
 use crate::format::{MachineAddresses, names, unit_count};
 use crate::output;
 
 type Changes = LocalBoxStream<'static, Result<Vec<Rollout>, ClientError>>;
+
+/// The targets of a rollout by unit. A global unit has one for each machine.
+type Targets<'a> = HashMap<&'a str, Vec<&'a RolloutUnit>>;
 
 /// How long after the settle time of a unit the next change of its rollout may take.
 const MAX_DELAY: Duration = Duration::from_secs(30);
@@ -45,6 +50,10 @@ pub(super) struct FollowedRollouts {
 #[derive(Debug, Default)]
 struct FollowedRollout {
     id: String,
+    /// The order that the units get; none if they get a version.
+    verb: Option<Verb>,
+    /// Whether the units are loaded, and their sockets start them.
+    is_loaded: bool,
     units: BTreeSet<String>,
     /// Those that have the new version.
     updated: BTreeSet<String>,
@@ -53,7 +62,7 @@ struct FollowedRollout {
 }
 
 impl FollowedRollouts {
-    pub(super) fn new(results: &[PutResult]) -> Self {
+    pub(super) fn new(goal: Goal, results: &[PutResult]) -> Self {
         let mut services: BTreeMap<String, FollowedRollout> = BTreeMap::new();
         for result in results.iter().filter(|result| !result.rollout.is_empty()) {
             let Ok(unit) = UnitName::parse(&result.name) else {
@@ -64,6 +73,7 @@ impl FollowedRollouts {
                 .or_default();
             // a later batch of the same command continues the rollout under a new id
             followed.id.clone_from(&result.rollout);
+            followed.is_loaded = goal == Goal::Loaded;
             if !unit.is_template() {
                 followed.units.insert(result.name.clone());
             }
@@ -133,9 +143,14 @@ impl FollowedRollouts {
         followed.settle_time = Duration::from_secs(rollout.settle_seconds);
         let mut messages = Vec::new();
         let has_ended = if rollout.id == followed.id {
-            messages.extend(followed.report_updated(rollout, addresses, &self.unreported));
+            followed.verb = rollout.verb.known();
+            let mut targets = Targets::new();
+            for target in &rollout.units {
+                targets.entry(&target.name).or_default().push(target);
+            }
+            messages.extend(followed.report_updated(&targets, addresses, &self.unreported));
             messages.extend(followed.report_failure(rollout, addresses));
-            messages.extend(followed.report_end(rollout));
+            messages.extend(followed.report_end(rollout, &targets));
             rollout.has_ended()
         } else {
             messages.push(replaced(rollout));
@@ -170,7 +185,8 @@ impl FollowedRollouts {
     pub(super) fn status_line(&self) -> String {
         let rollouts = self.services.iter().map(|(service, followed)| {
             let (updated, total) = (followed.updated.len(), followed.units.len());
-            format!("{service}: {updated} of {} updated", unit_count(total))
+            let done = followed.verb.map_or("updated", Verb::participle);
+            format!("{service}: {updated} of {} {done}", unit_count(total))
         });
         rollouts.collect::<Vec<_>>().join(", ")
     }
@@ -179,20 +195,53 @@ impl FollowedRollouts {
 impl FollowedRollout {
     fn report_updated(
         &mut self,
-        rollout: &Rollout,
+        targets: &Targets<'_>,
         addresses: &MachineAddresses,
         unreported: &HashSet<String>,
     ) -> Vec<Message> {
         let mut messages = Vec::new();
         for name in &self.units {
-            if is_updated(rollout, name)
+            let targets = targets.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+            if is_updated(targets)
                 && self.updated.insert(name.clone())
                 && !unreported.contains(name)
             {
-                messages.push(Message::Result(launched(rollout, name, addresses)));
+                messages.extend(self.success(name, targets, addresses));
             }
         }
         messages
+    }
+
+    /// The messages for a unit that has had its turn. Those of `start` and `restart` are as in fleet 1.0.
+    fn success(
+        &self,
+        name: &str,
+        targets: &[&RolloutUnit],
+        addresses: &MachineAddresses,
+    ) -> Vec<Message> {
+        let updated = Vec::from_iter(targets.iter().filter(|it| it.state == TargetState::Updated));
+        let place = match updated.as_slice() {
+            [target] if target.machine_id.is_empty() => None,
+            [target] => Some(addresses.machine(&target.machine_id, false)),
+            targets => Some(format!("{} machines", targets.len())),
+        };
+        let outcome = match self.verb {
+            Some(Verb::Reload) => "reloaded",
+            _ if self.is_loaded => "loaded",
+            _ => "launched",
+        };
+        let on_place = place
+            .as_ref()
+            .map(|it| format!(" on {it}"))
+            .unwrap_or_default();
+        let result = Message::Result(format!("Unit {name} {outcome}{on_place}"));
+        match place.filter(|_| self.verb == Some(Verb::Restart)) {
+            Some(place) => {
+                let stopped = Message::Result(order::stopped(name, &place));
+                vec![stopped, result, Message::Progress(order::restarted(name))]
+            }
+            None => vec![result],
+        }
     }
 
     fn report_failure(
@@ -209,22 +258,55 @@ impl FollowedRollout {
             id => format!(" on {}", addresses.machine(id, false)),
         };
         let (service, unit, reason) = (&rollout.service, &failure.unit, &failure.reason);
-        Some(Message::Progress(format!(
-            "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
-        )))
+        Some(Message::Progress(match self.verb {
+            None => format!(
+                "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
+            ),
+            Some(verb) if rollout.units.iter().any(|it| it.name == *unit) => {
+                format!("Unable to {verb} unit {unit}{machine}: {reason}")
+            }
+            Some(_) => return None,
+        }))
     }
 
     /// Reports what the end of a rollout means for the units that do not run with the new version.
-    fn report_end(&mut self, rollout: &Rollout) -> Vec<Message> {
-        let texts = match rollout.state.known() {
-            Some(RolloutPhase::Failed) => {
+    fn report_end(&mut self, rollout: &Rollout, targets: &Targets<'_>) -> Vec<Message> {
+        let has = |unit: &str, state: TargetState| {
+            targets
+                .get(unit)
+                .is_some_and(|it| it.iter().any(|it| it.state == state))
+        };
+        let texts = match (rollout.state.known(), self.verb) {
+            (Some(RolloutPhase::Failed), Some(verb)) => {
+                self.updated.clear();
+                let mut left = Vec::from_iter(self.units.iter().map(String::as_str));
+                left.retain(|unit| has(unit, TargetState::Waiting));
+                let is_global = |unit: &&str| targets.get(unit).is_some_and(|it| it.len() > 1);
+                let place = if left.iter().any(is_global) {
+                    " on the remaining machines"
+                } else {
+                    ""
+                };
+                let text = || format!("Did not {verb} {}{place}", names(&left));
+                Vec::from_iter((!left.is_empty()).then(text))
+            }
+            (Some(RolloutPhase::Succeeded), Some(verb)) => {
+                let describe = |unit: &String| match has(unit, TargetState::Pending) {
+                    true => format!(
+                        "Did not {verb} {unit}: no machine can run it now; see \"fleetctl why {unit}\""
+                    ),
+                    false => format!("Did not {verb} {unit}: it was stopped or replaced meanwhile"),
+                };
+                self.units.difference(&self.updated).map(describe).collect()
+            }
+            (Some(RolloutPhase::Failed), None) => {
                 self.updated.clear();
                 vec![format!("Previous version of {} restored", rollout.service)]
             }
-            Some(RolloutPhase::Succeeded) => {
+            (Some(RolloutPhase::Succeeded), None) => {
                 let others = self.units.difference(&self.updated).map(String::as_str);
                 let (pending, skipped): (Vec<&str>, Vec<&str>) =
-                    others.partition(|unit| is_pending(rollout, unit));
+                    others.partition(|unit| has(unit, TargetState::Pending));
                 let texts = [
                     (!pending.is_empty()).then(|| still_pending(&pending)),
                     (!skipped.is_empty()).then(|| {
@@ -266,47 +348,21 @@ fn still_pending(units: &[&str]) -> String {
 }
 
 /// Whether a unit runs with the new version on all its machines that are not lost.
-fn is_updated(rollout: &Rollout, name: &str) -> bool {
-    let mut states = states(rollout, name);
-    let is_running = states.clone().any(|state| *state == TargetState::Updated);
-    is_running
-        && states.all(|state| *state == TargetState::Updated || *state == TargetState::Pending)
-}
-
-/// Whether no machine can run a unit, which has the new version.
-fn is_pending(rollout: &Rollout, name: &str) -> bool {
-    states(rollout, name).any(|state| *state == TargetState::Pending)
-}
-
-/// How far the update of a unit is, on each machine if it is global.
-fn states<'a>(
-    rollout: &'a Rollout,
-    name: &'a str,
-) -> impl Iterator<Item = &'a Extensible<TargetState>> + Clone {
-    let targets = rollout.units.iter().filter(move |unit| unit.name == name);
-    targets.map(|target| &target.state)
-}
-
-/// The message of `start` for a unit that runs, as in fleet 1.0.
-fn launched(rollout: &Rollout, name: &str, addresses: &MachineAddresses) -> String {
-    let targets: Vec<&RolloutUnit> = rollout
-        .units
-        .iter()
-        .filter(|unit| unit.name == name && unit.state == TargetState::Updated)
-        .collect();
-    match targets.as_slice() {
-        [target] if !target.machine_id.is_empty() => {
-            let machine = addresses.machine(&target.machine_id, false);
-            format!("Unit {name} launched on {machine}")
-        }
-        [_] => format!("Unit {name} launched"),
-        targets => format!("Unit {name} launched on {} machines", targets.len()),
-    }
+fn is_updated(targets: &[&RolloutUnit]) -> bool {
+    let is_open = |it: &&RolloutUnit| {
+        let done = [
+            TargetState::Updated,
+            TargetState::Pending,
+            TargetState::Skipped,
+        ];
+        !done.iter().any(|state| it.state == *state)
+    };
+    targets.iter().any(|it| it.state == TargetState::Updated) && !targets.iter().any(is_open)
 }
 
 #[cfg(test)]
 mod tests {
-    use fleet::v2::RolloutFailure;
+    use fleet::v2::{Extensible, RolloutFailure};
 
     use super::*;
 
@@ -346,7 +402,8 @@ mod tests {
 
     #[test]
     fn each_updated_unit_is_reported_once() {
-        let mut followed = FollowedRollouts::new(&results(&["web@1.service", "web@2.service"]));
+        let mut followed =
+            FollowedRollouts::new(Goal::Started, &results(&["web@1.service", "web@2.service"]));
         let first = [("web@1.service", "updated"), ("web@2.service", "updating")];
         let launched = "Unit web@1.service launched on 1f8dd964...";
         let running = rollout("1", "running", &first);
@@ -363,7 +420,8 @@ mod tests {
 
     #[test]
     fn all_units_of_a_failed_rollout_have_failed() {
-        let mut followed = FollowedRollouts::new(&results(&["web@1.service", "web@2.service"]));
+        let mut followed =
+            FollowedRollouts::new(Goal::Started, &results(&["web@1.service", "web@2.service"]));
         let units = [("web@1.service", "restoring"), ("web@2.service", "waiting")];
         let restoring = Rollout {
             failure: Some(RolloutFailure {
@@ -387,7 +445,8 @@ mod tests {
 
     #[test]
     fn pending_unit_is_reported_at_the_end() {
-        let mut followed = FollowedRollouts::new(&results(&["web@1.service", "web@2.service"]));
+        let mut followed =
+            FollowedRollouts::new(Goal::Started, &results(&["web@1.service", "web@2.service"]));
         let units = [("web@1.service", "updated"), ("web@2.service", "pending")];
         let launched = "Unit web@1.service launched on 1f8dd964...";
         let running = rollout("1", "running", &units);
@@ -401,7 +460,7 @@ mod tests {
 
     #[test]
     fn rollout_that_was_replaced_is_not_waited_for() {
-        let mut followed = FollowedRollouts::new(&results(&["web@1.service"]));
+        let mut followed = FollowedRollouts::new(Goal::Started, &results(&["web@1.service"]));
         let replaced = Rollout {
             author: "bob".to_owned(),
             ..rollout("2", "running", &[("web@1.service", "updating")])

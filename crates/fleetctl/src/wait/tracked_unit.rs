@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use fleet::v2::{MachineUnitState, UnitStatus};
-use fleet::{ActiveState, Activity, DesiredState};
+use fleet::{ActiveState, Activity, DesiredState, Order};
 use tokio::time::Instant;
 
 use super::goal::Goal;
+use super::order;
 use super::phase::{Phase, current_state, global, phase};
 
 /// Time after which a phase that may be older than the request counts.
@@ -31,6 +32,8 @@ pub(crate) struct TrackedUnit {
     is_change: bool,
     /// Whether it starts the unit again. The new attempt may end as the previous one did.
     starts_again: bool,
+    /// The order that the request has given to the unit.
+    pub(super) order: Option<Order>,
     /// What machines reported before the request; for a global unit, as long as they report it.
     states_before: Vec<MachineUnitState>,
     /// Whether the cluster's records have shown the request.
@@ -66,6 +69,14 @@ impl TrackedUnit {
         self
     }
 
+    /// The request has given an order to the unit.
+    #[must_use]
+    pub(super) fn with_order(mut self, order: Order) -> Self {
+        self.phase = order::phase(order, self.phase, &self.status);
+        self.order = Some(order);
+        self
+    }
+
     /// Starts tracking a unit. `before` is its status before the request, `hash` that of the
     /// submitted unit file, if there was one.
     pub(crate) fn new(goal: Goal, before: &UnitStatus, hash: Option<String>) -> Self {
@@ -75,6 +86,7 @@ impl TrackedUnit {
             settle_time: Duration::ZERO,
             is_change: hash.is_some() || before.desired_state != goal.desired_state(),
             starts_again: false,
+            order: None,
             hash,
             states_before: before.states.clone(),
             confirmed: !matches!(phase, Phase::Superseded(_)),
@@ -98,7 +110,10 @@ impl TrackedUnit {
             let untouched = status.states.iter_mut().filter(is_untouched);
             untouched.for_each(|state| state.crash.clear());
         }
-        let phase = phase(self.goal, self.hash.as_deref(), &status);
+        let mut phase = phase(self.goal, self.hash.as_deref(), &status);
+        if let Some(order) = self.order {
+            phase = order::phase(order, phase, &status);
+        }
         self.confirmed |= !matches!(phase, Phase::Superseded(_));
         let is_acting =
             |state: &MachineUnitState| state.starting || state.activity().is_transitional();
@@ -224,6 +239,12 @@ impl TrackedUnit {
             return None;
         }
         let state = current_state(&self.status).filter(|_| self.confirmed)?;
+        if self
+            .order
+            .is_some_and(|it| order::result(it, &self.status).is_none())
+        {
+            return None;
+        }
         // systemd may have restarted the unit before its machine could report the failed start
         let has_start_failed = self.goal == Goal::Started && state.start_failed;
         if self.settle_time.is_zero() && !has_start_failed {

@@ -154,6 +154,7 @@ impl TestApi {
                     ending: None,
                     restarts: 0,
                     wait: String::new(),
+                    order: fleet::OrderResult::default(),
                 };
                 self.publish(unit, id, state).await;
             }
@@ -193,6 +194,7 @@ impl TestApi {
                 hash,
                 desired: DesiredState::Launched,
                 start_request: 0,
+                order: None,
             },
             global: false,
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fleet::rollout::{RolloutPhase, TargetState};
-use fleet::v2::{PutResults, PutUnits, Rollout, UnitVersion};
+use fleet::v2::{OrderResponse, PutResults, PutUnits, Rollout, UnitVersion};
 use fleet::{Cluster, v1};
 use fleetd::daemon::Shutdown;
 use tokio::time::Instant;
@@ -265,4 +265,67 @@ async fn pending_unit_gets_the_version_of_the_others() {
     }
     let targets = cluster.records().rollouts[SERVICE].targets.values();
     assert!(targets.last().unwrap().state == TargetState::Pending);
+}
+
+/// Requests an order. Returns the code and the message for each unit.
+async fn order(machine: &TestMachine, verb: &str, units: &[&str]) -> Vec<(u16, String)> {
+    let body = serde_json::json!({ "verb": verb, "units": units }).to_string();
+    let request = "POST /fleet/v2/orders";
+    let response = http::send(&machine.socket(), request, &[], body.as_bytes()).await;
+    let results = decode::<OrderResponse>(&response).results.into_iter();
+    results.map(|it| (it.code, it.message)).collect()
+}
+
+fn stops(machines: [&TestMachine; 2]) -> usize {
+    let calls = machines.into_iter().flat_map(|it| it.systemd.calls());
+    calls.filter(|call| call.starts_with("stop ")).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_unit_is_restarted_once_although_all_daemons_restart() {
+    let (mut cluster, mut a, mut b) = running_service().await;
+    let accepted = order(&a, "restart", &UNITS).await;
+    assert_eq!(accepted, vec![(202, String::new()); 3]);
+    let reloading = order(&a, "reload", &UNITS[..1]).await;
+    let refusal = "web@.service is being restarted; try again when that has ended";
+    assert_eq!(reloading, [(409, refusal.to_owned())]);
+    cluster
+        .wait_until("the first unit has its order", |records| {
+            records.units[UNITS[0]].order.is_some()
+        })
+        .await;
+    for machine in [&mut a, &mut b] {
+        machine.stop(Shutdown::KeepUnits).await;
+        machine.start(&cluster.store).await;
+    }
+    cluster
+        .wait_until("the rollout has ended", |records| {
+            phase(records) == Some(RolloutPhase::Succeeded)
+        })
+        .await;
+    assert!(all_run(cluster.records()));
+    assert_eq!(stops([&a, &b]), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_single_unit_is_restarted_during_an_update() {
+    let (_cluster, a, _b) = running_service().await;
+    release(&a, "/bin/sleep 2d", ("UpdateSettleSec", "600")).await;
+    let several = order(&a, "restart", &UNITS[1..]).await;
+    assert!(several.iter().all(|(code, _)| *code == 409), "{several:?}");
+    let single = order(&a, "restart", &[UNITS[2], "nothing.service"]).await;
+    assert_eq!((single[0].0, single[1].0), (204, 404));
+}
+
+#[tokio::test(start_paused = true)]
+async fn hint_for_the_scheduler_stops_no_unit() {
+    let (mut cluster, a, b) = running_service().await;
+    let accepted = release(&a, "/bin/sleep 1d", ("Prefer", "disk=ssd")).await;
+    assert_eq!(accepted, [202; 3]);
+    cluster
+        .wait_until("the rollout has ended", |records| {
+            phase(records) == Some(RolloutPhase::Succeeded)
+        })
+        .await;
+    assert_eq!(stops([&a, &b]), 0);
 }

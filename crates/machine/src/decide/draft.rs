@@ -47,10 +47,13 @@ impl<'a> Draft<'a> {
         self.plan.actions.push((name.clone(), action));
     }
 
-    /// Whether the plan has an action with a result for the unit.
+    /// Whether the plan begins an operation on the unit.
     pub(super) fn changes(&self, name: &UnitName) -> bool {
         let mut actions = self.plan.actions.iter().filter(|(unit, _)| unit == name);
-        actions.any(|(_, action)| !matches!(action, Action::Note(_)))
+        actions.any(|(_, action)| {
+            use Action::{Ask, ExplainCrash, Note, ReloadUnit};
+            !matches!(action, Ask(_) | ExplainCrash(_) | Note(_) | ReloadUnit)
+        })
     }
 
     pub(super) fn wait(&mut self, name: &UnitName, wait: Wait) {

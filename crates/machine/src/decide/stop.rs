@@ -33,7 +33,9 @@ pub(super) fn stop_wait(
     if reason == StopReason::Removed && awaits_handover(draft, name, unit) {
         return Some(Wait::Handover);
     }
-    job_wait(draft, name, unit, *jobs.get(name)?)
+    // a restart ends a running job at once, as a stop does
+    let job = jobs.get(name).filter(|_| reason != StopReason::Restarted)?;
+    job_wait(draft, name, unit, *job)
 }
 
 /// Whether a unit keeps running until another machine has started it (`MoveOrder=start-first`).

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fleet::Ending;
 use fleet::rollout::MAX_SETTLE_TIME;
 
+use super::activation::Activation;
 use crate::time::Time;
 
 /// The latest start of a unit.
@@ -20,6 +21,9 @@ pub(crate) struct Launch {
     pub(crate) crash: Crash,
     /// How often systemd has restarted the unit since.
     pub(crate) restarts: u32,
+    /// How many of these restarts came before a reload, or a version that needed no restart.
+    pub(crate) earlier_restarts: u32,
+    pub(crate) activation: Activation,
     /// How the run ended; none while the unit is up, and if that is not known.
     pub(crate) ending: Option<Ending>,
 }
@@ -48,13 +52,25 @@ impl Launch {
 
     /// Whether systemd has restarted the unit soon after its start.
     pub(crate) fn was_restarted_early(&self, now: Duration) -> bool {
-        let is_recent = |at: Time| now < at.monotonic + MAX_SETTLE_TIME;
-        self.restarts > 0 && self.at.is_some_and(is_recent)
+        self.restarts > self.earlier_restarts && self.is_recent(now)
+    }
+
+    /// Whether a crash would say something about the latest start.
+    pub(crate) fn is_recent(&self, now: Duration) -> bool {
+        self.at
+            .is_some_and(|at| now < at.monotonic + MAX_SETTLE_TIME)
+    }
+
+    /// Forgets all crashes so far, and notices the next one.
+    pub(crate) fn watch_again(&mut self, now: Time) {
+        self.forget_crash();
+        (self.at, self.earlier_restarts) = (Some(now), self.restarts);
     }
 
     /// Forgets the crash: it says nothing about the next start.
     pub(crate) fn forget_crash(&mut self) {
         (self.at, self.problem, self.crash) = (None, None, Crash::None);
+        self.activation = Activation::Unwatched;
     }
 }
 

@@ -57,6 +57,7 @@ impl Unit {
             restarts: self.launch.restarts,
             start_request: self.order.start_request.unwrap_or_default(),
             wait: other_wait.map(Wait::to_string).unwrap_or_default(),
+            order: self.orders.result(),
         })
     }
 
@@ -66,7 +67,7 @@ impl Unit {
     /// to be replaced, so that the leader orders their removal.
     fn effective_file(&self) -> Option<Hash> {
         match &self.file {
-            FileState::Present(version) => Some(version.hash),
+            FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),
             FileState::Uncertain(version) => {
                 let counts = self.seen.is_up() || self.order.intent.hash().is_none();
                 counts.then_some(version.hash)
@@ -87,6 +88,7 @@ impl Unit {
     fn is_starting(&self) -> bool {
         self.start_wait().is_some()
             || self.phase == Phase::Starting
+            || self.is_activation_in_doubt()
             || (self.seen.is_starting() && self.seen.state() != Some(ActiveState::Active))
     }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fleet::{Ending, MachineId};
+use fleet::{Ending, MachineId, Order, Verb};
 use machine::{Action, Answer, Basis, Failure, FileState, Intent, Observation, Phase, Question};
 use proptest::prelude::*;
 use unitfile::UnitName;
@@ -27,6 +27,7 @@ enum Event {
     Load(usize, u8),
     Remove(usize),
     Keep(usize),
+    Order(usize, Verb),
     Basis(Basis),
     /// A trigger or an administrator starts the unit.
     Activate(usize),
@@ -56,11 +57,13 @@ fn event() -> impl Strategy<Value = Event> {
         Basis::Unconfirmed,
         Basis::Outdated,
     ];
+    let verbs = vec![Verb::Restart, Verb::Reload, Verb::Stop];
     prop_oneof![
         6 => (unit(), 0..2_u8).prop_map(|(unit, version)| Event::Run(unit, version)),
         2 => (unit(), 0..2_u8).prop_map(|(unit, version)| Event::Load(unit, version)),
         2 => unit().prop_map(Event::Remove),
         1 => unit().prop_map(Event::Keep),
+        3 => (unit(), select(verbs)).prop_map(|(unit, verb)| Event::Order(unit, verb)),
         1 => select(bases).prop_map(Event::Basis),
         2 => unit().prop_map(Event::Activate),
         1 => (unit(), select(answers)).prop_map(|(unit, answer)| Event::RunsElsewhere(unit, answer)),
@@ -75,7 +78,7 @@ fn event() -> impl Strategy<Value = Event> {
 fn apply(world: &mut World, event: &Event) {
     let name = |index: &usize| unit(UNITS[*index].0);
     let mut version = |index: &usize, version: &u8| {
-        let text = format!("[Unit]\nDescription={version}\n{}\n", UNITS[*index].1);
+        let text = format!("[Unit]\nX-Version={version}\n{}\n", UNITS[*index].1);
         world.store(&name(index), &text).hash
     };
     let (index, intent) = match event {
@@ -100,6 +103,14 @@ fn apply(world: &mut World, event: &Event) {
 fn disturb(world: &mut World, event: &Event) {
     let name = |index: &usize| unit(UNITS[*index].0);
     match event {
+        Event::Order(index, verb) => {
+            let earlier = world.intents.orders.get(&name(index));
+            let (verb, serial) = (*verb, earlier.map_or(1, |it| it.serial + 1));
+            world
+                .intents
+                .orders
+                .insert(name(index), Order { verb, serial });
+        }
         Event::Basis(basis) => world.intents.basis = *basis,
         // only between two operations: systemd would join or cancel the one in progress
         Event::Activate(index)
@@ -154,9 +165,9 @@ fn plan(world: &mut World) {
             continue;
         }
         let context = format!("{} {name}", verb(action));
-        let is_busy = in_progress
-            .iter()
-            .any(|(unit, it)| unit == name && !matches!(verb(it), "ask" | "explain" | "prepare"));
+        let is_busy = in_progress.iter().any(|(unit, it)| {
+            unit == name && !matches!(verb(it), "ask" | "explain" | "prepare" | "reload-unit")
+        });
         assert!(!is_busy, "{context}: two operations");
         assert_ne!(world.intents.basis, Basis::Outdated, "{context}");
         let is_confirmed = world.intents.basis == Basis::Confirmed;
@@ -229,6 +240,8 @@ proptest! {
                 let found = found.unwrap();
                 prop_assert_eq!(found.file.present_hash(), Some(hash), "{}", name);
                 prop_assert_eq!(found.phase.is_launched(), intent != Intent::Load(hash), "{}", name);
+                let ordered = world.intents.orders.get(&name).map_or(0, |it| it.serial);
+                prop_assert_eq!(world.machine.report(&name).map_or(ordered, |it| it.order.serial), ordered, "{}", name);
                 let runs = world.running.get(&name);
                 prop_assert!(runs.is_none_or(|it| *it == hash), "{name} runs another version");
                 let must_run = intent != Intent::Load(hash) && name.as_str() != "job.service";

@@ -5,6 +5,8 @@
 //! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service` |
 //! | `found UNIT V FACT...` | an earlier agent has left it: `launched`, `stopping`, `uncertain`, `outdated`, an active state |
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
+//! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
+//! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `desired UNIT STATE` | what the records say |
@@ -94,6 +96,14 @@ impl Player {
                 world.read(name, ending.join(" ").parse().ok());
             }
             ("file", [label, options @ ..]) => drop(self.define(name, label, options)),
+            ("edit", [label, earlier, options @ ..]) => {
+                let text = self.version(name, earlier).file.to_string();
+                self.extend(name, label, text, options);
+            }
+            ("order", order) => {
+                let order = order.join(" ").parse().unwrap();
+                world.intents.orders.insert(name.clone(), order);
+            }
             ("found", [label, facts @ ..]) => self.find(name, label, facts),
             _ => {
                 let intent = self.intent(command, name, arguments);
@@ -116,7 +126,16 @@ impl Player {
     }
 
     fn define(&mut self, name: &UnitName, label: &str, options: &[&str]) -> Arc<Version> {
-        let mut text = format!("[Unit]\nDescription={label}\n");
+        self.extend(name, label, format!("[Unit]\nX-Version={label}\n"), options)
+    }
+
+    fn extend(
+        &mut self,
+        name: &UnitName,
+        label: &str,
+        mut text: String,
+        options: &[&str],
+    ) -> Arc<Version> {
         for (section, option) in options.iter().map(|it| it.split_once('.').unwrap()) {
             text += &format!("[{section}]\n{option}\n");
         }
@@ -253,6 +272,7 @@ impl Player {
             self.label(state.hash)
         );
         let restarts = (state.restarts > 0).then(|| format!("{} restarts", state.restarts));
+        let order = (state.order.serial > 0).then(|| format!("order {}", state.order.serial));
         let mut parts = vec![
             summary,
             rejected.unwrap_or_default(),
@@ -260,6 +280,8 @@ impl Player {
             state.crash,
             state.wait,
             restarts.unwrap_or_default(),
+            order.unwrap_or_default(),
+            state.order.failure,
         ];
         parts.retain(|part| !part.is_empty());
         parts.join("; ") + "\n"

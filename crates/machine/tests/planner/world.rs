@@ -27,7 +27,7 @@ pub(crate) struct World {
     pub(crate) answers: BTreeMap<(UnitName, Question), Answer>,
     /// The actions that fail, by their [`verb`].
     pub(crate) failures: BTreeMap<(UnitName, String), Failure>,
-    /// Units whose stop lasts until they are taken from here.
+    /// Units whose stop or reload lasts until they are taken from here.
     pub(crate) slow: BTreeSet<UnitName>,
     /// Actions that were planned and have not ended.
     pub(crate) pending: Vec<(UnitName, Action)>,
@@ -44,6 +44,8 @@ pub(crate) fn verb(action: &Action) -> &'static str {
         Action::Stop { .. } => "stop",
         Action::RemoveFile { .. } => "remove",
         Action::WriteFile(_) => "write",
+        Action::KeepRunning { .. } => "keep-running",
+        Action::ReloadUnit => "reload-unit",
         Action::CheckFile => "check",
         Action::Claim(..) => "claim",
         Action::Reload => "reload",
@@ -139,6 +141,8 @@ impl World {
                     Note::Launched => found.phase = Phase::Launched,
                     Note::NotLaunched => (found.phase, found.ending) = (Phase::Loaded, None),
                     Note::StartRequest(request) => found.start_request = Some(*request),
+                    Note::Order(serial) => found.order = Some(*serial),
+                    Note::UpToDate => found.is_outdated = false,
                 },
                 (Action::Note(_), None) => {}
                 (Action::Stop { .. }, Some(found)) if found.phase.is_launched() => {
@@ -155,10 +159,10 @@ impl World {
         plan
     }
 
-    /// Carries out the pending actions, apart from slow stops. Returns whether there were any.
+    /// Carries out the pending actions, apart from slow ones. Returns whether there were any.
     pub(crate) fn finish(&mut self) -> bool {
         let is_slow = |(name, action): &(UnitName, Action)| {
-            verb(action) == "stop" && self.slow.contains(name)
+            matches!(verb(action), "stop" | "reload-unit") && self.slow.contains(name)
         };
         let (slow, due): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
@@ -176,6 +180,12 @@ impl World {
                 Action::Ask(question) => self.answer(name, *question),
                 Action::Stop { .. } => self.stop(name, result),
                 Action::Start => self.start(name, result),
+                Action::ReloadUnit => {
+                    self.tell(
+                        name,
+                        UnitEvent::ReloadEnded(result.map_err(|it| it.problem)),
+                    );
+                }
                 Action::ExplainCrash(_) => {
                     self.tell(name, UnitEvent::CrashExplained("crashed".into()))
                 }
@@ -239,12 +249,23 @@ impl World {
                 let found = self.disk.entry(name.clone()).or_default();
                 (found.file, found.phase) = (FileState::Present(version.clone()), Phase::Loaded);
                 found.start_request.get_or_insert(0);
+                found.order.get_or_insert(0);
                 let install_problem = None;
                 *change = FileChange::Written { install_problem };
+            }
+            Action::KeepRunning { must_reload } => {
+                let found = self.disk.get_mut(name).unwrap();
+                if self.machine.is_launched(name) {
+                    found.phase = Phase::Launched;
+                }
+                found.is_outdated = *must_reload;
             }
             Action::Claim(..) => drop(self.claims.insert(name.clone())),
             Action::Restart if self.running.remove(name).is_some() => {
                 self.set_state(name, "active")
+            }
+            Action::Restart if self.active.get(name).is_some_and(|it| it == "failed") => {
+                self.set_state(name, "inactive")
             }
             _ => {}
         }

@@ -1,6 +1,7 @@
 //! `schedule/<machine>/<unit>`: a unit that a machine runs, or is ordered to remove.
 
-use fleet::{DesiredState, MachineId, RecordChange};
+use fleet::encoding::lenient_option;
+use fleet::{DesiredState, MachineId, Order, RecordChange};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
@@ -18,6 +19,9 @@ pub(crate) struct Assignment {
     /// When a client last asked to start the unit again, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "is_default")]
     start: u64,
+    /// The latest request to restart, reload or stop the unit.
+    #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
+    order: Option<Order>,
 }
 
 impl Assignment {
@@ -26,6 +30,7 @@ impl Assignment {
         hash: None,
         desired: DesiredState::Inactive,
         start: 0,
+        order: None,
     };
 
     /// Returns the assignment, or `None` if the machine is ordered to remove the unit.
@@ -36,6 +41,7 @@ impl Assignment {
                 hash,
                 desired,
                 start_request: self.start,
+                order: self.order,
             }),
         }
     }
@@ -47,6 +53,7 @@ impl From<&fleet::Assignment> for Assignment {
             hash: Some(assignment.hash),
             desired: assignment.desired,
             start: assignment.start_request,
+            order: assignment.order,
         }
     }
 }

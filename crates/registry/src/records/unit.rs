@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use fleet::{Cluster, DesiredState, RecordChange, UnitRecord, UnknownFields, Version, Versions};
+use fleet::encoding::lenient_option;
+use fleet::{
+    Cluster, DesiredState, Order, RecordChange, UnitRecord, UnknownFields, Version, Versions,
+};
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
@@ -31,6 +34,9 @@ pub(crate) struct Unit {
     /// epoch.
     #[serde(default, skip_serializing_if = "is_default")]
     start: u64,
+    /// The latest request to restart, reload or stop the unit.
+    #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
+    order: Option<Order>,
     #[serde(flatten)]
     unknown_fields: UnknownFields,
 }
@@ -48,6 +54,7 @@ impl From<&UnitRecord> for Unit {
             history: earlier.to_vec(),
             set: record.set.as_deref().unwrap_or_default().to_owned(),
             start: record.start_request,
+            order: record.order,
             unknown_fields: record.unknown_fields.clone(),
         }
     }
@@ -74,6 +81,7 @@ impl From<Unit> for UnitRecord {
             set: (!unit.set.is_empty()).then(|| unit.set.into()),
             versions,
             start_request: unit.start,
+            order: unit.order,
             unknown_fields: unit.unknown_fields,
         }
     }

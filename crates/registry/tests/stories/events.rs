@@ -84,7 +84,7 @@ async fn repeated_cordon_writes_no_event(server: Server) {
     };
     let orders = [None, Some(&plain), Some(&plain), Some(&drain), None, None];
     for cordon in orders {
-        registry.cordon(&id("m1"), cordon).await.unwrap();
+        registry.cordon(&id("m1"), cordon, "").await.unwrap();
     }
     let events = summaries(&all_records(&registry).await);
     assert_eq!(events, ["cordoned ", "draining ", "uncordoned "]);

@@ -67,6 +67,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: fleet::OrderResult::default(),
     }
 }
 
@@ -75,6 +76,7 @@ pub(crate) fn launched(hash: Hash) -> Assignment {
         hash,
         desired: DesiredState::Launched,
         start_request: 0,
+        order: None,
     }
 }
 

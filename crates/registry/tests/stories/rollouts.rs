@@ -38,6 +38,8 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         settle_time: Duration::from_secs(10),
         phase: RolloutPhase::Requested,
         failure: None,
+        order: None,
+        turn: 0,
         targets: BTreeMap::from([(target, TargetUpdate::new(from, to))]),
         revision: 0,
         unknown_fields: UnknownFields::default(),

@@ -1,7 +1,7 @@
 //! Assignments and targets.
 
 use fleet::protocol::START_AGAIN;
-use fleet::{Assignment, Change, EvictionReason, MachineId, UnitRecord};
+use fleet::{Assignment, Change, EvictionReason, MachineId, Order};
 
 use crate::pass::Pass;
 use crate::snapshot::{MachineKey, Unit, UnitKey};
@@ -31,29 +31,33 @@ impl Pass<'_> {
         let machine_id = &self.snapshot.machines[machine].id;
         let rollout_version = rollout_versions.and_then(|versions| versions.get(machine_id));
         let version = rollout_version.copied().unwrap_or(record.hash);
-        Some(Assignment {
+        let rollout_orders = self.snapshot.rollout_orders.get(&key);
+        let rollout_order = rollout_orders.and_then(|orders| orders.get(machine_id));
+        let assignment = Assignment {
             hash: current.map_or(version, |current| current.hash),
             desired: record.desired,
-            start_request: self.start_request(unit, record, machine),
-        })
+            start_request: record.start_request,
+            order: Order::latest(record.order, rollout_order.copied()),
+        };
+        Some(self.claimable(unit, assignment, machine))
     }
 
-    /// When a client last asked to start the unit again, as its machine learns it.
-    ///
-    /// Earlier releases can claim a fenced unit only if its assignment has no field that they do not
-    /// know.
-    fn start_request(&self, unit: &Unit, record: &UnitRecord, machine: MachineKey) -> u64 {
+    /// Takes the requests of clients out of an assignment if the machine could not claim the unit with
+    /// them: 1.0.0 claims a fenced unit only if its assignment has no field that it does not know.
+    fn claimable(&self, unit: &Unit, assignment: Assignment, machine: MachineKey) -> Assignment {
         let requirements = unit.requirements();
         let is_fenced = requirements.is_some_and(|requirements| requirements.fence);
-        match &self.snapshot.machines[machine].member {
-            _ if !is_fenced => record.start_request,
-            Some(member) if member.protocols.include(START_AGAIN) => record.start_request,
-            Some(_) => 0,
+        let requests = match &self.snapshot.machines[machine].member {
+            _ if !is_fenced => return assignment,
+            Some(member) if member.protocols.include(START_AGAIN) => return assignment,
+            Some(_) => None,
             // a lost machine keeps what it has
-            None => {
-                let current = unit.assignment(machine);
-                current.map_or(0, |current| current.start_request)
-            }
+            None => unit.assignment(machine),
+        };
+        Assignment {
+            start_request: requests.map_or(0, |it| it.start_request),
+            order: requests.and_then(|it| it.order),
+            ..assignment
         }
     }
 }

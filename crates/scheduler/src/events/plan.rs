@@ -100,7 +100,7 @@ fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
         } => {
             let assignments = cluster.schedule.get(machine);
             let previous = assignments.and_then(|assignments| assignments.get(unit));
-            let event = assignment_event(previous, assignment);
+            let event = assignment_event(previous, assignment)?;
             Some(event.for_unit(unit).on_machine(machine))
         }
         Change::Move {
@@ -146,18 +146,22 @@ fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     }
 }
 
-fn assignment_event(previous: Option<&Assignment>, assignment: &Assignment) -> Event {
+/// None if only the order has changed: its request and its effect have events of their own.
+fn assignment_event(previous: Option<&Assignment>, assignment: &Assignment) -> Option<Event> {
     let desired = assignment.desired;
-    match previous {
+    Some(match previous {
         None => Event::new(EventKind::Scheduled).with_reason(format!("desired state is {desired}")),
         Some(previous) if previous.hash != assignment.hash => {
             Event::new(EventKind::Updated).with_reason("new unit file")
+        }
+        Some(previous) if previous.desired == desired && previous.order != assignment.order => {
+            return None;
         }
         Some(previous) => Event::new(EventKind::Updated).with_reason(format!(
             "desired state changed from {} to {desired}",
             previous.desired
         )),
-    }
+    })
 }
 
 /// The event that a machine is lost or leaving. None if the change only updates the record.

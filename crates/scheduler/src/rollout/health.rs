@@ -1,11 +1,14 @@
-//! Judges whether a target is healthy with the version that it got.
+//! Judges whether a target is healthy with the version or the order that it got.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use fleet::requirements::UpdatePolicy;
 use fleet::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId, TargetUpdate};
-use fleet::{Activity, Cluster, DesiredState, Ending, Kind, MachineId, UnitState};
-use unitfile::{Hash, UnitName};
+use fleet::{Cluster, Order, format_time_span};
+use unitfile::Hash;
+
+use super::condition::{Condition, machine_of, state_of};
 
 /// How long to wait for the agent's explanation of a failure, and for the next attempt of an
 /// operation that failed.
@@ -16,7 +19,7 @@ const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of a version on one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Health {
+pub(crate) enum Health {
     /// It is not known yet.
     Unsettled,
     Healthy,
@@ -29,19 +32,24 @@ pub(super) enum Health {
 ///
 /// A new leader starts counting again.
 #[derive(Debug, Default)]
-pub(super) struct HealthMonitor {
+pub(crate) struct HealthMonitor {
     observations: BTreeMap<TargetId, Observation>,
     /// What was known about each updated target when it was healthy.
     updated: BTreeMap<TargetId, UpdatedTarget>,
     /// The earliest time at which a target changes its health although no record changes.
-    pub(super) check_at: Option<Duration>,
+    pub(crate) check_at: Option<Duration>,
 }
+
+/// The version of a target, and its order if it has one.
+type Attempt = (Hash, Option<Order>);
 
 #[derive(Debug)]
 struct Observation {
-    version: Hash,
+    attempt: Attempt,
     condition: Condition,
     since: Duration,
+    /// Since when a machine has been working on the attempt.
+    began: Duration,
 }
 
 #[derive(Debug)]
@@ -51,31 +59,16 @@ struct UpdatedTarget {
     crash: String,
 }
 
-/// What the records say about a target.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Condition {
-    /// The target is not to run, or has finished successfully.
-    Done,
-    /// The machine has not carried out the assignment yet, or the unit is starting.
-    InProgress,
-    Up(MachineId),
-    /// The machine reports a failure that may be temporary or not yet explained.
-    Failing(MachineId, String),
-    Failed(MachineId, String),
-    /// The target has no machine or a lost one, or was stopped together with a unit that stays down.
-    Absent(Option<MachineId>),
-}
-
 impl HealthMonitor {
     /// Forgets all targets but those that an unfinished rollout changes.
-    pub(super) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(&TargetId) -> bool) {
         self.observations.retain(|target, _| is_needed(target));
         self.updated.retain(|target, _| is_needed(target));
         self.check_at = None;
     }
 
     /// Judges a target that got the version `target.current`.
-    pub(super) fn judge(
+    pub(crate) fn judge(
         &mut self,
         cluster: &Cluster,
         id: &TargetId,
@@ -83,27 +76,56 @@ impl HealthMonitor {
         settle_time: Duration,
         now: Duration,
     ) -> Health {
-        let condition = Condition::of(cluster, id, target);
-        let limit = match condition {
-            Condition::Done | Condition::Failed(..) => Duration::ZERO,
-            Condition::InProgress => Duration::MAX,
-            Condition::Up(_) => settle_time,
-            Condition::Failing(..) => FAILURE_LIMIT,
-            Condition::Absent(_) => ABSENCE_LIMIT,
-        };
-        let since = self.since(id, target.current, &condition, now);
-        let Some(ends_at) = since.checked_add(limit) else {
-            return Health::Unsettled;
-        };
-        if now < ends_at {
-            self.check_at = Some(self.check_at.map_or(ends_at, |at| at.min(ends_at)));
-            return Health::Unsettled;
-        }
-        condition.into_health(id)
+        self.judge_attempt(cluster, (id, target), None, settle_time, now)
     }
 
-    /// Returns the crash of a target that was healthy with its new version at first. A crash much later
-    /// says little about the version.
+    /// Judges a target that got an order.
+    pub(super) fn judge_order(
+        &mut self,
+        cluster: &Cluster,
+        (id, target): (&TargetId, &TargetUpdate),
+        order: Order,
+        settle_time: Duration,
+        now: Duration,
+    ) -> Health {
+        self.judge_attempt(cluster, (id, target), Some(order), settle_time, now)
+    }
+
+    fn judge_attempt(
+        &mut self,
+        cluster: &Cluster,
+        (id, target): (&TargetId, &TargetUpdate),
+        order: Option<Order>,
+        settle_time: Duration,
+        now: Duration,
+    ) -> Health {
+        self.updated.remove(id);
+        let condition = Condition::of(cluster, id, target, order);
+        let (since, began) = self.observe(id, (target.current, order), &condition, now);
+        let failed = |reason| Health::Failed(failure(cluster, id, reason));
+        let (since, limit, health) = match condition {
+            Condition::Done => return Health::Healthy,
+            Condition::Failed(_, reason) => return failed(reason),
+            Condition::Postponed => return Health::Unsettled,
+            Condition::Up(_) => (since, settle_time, Health::Healthy),
+            Condition::Failing(_, reason) => (since, FAILURE_LIMIT, failed(reason)),
+            Condition::Absent(_) => (since, ABSENCE_LIMIT, Health::Absent),
+            Condition::InProgress => match timeout(cluster, id, target.current) {
+                Some(limit) => (began, limit, failed(timed_out(cluster, id, limit))),
+                None => return Health::Unsettled,
+            },
+        };
+        match since.checked_add(limit) {
+            Some(ends_at) if ends_at <= now => return health,
+            Some(ends_at) => {
+                self.check_at = Some(self.check_at.map_or(ends_at, |it| it.min(ends_at)))
+            }
+            None => {}
+        }
+        Health::Unsettled
+    }
+
+    /// Returns the crash of a target that was healthy with its new version at first.
     pub(super) fn later_crash(
         &mut self,
         cluster: &Cluster,
@@ -111,8 +133,19 @@ impl HealthMonitor {
         target: &TargetUpdate,
         now: Duration,
     ) -> Option<RolloutFailure> {
-        let machine = machine_of(cluster, id)?;
-        let state = cluster.unit_states.get(&id.unit)?.get(machine)?;
+        let is_of_update = target.from != target.to && state_of(cluster, id)?.hash == target.to;
+        self.new_crash(cluster, id, now).filter(|_| is_of_update)
+    }
+
+    /// Returns the crash of a target since it was healthy. A crash much later says little about the
+    /// rollout.
+    pub(super) fn new_crash(
+        &mut self,
+        cluster: &Cluster,
+        id: &TargetId,
+        now: Duration,
+    ) -> Option<RolloutFailure> {
+        let state = state_of(cluster, id)?;
         let known = self.updated.entry(id.clone()).or_insert(UpdatedTarget {
             since: now,
             restarts: state.restarts,
@@ -121,197 +154,55 @@ impl HealthMonitor {
         let is_new = (state.restarts, &state.crash) != (known.restarts, &known.crash);
         let is_early = now < known.since.saturating_add(MAX_SETTLE_TIME);
         let is_crash = is_new && is_early && !state.crash.is_empty();
-        let is_of_update = target.from != target.to && state.hash == target.to;
-        (is_crash && is_of_update).then(|| RolloutFailure {
-            unit: id.unit.clone(),
-            machine: Some(machine.clone()),
-            reason: state.crash.clone(),
-        })
+        is_crash.then(|| failure(cluster, id, state.crash.clone()))
     }
 
-    /// Returns since when the target has been in this condition.
-    fn since(
+    /// Returns since when the target has been in this condition, and since when a machine has been
+    /// working on the attempt.
+    fn observe(
         &mut self,
         id: &TargetId,
-        version: Hash,
+        attempt: Attempt,
         condition: &Condition,
         now: Duration,
-    ) -> Duration {
-        let previous = self.observations.get(id);
-        let unchanged = previous
-            .filter(|previous| previous.version == version && previous.condition == *condition);
-        if let Some(unchanged) = unchanged {
-            return unchanged.since;
-        }
+    ) -> (Duration, Duration) {
+        let previous = self.observations.get(id).filter(|it| it.attempt == attempt);
+        let is_idle = |it: &Condition| matches!(it, Condition::Absent(_) | Condition::Postponed);
+        let (since, began) = match previous {
+            Some(it) if it.condition == *condition => return (it.since, it.began),
+            Some(it) if !is_idle(&it.condition) => (now, it.began),
+            _ => (now, now),
+        };
         let observation = Observation {
-            version,
+            attempt,
             condition: condition.clone(),
-            since: now,
+            since,
+            began,
         };
         self.observations.insert(id.clone(), observation);
-        now
+        (since, began)
     }
 }
 
-impl Condition {
-    fn of(cluster: &Cluster, id: &TargetId, target: &TargetUpdate) -> Condition {
-        if !is_launched(cluster, id) {
-            return Condition::Done;
-        }
-        let Some(machine) = machine_of(cluster, id) else {
-            return Condition::Absent(None);
-        };
-        if !cluster.machines.contains_key(machine) {
-            return Condition::Absent(Some(machine.clone()));
-        }
-        let states = cluster.unit_states.get(&id.unit);
-        match states.and_then(|states| states.get(machine)) {
-            Some(state) => Condition::on_machine(cluster, id, machine, state, target),
-            None => Condition::InProgress,
-        }
-    }
-
-    fn on_machine(
-        cluster: &Cluster,
-        id: &TargetId,
-        machine: &MachineId,
-        state: &UnitState,
-        target: &TargetUpdate,
-    ) -> Condition {
-        let version = target.current;
-        let failed = |reason: String| Condition::Failed(machine.clone(), reason);
-        let failing = |reason: &str| Condition::Failing(machine.clone(), reason.to_owned());
-        if state.rejected_hash == Some(version) && !state.starting {
-            return failing(&state.problem);
-        }
-        if state.hash != version {
-            return Condition::InProgress;
-        }
-        if !state.crash.is_empty() {
-            return failed(state.crash.clone());
-        }
-        let is_launched = state.current_state == DesiredState::Launched;
-        let explanation = state.ending.as_ref().map(Ending::explanation);
-        match state.activity() {
-            Activity::Running => Condition::Up(machine.clone()),
-            Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
-                Condition::InProgress
-            }
-            Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
-            // releases before Ending did not tell a job from a service that has exited
-            Activity::Finished
-                if state.ending.is_none() && !may_end(cluster, &id.unit, version) =>
-            {
-                failed(Ending::Exited.explanation())
-            }
-            Activity::Finished => Condition::Done,
-            // a unit that has never run on the machine loses nothing, and may try another one
-            Activity::Skipped
-                if id.machine.is_some()
-                    || !cluster.has_run_on(&id.unit, machine)
-                    || !is_new_condition(cluster, state, target) =>
-            {
-                Condition::Done
-            }
-            Activity::DependencyStopped => {
-                if returns_with_dependency(cluster, machine, state) {
-                    Condition::InProgress
-                } else {
-                    Condition::Absent(Some(machine.clone()))
-                }
-            }
-            Activity::Failed if !state.problem.is_empty() && is_launched => {
-                failed(state.problem.clone())
-            }
-            Activity::Failed if !state.problem.is_empty() => failing(&state.problem),
-            Activity::Skipped | Activity::Exited | Activity::Stopped | Activity::Failed => {
-                explanation.map_or_else(|| failing("the unit has failed"), failed)
-            }
-        }
-    }
-
-    /// The health of a target that has been in this condition for long enough.
-    fn into_health(self, id: &TargetId) -> Health {
-        let (machine, reason) = match self {
-            Condition::InProgress => return Health::Unsettled,
-            Condition::Done | Condition::Up(_) => return Health::Healthy,
-            Condition::Absent(_) => return Health::Absent,
-            Condition::Failing(machine, reason) | Condition::Failed(machine, reason) => {
-                (machine, reason)
-            }
-        };
-        Health::Failed(RolloutFailure {
-            unit: id.unit.clone(),
-            machine: Some(machine),
-            reason,
-        })
+fn failure(cluster: &Cluster, id: &TargetId, reason: String) -> RolloutFailure {
+    RolloutFailure {
+        unit: id.unit.clone(),
+        machine: machine_of(cluster, id).cloned(),
+        reason,
     }
 }
 
-/// Whether no machine runs a target, nor is to run it.
-pub(super) fn is_pending(cluster: &Cluster, id: &TargetId) -> bool {
-    machine_of(cluster, id).is_none()
+/// `UpdateTimeoutSec=` of a version.
+fn timeout(cluster: &Cluster, id: &TargetId, version: Hash) -> Option<Duration> {
+    UpdatePolicy::from_unit_file(&id.unit, &cluster.files.get(&version)?.file).timeout
 }
 
-/// Whether a target has a machine that can run it now.
-pub(super) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
-    let machine = machine_of(cluster, id);
-    machine.is_some_and(|id| cluster.machines.contains_key(id))
-}
-
-/// Whether systemd reports a target as running.
-pub(super) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
-    let states = cluster.unit_states.get(&id.unit);
-    let state = machine_of(cluster, id).and_then(|machine| states?.get(machine));
-    state.is_some_and(UnitState::occupies_machine)
-}
-
-/// Whether a target is to run.
-pub(super) fn is_launched(cluster: &Cluster, id: &TargetId) -> bool {
-    let unit = cluster.units.get(&id.unit);
-    unit.is_some_and(|unit| unit.desired == DesiredState::Launched)
-}
-
-/// The machine to which a target is assigned. It may be lost.
-pub(super) fn machine_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a MachineId> {
-    let Some(machine) = &id.machine else {
-        return cluster.targets.get(&id.unit);
+fn timed_out(cluster: &Cluster, id: &TargetId, limit: Duration) -> String {
+    let state = match state_of(cluster, id) {
+        None => "its machine reports no state".to_owned(),
+        Some(state) if !state.problem.is_empty() => state.problem.clone(),
+        Some(state) => format!("{} ({})", state.active, state.sub),
     };
-    let assignments = cluster.schedule.get(machine)?;
-    assignments.contains_key(&id.unit).then_some(machine)
-}
-
-/// Whether a unit with this file may end by itself.
-fn may_end(cluster: &Cluster, unit: &UnitName, version: Hash) -> bool {
-    cluster
-        .files
-        .get(&version)
-        .is_none_or(|record| !matches!(Kind::of(unit, &record.file), Kind::Service { .. }))
-}
-
-/// Whether a unit that was skipped would have been started with its previous version, which has other
-/// conditions of this kind.
-fn is_new_condition(cluster: &Cluster, state: &UnitState, target: &TargetUpdate) -> bool {
-    let condition = state.unmet_condition().unwrap_or_default();
-    let (option, _) = condition.split_once('=').unwrap_or((condition, ""));
-    let section = match option {
-        "ExecCondition" => "Service",
-        _ => "Unit",
-    };
-    let conditions = |version: Hash| {
-        let record = cluster.files.get(&version)?;
-        Some(record.file.values(section, option).collect::<Vec<_>>())
-    };
-    conditions(target.from) != conditions(target.current)
-}
-
-/// Whether the unit with which another one was stopped is up or about to be. Its machine then starts
-/// the other one again.
-fn returns_with_dependency(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> bool {
-    let Some(Ending::DependencyStopped(dependency)) = &state.ending else {
-        return false;
-    };
-    let states = cluster.unit_states.get(dependency);
-    let dependency = states.and_then(|states| states.get(machine));
-    dependency.is_some_and(UnitState::occupies_machine)
+    let limit = format_time_span(limit.as_secs());
+    format!("not healthy after {limit} (UpdateTimeoutSec=): {state}")
 }

@@ -4,7 +4,7 @@ use fleet::rollout::{RolloutFailure, TargetId};
 use fleet::{Cluster, DesiredState, pending_reason};
 use unitfile::{Hash, UnitFile};
 
-use super::health::is_pending;
+use super::condition::is_pending;
 use crate::{Explainer, Hypothesis, PlanContext, simulate};
 
 /// Why the new version of a unit is to blame if no machine can run it: one could run the version

@@ -32,7 +32,7 @@ type Links<'a> = BTreeMap<&'a UnitName, BTreeSet<&'a UnitName>>;
 pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     let rollouts = cluster.rollouts.iter();
     let active: BTreeMap<&UnitName, &Rollout> = rollouts
-        .filter(|(_, rollout)| rollout.is_active())
+        .filter(|(_, rollout)| rollout.is_active_update())
         .collect();
     // the usual case
     if active.len() < 2 {

@@ -10,16 +10,17 @@ use fleet::rollout::{
 use fleet::{Cluster, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
 
-use super::health::{
-    Health, HealthMonitor, has_machine, is_launched, is_pending, is_up, machine_of,
+use super::condition::{
+    has_machine, is_activated, is_launched, is_loaded, is_pending, is_up, machine_of,
 };
+use super::health::{Health, HealthMonitor};
 use super::is_being_checked;
 use super::placement::placement_failure;
 use super::ties::Slot;
 use crate::{PlanContext, Retention, retention};
 
 /// How many units one step changes. A transaction has a limited size.
-const MAX_CHANGES: usize = 50;
+pub(super) const MAX_CHANGES: usize = 50;
 
 /// One step of a rollout in the making.
 pub(super) struct Update<'a> {
@@ -265,12 +266,16 @@ impl<'a> Update<'a> {
             (loses, !slots.contains(&Slot::of(id)))
         });
         let mut updating = self.targets_in(TargetState::Updating).len();
+        let is_on_trial = self.has_activated_target_to_judge();
         for id in waiting {
             let target = self.rollout.targets[&id].clone();
             if target.from == target.to && target.current == target.to {
                 self.set_state(&id, TargetState::Updated);
-            } else if !is_launched(self.cluster, &id) {
-                self.set_version(&id, target.to, TargetState::Updated);
+            } else if !is_launched(self.cluster, &id) && !is_activated(self.cluster, &id) {
+                // an idle service of a socket may start at any time, so it follows those that run
+                if !(is_on_trial && is_loaded(self.cluster, &id)) {
+                    self.set_version(&id, target.to, TargetState::Updated);
+                }
             } else if is_pending(self.cluster, &id) {
                 self.set_version(&id, target.to, TargetState::Pending);
             } else if has_machine(self.cluster, &id)
@@ -282,6 +287,16 @@ impl<'a> Update<'a> {
                 self.set_version(&id, target.to, TargetState::Updating);
             }
         }
+    }
+
+    /// Whether a service that its socket or path unit has started is yet to show that the version works.
+    fn has_activated_target_to_judge(&self) -> bool {
+        let mut targets = self.rollout.targets.iter();
+        targets.any(|(id, target)| match target.state {
+            TargetState::Waiting => is_activated(self.cluster, id) && has_machine(self.cluster, id),
+            TargetState::Updating => is_loaded(self.cluster, id),
+            _ => false,
+        })
     }
 
     /// Gives the new version to targets that stay on lost machines, when all others have it. They
@@ -333,7 +348,9 @@ impl<'a> Update<'a> {
                     if state != TargetState::Waiting {
                         self.set_state(&id, TargetState::Restored);
                     }
-                } else if !is_launched(self.cluster, &id) || !has_machine(self.cluster, &id) {
+                } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
+                    || !has_machine(self.cluster, &id)
+                {
                     self.set_version(&id, from, TargetState::Restored);
                 } else if state == TargetState::Updating || restoring < self.max_updates() {
                     restoring += 1;

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fleet::{Cluster, MachineId, Protocols, Rollout, UnitRecord};
+use fleet::rollout::TargetState;
+use fleet::{Cluster, MachineId, Order, Protocols, Rollout, UnitRecord};
 use smallvec::SmallVec;
 use unitfile::{Hash, UnitName};
 
@@ -120,6 +121,9 @@ impl Snapshot {
         if !cluster.rollouts.is_empty() || !self.rollout_versions.is_empty() {
             self.update_rollout_versions(cluster, key);
         }
+        if !cluster.rollouts.is_empty() || !self.rollout_orders.is_empty() {
+            self.update_rollout_orders(cluster, key);
+        }
         let source = record.and_then(|record| SpecSource::new(record, target.is_some()));
         let new_spec = match (&self.units[key].spec, &source) {
             (Some(spec), Some(source)) => !source.describes(spec),
@@ -142,6 +146,23 @@ impl Snapshot {
             self.rollout_versions.remove(&key)
         } else {
             self.rollout_versions.insert(key, versions)
+        };
+    }
+
+    /// Updates the machines whose turn it is to restart or reload a global unit.
+    fn update_rollout_orders(&mut self, cluster: &Cluster, key: UnitKey) {
+        let name = &self.units[key].name;
+        let rollout = cluster.rollouts.get(&Rollout::service(name));
+        let orders: BTreeMap<MachineId, Order> = rollout
+            .into_iter()
+            .flat_map(|rollout| rollout.open_targets_of(name))
+            .filter(|(_, target)| target.state == TargetState::Updating)
+            .filter_map(|(id, _)| Some((id.machine.clone()?, rollout?.order?)))
+            .collect();
+        if orders.is_empty() {
+            self.rollout_orders.remove(&key)
+        } else {
+            self.rollout_orders.insert(key, orders)
         };
     }
 
@@ -193,6 +214,7 @@ impl Snapshot {
         self.units_with_failed_attempts.remove(&unit);
         self.move_requests.remove(&unit);
         self.rollout_versions.remove(&unit);
+        self.rollout_orders.remove(&unit);
         self.units.remove(unit);
     }
 

@@ -32,6 +32,7 @@ fn state(current: DesiredState) -> UnitState {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: fleet::OrderResult::default(),
     }
 }
 

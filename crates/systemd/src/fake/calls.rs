@@ -185,6 +185,22 @@ impl Systemd for FakeSystemd {
         Ok(())
     }
 
+    async fn reload_unit(&self, name: &UnitName) -> Result<Job> {
+        let mut manager = self.record_call("reload-unit", std::slice::from_ref(name))?;
+        manager.check_loaded(name)?;
+        let Some(command) = manager.unit(name).loaded.definition.service.reload else {
+            return Err(SystemdError::Refused {
+                name: "org.freedesktop.systemd1.JobTypeNotApplicable".to_owned(),
+                message: format!("Job type reload is not applicable for unit {name}."),
+            });
+        };
+        Ok(Job::ended(match manager.state(name).is_active() {
+            true if command.succeeds => JobResult::Done,
+            true => JobResult::Failed("failed".to_owned()),
+            false => JobResult::Failed("invalid".to_owned()),
+        }))
+    }
+
     async fn reset_failed(&self, name: &UnitName) -> Result<()> {
         let mut manager = self.reach("reset-failed")?;
         manager.unit(name).is_referenced = false;

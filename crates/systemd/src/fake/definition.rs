@@ -53,6 +53,8 @@ pub(super) struct Service {
     pub(super) start_pre: Option<Command>,
     pub(super) start: Option<Command>,
     pub(super) stop: Option<Command>,
+    /// `ExecReload=`. It takes no time.
+    pub(super) reload: Option<Command>,
     pub(super) remain_after_exit: bool,
     pub(super) restart_on_success: bool,
     pub(super) restart_on_failure: bool,
@@ -147,6 +149,7 @@ impl Service {
             start_pre: Command::parse(last("ExecStartPre")),
             start: Command::parse(last("ExecStart")),
             stop: Command::parse(last("ExecStop")),
+            reload: Command::parse(last("ExecReload")),
             remain_after_exit: matches!(last("RemainAfterExit"), "yes" | "true"),
             restart_on_success: matches!(last("Restart"), "always" | "on-success"),
             restart_on_failure: matches!(last("Restart"), "always" | "on-failure"),

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
-use client::{Client, Undo, put_error, unit_options};
+use client::{Client, OrdersUnsupported, Undo, put_error, unit_options};
 use fleet::text::names;
 use fleet::v2::{MachineFit, PutUnits, SimulationRequest, StickyUnit};
-use fleet::{DesiredState, v1};
+use fleet::{DesiredState, Verb, v1};
 use maud::{Markup, Render, html};
 
 use super::{Action, Fields, check_role, confirmation, restart};
@@ -29,6 +29,9 @@ pub(crate) fn available(
     has_earlier_version: bool,
 ) -> Vec<Action> {
     let is_launched = desired(unit) == DesiredState::Launched;
+    let mut states = unit.status().states.iter();
+    let is_activated =
+        desired(unit) == DesiredState::Loaded && states.any(|it| it.active_state().is_up());
     let is_down = rows
         .iter()
         .any(|row| row.health == Health::Bad && !row.machine.is_empty() || row.state == "skipped");
@@ -41,7 +44,7 @@ pub(crate) fn available(
             Action::Restart,
             is_launched && !unit.status().states.is_empty(),
         ),
-        (Action::Stop, is_launched),
+        (Action::Stop, is_launched || is_activated),
         (Action::Move, !unit.status().machine_id.is_empty()),
         (Action::Undo, has_earlier_version),
     ];
@@ -93,6 +96,9 @@ pub(crate) async fn propose(
         }
         Action::Stop => {
             html! { p { "systemd stops the unit" (place) ", together with the units that require it. It stays down until it is started again." } }
+        }
+        Action::Restart if unit.status().global => {
+            html! { p { "systemd restarts the unit on one machine after the other. The first failure ends the restart." } }
         }
         Action::Restart => {
             html! { p { "systemd stops the unit" (place) ", and starts it again." } }
@@ -212,18 +218,14 @@ pub(crate) async fn perform(
     let (name, path) = (unit.name().to_owned(), unit_path(unit.name()));
     match action {
         Action::Start => set_state(client, &name, DesiredState::Launched).await?,
-        Action::Stop => set_state(client, &name, DesiredState::Loaded).await?,
-        Action::Restart => {
-            // in tasks of their own: a browser that leaves must not end the restart halfway
-            let client = client.clone();
-            let stop = tokio::spawn(async move {
-                set_state(&client, &name, DesiredState::Loaded).await?;
-                tokio::spawn(restart::start_when_stopped(client, name));
-                Ok(())
-            });
-            stop.await
-                .unwrap_or_else(|error| Err(Error::conflict(error.to_string())))?;
-        }
+        Action::Stop => match order(client, Verb::Stop, &name).await? {
+            Ok(()) => {}
+            Err(_) => set_state(client, &name, DesiredState::Loaded).await?,
+        },
+        Action::Restart => match order(client, Verb::Restart, &name).await? {
+            Ok(()) => {}
+            Err(_) => restart::stop_and_start(client, name).await?,
+        },
         Action::Move => match StickyUnit::describe_data(&unit.explanation.sticky_units) {
             Some(data) if !fields.sticky => {
                 return Err(Error::conflict(format!(
@@ -238,7 +240,23 @@ pub(crate) async fn perform(
     Ok(action.requested(&path))
 }
 
-async fn set_state(client: &Client, name: &str, desired: DesiredState) -> Result<()> {
+async fn order(
+    client: &Client,
+    verb: Verb,
+    name: &str,
+) -> Result<std::result::Result<(), OrdersUnsupported>> {
+    let response = client.order(verb, vec![name.to_owned()]).await?;
+    let mut results = response.iter().flat_map(|response| &response.results);
+    match results.find(|result| put_error(result).is_some()) {
+        Some(result) => Err(Error::conflict(format!(
+            "Unable to {verb} {name}: {}.",
+            result.message
+        ))),
+        None => Ok(response.map(drop)),
+    }
+}
+
+pub(super) async fn set_state(client: &Client, name: &str, desired: DesiredState) -> Result<()> {
     let unit = v1::Unit {
         name: name.to_owned(),
         desired_state: desired.to_string(),

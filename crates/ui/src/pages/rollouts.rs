@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use axum::Extension;
 use axum::extract::Query;
-use fleet::format_time_span;
 use fleet::rollout::{RolloutPhase, TargetState};
 use fleet::v2::{Rollout, RolloutUnit};
+use fleet::{Verb, format_time_span};
 use maud::{Markup, html};
 
 use crate::Visit;
@@ -61,10 +61,16 @@ fn targets(rollout: &Rollout) -> Vec<&RolloutUnit> {
 
 /// Says who has started a rollout, how far it is, and why it has failed.
 pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> Markup {
-    let badge = match rollout.state.known() {
-        Some(RolloutPhase::Succeeded) => Health::Good.badge("rolled out"),
-        Some(RolloutPhase::Failed) => Health::Warning.badge("withdrawn"),
-        Some(RolloutPhase::Restoring) => Health::Warning.badge("restoring"),
+    let verb = rollout.verb.known();
+    let badge = match (rollout.state.known(), verb) {
+        (Some(RolloutPhase::Succeeded), Some(verb)) => Health::Good.badge(verb.participle()),
+        (Some(RolloutPhase::Failed), Some(verb)) => {
+            Health::Warning.badge(&format!("{verb} failed"))
+        }
+        (_, Some(verb)) => Health::Busy.badge(&format!("{verb}ing")),
+        (Some(RolloutPhase::Succeeded), None) => Health::Good.badge("rolled out"),
+        (Some(RolloutPhase::Failed), None) => Health::Warning.badge("withdrawn"),
+        (Some(RolloutPhase::Restoring), None) => Health::Warning.badge("restoring"),
         _ => Health::Busy.badge("rolling out"),
     };
     let targets = targets(rollout);
@@ -74,7 +80,7 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
         .count();
     html! {
         (badge) " " b { (unit_link(&rollout.service)) }
-        @if let Some(unit) = targets.first() { " version " (version(&unit.to)) }
+        @if let Some(unit) = targets.first().filter(|_| verb.is_none()) { " version " (version(&unit.to)) }
         @if !rollout.author.is_empty() { " by " (rollout.author) }
         " " (ago(rollout.time, now))
         @if let Some(failure) = &rollout.failure {
@@ -86,7 +92,7 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
         } @else if is_active(rollout) {
             progress max=(targets.len()) value=(updated) aria-label="Updated units" {}
             p.reason {
-                (updated) " of " (targets.len()) " updated; each must run for " (format_time_span(rollout.settle_seconds))
+                (updated) " of " (targets.len()) " " (verb.map_or("updated", Verb::participle)) "; each must run for " (format_time_span(rollout.settle_seconds))
             }
         }
     }
@@ -106,9 +112,12 @@ fn details(rollout: &Rollout, hashes: &HashMap<&str, &str>, machines: &MachineIn
             (Some(TargetState::Updated), Some(hash)) if !is_active(rollout) && *hash != unit.to => {
                 html! { (Health::Idle.badge("replaced")) " with " (version(hash)) }
             }
-            _ => health(unit).badge(&unit.state.to_string()),
+            _ => badge(rollout, unit),
         };
-        let versions = html! { (version(&unit.from)) " → " (version(&unit.to)) };
+        let versions = html! {
+            @if unit.from != unit.to { (version(&unit.from)) " → " }
+            (version(&unit.to))
+        };
         [
             unit_link(&unit.name),
             state,
@@ -117,6 +126,23 @@ fn details(rollout: &Rollout, hashes: &HashMap<&str, &str>, machines: &MachineIn
         ]
     });
     html! { (table(["Unit", "State", "Machine", "Version"], rows, "")) (more(targets.len(), LISTED, None)) }
+}
+
+fn badge(rollout: &Rollout, unit: &RolloutUnit) -> Markup {
+    let has_failed = rollout
+        .failure
+        .as_ref()
+        .is_some_and(|it| it.unit == unit.name);
+    match (unit.state.known(), rollout.verb.known()) {
+        (Some(TargetState::Updating), Some(_)) if has_failed => Health::Warning.badge("failed"),
+        (Some(TargetState::Updating), Some(verb)) if is_active(rollout) => {
+            Health::Busy.badge(&format!("{verb}ing"))
+        }
+        (Some(TargetState::Updating | TargetState::Updated), Some(verb)) => {
+            Health::Good.badge(verb.participle())
+        }
+        _ => health(unit).badge(&unit.state.to_string()),
+    }
 }
 
 fn health(unit: &RolloutUnit) -> Health {

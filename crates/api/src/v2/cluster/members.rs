@@ -74,7 +74,7 @@ pub(crate) async fn delete(
     tracing::info!(%id, "machine removed from the cluster");
     // it concerned this membership, and not a later one
     api.registry
-        .cordon(&id, None)
+        .cordon(&id, None, "")
         .await
         .map_err(|error| ApiError::registry("uncordoning a machine", &error))?;
     if !forget(&api, &id).await? {

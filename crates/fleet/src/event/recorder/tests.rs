@@ -25,6 +25,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: crate::OrderResult::default(),
     })
 }
 

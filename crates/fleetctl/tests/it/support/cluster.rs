@@ -155,7 +155,7 @@ impl TestCluster {
         );
         connect(&self.store)
             .await
-            .cordon(&id, Some(&cordon))
+            .cordon(&id, Some(&cordon), "")
             .await
             .unwrap();
     }

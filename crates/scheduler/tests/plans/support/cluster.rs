@@ -394,6 +394,7 @@ impl TestCluster {
             ending: None,
             restarts: 0,
             wait: String::new(),
+            order: fleet::OrderResult::default(),
         }
     }
 

@@ -1,6 +1,10 @@
 //! A cluster whose services are updated, changed by the lines of [`TestCluster`] and these:
 //!
 //! - `release SERVICE VERSION [UNIT...]` requests a rollout to all units of a service, or to some,
+//! - `restart SERVICE...` and `reload SERVICE...` request rollouts with an order,
+//! - `crashes-on-order UNIT REASON` and `refuses-order UNIT REASON` make a unit fail then,
+//! - `hangs VERSION` makes the start of a version last forever,
+//! - `activated UNIT` lets a loaded unit run, as its socket does,
 //! - `broken VERSION REASON` makes units crash with this version, `repaired VERSION` ends that,
 //! - `crash UNIT REASON` makes a unit crash once with its present version,
 //! - `ends VERSION ENDING` makes units end in this way with this version, such as `stopped`,
@@ -13,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet::rollout::{RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate};
+use fleet::rollout::{RolloutStep, TargetId, TargetState, TargetUpdate};
 use fleet::{
     Assignment, DesiredState, Ending, FileRecord, MachineId, RecordChange, Rollout, UnitRecord,
 };
@@ -36,6 +40,13 @@ pub(crate) struct TestRollouts {
     crashes: BTreeMap<(UnitName, Hash), String>,
     /// How units end with a version.
     endings: BTreeMap<Hash, Ending>,
+    /// The versions whose start never ends.
+    hanging: BTreeSet<Hash>,
+    /// The loaded units that run.
+    activated: BTreeSet<UnitName>,
+    /// Why units crash after an order, and why they cannot carry it out.
+    order_crashes: BTreeMap<UnitName, String>,
+    order_failures: BTreeMap<UnitName, String>,
     requests: u64,
 }
 
@@ -44,6 +55,15 @@ impl TestRollouts {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["release", service, version, units @ ..] => self.release(service, version, units),
+            [verb @ ("restart" | "reload"), services @ ..] => self.order(verb, services),
+            ["crashes-on-order", name, reason @ ..] => {
+                drop(self.order_crashes.insert(unit(name), reason.join(" ")))
+            }
+            ["refuses-order", name, reason @ ..] => {
+                drop(self.order_failures.insert(unit(name), reason.join(" ")))
+            }
+            ["hangs", version] => drop(self.hanging.insert(file(version).hash())),
+            ["activated", name] => drop(self.activated.insert(unit(name))),
             ["broken", version, reason @ ..] => {
                 let reason = reason.join(" ");
                 self.broken.insert(file(version).hash(), reason);
@@ -80,21 +100,40 @@ impl TestRollouts {
             revision: self.cluster.cluster.revision,
         };
         self.apply(RecordChange::File(hash, Some(record)));
+        let mut rollout = self.rollout(service, &names, Some(hash));
+        let service = unit(service);
+        if let Some(previous) = self.cluster.cluster.rollouts.get(&service) {
+            rollout.continue_from(previous);
+        }
+        self.apply(RecordChange::Rollout(service, Some(rollout)));
+    }
+
+    fn order(&mut self, verb: &str, services: &[&str]) {
+        self.requests += 1;
+        for (turn, service) in (0..).zip(services) {
+            let rollout = Rollout {
+                order: format!("{verb} {}", self.requests).parse().ok(),
+                turn,
+                ..self.rollout(service, &BTreeSet::new(), None)
+            };
+            self.apply(RecordChange::Rollout(unit(service), Some(rollout)));
+        }
+    }
+
+    /// The rollout to the units of a service, or to some. Without a `version`, they keep theirs.
+    fn rollout(&self, service: &str, names: &BTreeSet<&str>, version: Option<Hash>) -> Rollout {
         let units = self.cluster.cluster.units.values().filter(|unit| {
             let is_named = names.is_empty() || names.contains(unit.name.as_str());
             Rollout::service(&unit.name).as_str() == service && is_named
         });
         let mut rollout = Rollout {
-            id: self.requests.to_string().into(),
-            author: "alice".into(),
-            time: self.requests,
             parallelism: 1,
             settle_time: Duration::from_secs(10),
-            phase: RolloutPhase::Requested,
-            failure: None,
-            targets: BTreeMap::new(),
-            revision: 0,
-            unknown_fields: fleet::UnknownFields::default(),
+            ..Rollout::new(
+                self.requests.to_string().into(),
+                "alice".into(),
+                self.requests,
+            )
         };
         for unit in units {
             let is_global = unit.requirements.as_ref().unwrap().global;
@@ -110,16 +149,11 @@ impl TestRollouts {
                     unit: unit.name.clone(),
                     machine,
                 };
-                rollout
-                    .targets
-                    .insert(id, TargetUpdate::new(unit.hash, hash));
+                let update = TargetUpdate::new(unit.hash, version.unwrap_or(unit.hash));
+                rollout.targets.insert(id, update);
             }
         }
-        let service = unit(service);
-        if let Some(previous) = self.cluster.cluster.rollouts.get(&service) {
-            rollout.continue_from(previous);
-        }
-        self.apply(RecordChange::Rollout(service, Some(rollout)));
+        rollout
     }
 
     /// Plans until nothing changes any more, and lets the time pass in between.
@@ -208,7 +242,7 @@ impl TestRollouts {
                 continue;
             }
             for (name, assignment) in assignments {
-                let state = self.state(name, assignment);
+                let state = self.state(name, machine, assignment);
                 self.apply(RecordChange::UnitState(
                     name.clone(),
                     machine.clone(),
@@ -219,18 +253,32 @@ impl TestRollouts {
     }
 
     /// The state of a unit after its assignment was carried out. Systemd restarts those that crash.
-    fn state(&self, name: &UnitName, assignment: &Assignment) -> UnitState {
+    fn state(&self, name: &UnitName, machine: &MachineId, assignment: &Assignment) -> UnitState {
         let ending = self.endings.get(&assignment.hash).cloned();
         let active = match assignment.desired {
+            _ if self.hanging.contains(&assignment.hash) => "activating",
             DesiredState::Launched if ending.is_none() => "active",
+            _ if self.activated.contains(name) => "active",
             _ => "inactive",
         };
         let crash = self.crashes.get(&(name.clone(), assignment.hash));
         let crash = crash.or_else(|| self.broken.get(&assignment.hash));
+        let states = self.cluster.cluster.unit_states.get(name);
+        let handled = states
+            .and_then(|it| it.get(machine))
+            .map_or(0, |it| it.order.serial);
+        let serial = handled.max(assignment.order.map_or(0, |it| it.serial));
+        let crash = crash.or(self.order_crashes.get(name).filter(|_| serial > 0));
+        let failure = self.order_failures.get(name).cloned().unwrap_or_default();
         UnitState {
             load: "loaded".into(),
             active: active.into(),
-            sub: String::new(),
+            sub: if active == "activating" {
+                "start-pre"
+            } else {
+                ""
+            }
+            .into(),
             hash: assignment.hash,
             current_state: assignment.desired,
             starting: false,
@@ -245,6 +293,7 @@ impl TestRollouts {
             ending,
             restarts: 0,
             wait: String::new(),
+            order: fleet::OrderResult { serial, failure },
         }
     }
 

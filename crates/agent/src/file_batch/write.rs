@@ -102,6 +102,7 @@ fn write_file(
     if !keeps_running {
         files.remove_launch_mark(name)?;
     }
-    let has_new_credentials = files.write_credentials(name, credentials)?;
-    Ok(files.write(version)? || has_new_credentials)
+    let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
+    must_reload |= files.write_credentials(name, credentials)?;
+    Ok(files.write(version)? || must_reload)
 }

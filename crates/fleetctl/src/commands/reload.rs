@@ -7,9 +7,9 @@ use clap::Args;
 use client::Client;
 use fleet::Verb;
 
-use super::orders::give_order;
 use super::{exit_code, suggest_instances, unit_arguments};
 use crate::args::Blocking;
+use crate::orders::give_order;
 use crate::unit_argument::{expand_patterns, is_template};
 
 /// Reload the configuration of running units, one after the other

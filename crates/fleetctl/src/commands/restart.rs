@@ -9,13 +9,13 @@ use clap::Args;
 use client::Client;
 use fleet::{DesiredState, Verb};
 
-use super::orders::give_order;
-use super::unit_changes::{UnitChange, send_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
+use crate::orders::give_order;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::expand_patterns;
+use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
 /// Restart units, one after the other

@@ -10,12 +10,12 @@ use fleet::v2::UnitStatus;
 use fleet::{DesiredState, Verb};
 use unitfile::UnitName;
 
-use super::activated::{is_activated, launch};
-use super::orders::give_order;
-use super::unit_changes::{UnitChange, apply_changes};
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use crate::activated::{is_activated, launch};
 use crate::args::Blocking;
+use crate::orders::give_order;
 use crate::unit_argument::{UnitArgument, expand_patterns};
+use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{Goal, on_previous_machine};
 use crate::{orphans, output};
 

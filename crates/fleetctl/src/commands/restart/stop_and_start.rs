@@ -10,11 +10,11 @@ use fleet::DesiredState;
 use fleet::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
+use crate::activated::{is_activated, launch};
 use crate::args::Blocking;
-use crate::commands::activated::{is_activated, launch};
-use crate::commands::unit_changes::{UnitChange, apply_changes, send_changes};
 use crate::output;
 use crate::resolve::ResolvedUnit;
+use crate::unit_changes::{UnitChange, apply_changes, send_changes};
 use crate::wait::Goal;
 
 /// How long a global unit may take to stop on all machines. systemd kills units after 90 s.

@@ -7,7 +7,7 @@ use client::{Client, OrdersUnsupported, put_error};
 use fleet::v2::UnitStatus;
 use fleet::{DesiredState, Order, Verb};
 
-use super::activated::is_activated;
+use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::output;
 use crate::wait::{Goal, Wait};
@@ -17,7 +17,7 @@ use crate::wait::{Goal, Wait};
 ///
 /// # Errors
 /// If the server cannot be reached.
-pub(super) async fn give_order(
+pub(crate) async fn give_order(
     client: &Client,
     verb: Verb,
     names: Vec<String>,

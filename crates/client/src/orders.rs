@@ -26,9 +26,10 @@ impl Client {
     ) -> Result<Result<OrderResponse, OrdersUnsupported>, ClientError> {
         let verb = verb.to_string();
         let body = serde_json::to_vec(&OrderRequest { verb, units }).ok();
-        let response = match self.is_v1_only() {
-            true => Err(ClientError::NoApiV2),
-            false => self.send(Method::POST, ORDERS, body).await,
+        let response = if self.is_v1_only() {
+            Err(ClientError::NoApiV2)
+        } else {
+            self.send(Method::POST, ORDERS, body).await
         };
         let reason = match response {
             Ok(response) => return decode(ORDERS, &response).map(Ok),

@@ -155,9 +155,12 @@ fn replacements(
     statuses: Vec<UnitStatus>,
 ) -> BTreeMap<DesiredState, Vec<UnitChange>> {
     let is_launched = |status: &UnitStatus| status.desired_state == DesiredState::Launched;
-    let of_instances = match statuses.iter().any(is_launched) {
-        false if statuses.iter().any(is_activated_service) => DesiredState::Loaded,
-        _ => DesiredState::Launched,
+    let are_activated =
+        !statuses.iter().any(is_launched) && statuses.iter().any(is_activated_service);
+    let of_instances = if are_activated {
+        DesiredState::Loaded
+    } else {
+        DesiredState::Launched
     };
     let mut by_state: BTreeMap<DesiredState, Vec<UnitChange>> = BTreeMap::new();
     for ((_, file), status) in files.into_iter().zip(statuses) {

@@ -291,11 +291,14 @@ impl FollowedRollout {
                 Vec::from_iter((!left.is_empty()).then(text))
             }
             (Some(RolloutPhase::Succeeded), Some(verb)) => {
-                let describe = |unit: &String| match has(unit, TargetState::Pending) {
-                    true => format!(
-                        "Did not {verb} {unit}: no machine can run it now; see \"fleetctl why {unit}\""
-                    ),
-                    false => format!("Did not {verb} {unit}: it was stopped or replaced meanwhile"),
+                let describe = |unit: &String| {
+                    if has(unit, TargetState::Pending) {
+                        format!(
+                            "Did not {verb} {unit}: no machine can run it now; see \"fleetctl why {unit}\""
+                        )
+                    } else {
+                        format!("Did not {verb} {unit}: it was stopped or replaced meanwhile")
+                    }
                 };
                 self.units.difference(&self.updated).map(describe).collect()
             }

@@ -86,7 +86,8 @@ pub const ORDERS: u32 = 3;
 /// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
 pub const LARGE_ROLLOUTS: u32 = 3;
 
-/// The protocol that has added `HealthCheck=`. Earlier releases run such a unit without its check.
+/// The protocol that has added `HealthCheck=`. Earlier releases would run such a unit without its
+/// check.
 pub const HEALTH_CHECKS: u32 = 3;
 
 /// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.

@@ -16,6 +16,7 @@ use crate::state::State;
 use crate::time::Time;
 use crate::unit::activation::Activation;
 use crate::unit::attempt::Operation;
+use crate::unit::health::HealthState;
 use crate::unit::launch::{Crash, Launch};
 use crate::unit::orders::Orders;
 use crate::unit::restart_backoff::RestartBackoff;
@@ -46,6 +47,7 @@ fn adopt(found: Found, now: Time) -> Unit {
         file: found.file,
         phase: found.phase,
         orders: Orders::found(found.order),
+        health: HealthState::inherit(found.health),
         // the journal knows when the unit was started
         launch: Launch::at(Time {
             unix: Duration::ZERO,
@@ -95,6 +97,20 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         }
         UnitEvent::StartEnded(result) => start_ended(unit, result),
         UnitEvent::ReloadEnded(result) => unit.end_reload(result),
+        UnitEvent::CrashedWhileStarting => {
+            if unit.launch.at.is_some() && unit.launch.crash == Crash::None {
+                unit.launch.crash = Crash::Noticed;
+            }
+        }
+        UnitEvent::Checked { run, result } => {
+            if let Some(check) = unit.file.health_check() {
+                unit.health.checked(check, run, result, now);
+            }
+        }
+        UnitEvent::RestartQueued => {
+            unit.seen.is_outdated = true;
+            unit.attempt.succeed();
+        }
         UnitEvent::CrashExplained(reason) => {
             // otherwise the unit was started again meanwhile
             if unit.launch.crash == Crash::Searching {
@@ -111,6 +127,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         unit.attempt.fail(failure, now.monotonic);
     }
     unit.notice_failure(now.monotonic);
+    unit.follow_run(now);
     // in the middle of an operation, this status would look like the outcome of the latest start
     if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
         state.changed.insert(name.clone());
@@ -169,7 +186,10 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
         ending,
     } = reading;
     if status.is_up() {
-        unit.launch.ending = None;
+        // the next run of a job that has succeeded follows no failure
+        if unit.launch.ending.take() == Some(Ending::Finished) {
+            (unit.launch.restarts, unit.restart_backoff) = (0, RestartBackoff::default());
+        }
     } else {
         unit.launch.ending = ending.or(unit.launch.ending.take());
         (unit.origin.had_timer, unit.origin.has_lost_claim) = (false, false);
@@ -209,6 +229,7 @@ fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Re
 fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
     unit.advance(Transition::Stopped);
     unit.restart_backoff = RestartBackoff::default();
+    unit.health.forget_restarts();
     unit.origin = Origin::default();
     (unit.reload.read_version, unit.launch.activation) = (None, Activation::Unwatched);
     read(unit, reading, now);
@@ -244,6 +265,7 @@ fn changed(
             unit.file = FileState::Present(version);
             (unit.next_version, unit.install_problem) = (None, install_problem);
             unit.restart_backoff = RestartBackoff::default();
+            unit.health.forget_restarts();
             if in_place.is_some() {
                 unit.watch_running(now);
             } else {

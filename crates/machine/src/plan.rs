@@ -67,6 +67,8 @@ pub enum Action {
     Start,
     /// Run the unit's `ExecReload=`. `ReloadEnded`.
     ReloadUnit,
+    /// Restart the unit if it is up, without a change of its files. `RestartQueued`.
+    RestartUnhealthy,
     /// Search the journal for the reason of a crash since this Unix time. `CrashExplained`.
     ExplainCrash(Duration),
     /// Release the claim on the fenced unit.
@@ -88,4 +90,6 @@ pub enum Note {
     Order(u64),
     /// The unit needs no restart to read its files.
     UpToDate,
+    /// The unit has the health in its present [report](crate::Machine::report).
+    Health,
 }

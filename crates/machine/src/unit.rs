@@ -2,6 +2,7 @@
 
 pub(crate) mod activation;
 pub(crate) mod attempt;
+pub(crate) mod health;
 pub(crate) mod launch;
 pub(crate) mod orders;
 mod reload;
@@ -13,14 +14,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fleet::requirements::HealthCheck;
 use fleet::{ActiveState, Ending, UnitSpec};
 use unitfile::{UnitName, UnitType};
 
 use crate::intent::Intent;
 use crate::phase::{Phase, Transition};
+use crate::time::Time;
 use crate::version::{FileState, Version};
 use crate::wait::Wait;
 use attempt::Attempt;
+use health::HealthState;
 use launch::{Crash, Launch};
 use orders::Orders;
 use reload::Reload;
@@ -45,6 +49,7 @@ pub(crate) struct Unit {
     pub(crate) attempt: Attempt,
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
+    pub(crate) health: HealthState,
     pub(crate) origin: Origin,
     pub(crate) reload: Reload,
     /// Until when a socket or path unit gets another start if it fails: its service has a new version.
@@ -105,6 +110,16 @@ impl Unit {
     pub(crate) fn triggered_unit(&self) -> Option<&UnitName> {
         let activated = self.spec()?.kind.activated_unit()?;
         (self.order.intent.is_run() && self.timer_job().is_none()).then_some(activated)
+    }
+
+    pub(crate) fn health_check(&self) -> Option<&HealthCheck> {
+        self.file.health_check()
+    }
+
+    /// Lets the health follow the status in systemd.
+    pub(crate) fn follow_run(&mut self, now: Time) {
+        let check = self.file.health_check();
+        self.health.follow_status(check, &self.seen, now);
     }
 
     pub(crate) fn is_fenced(&self) -> bool {

@@ -13,6 +13,7 @@ use super::Driver;
 use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
+use crate::health::{log_health, restart_unhealthy};
 use crate::lookup::{Asker, fetch_files};
 use crate::start_stop::{Stop, reload_unit};
 use crate::task_result::TaskResult;
@@ -89,6 +90,7 @@ impl<S: Systemd> Driver<S> {
                     self.run(|agent| async move { reload_unit(agent.systemd(), &version).await });
                 }
             }
+            Action::RestartUnhealthy => self.run(|agent| restart_unhealthy(agent, name)),
             Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
             Action::Release => {
                 let fence = Arc::clone(&self.agent.fence);
@@ -160,6 +162,13 @@ impl<S: Systemd> Driver<S> {
             Note::StartRequest(request) => files.mark_start_request(unit, request),
             Note::Order(serial) => files.mark_order(unit, serial),
             Note::UpToDate => files.mark_outdated(unit, false),
+            Note::Health => {
+                let health = self.machine.report(unit).and_then(|state| state.health);
+                health.map_or(Ok(()), |health| {
+                    log_health(unit, &health);
+                    files.mark_health(unit, &health)
+                })
+            }
         };
         if let Err(error) = written {
             tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");

@@ -33,6 +33,12 @@ pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
+pub(super) const HEALTH_CHECK: &str = "HealthCheck";
+pub(super) const HEALTH_CHECK_INTERVAL: &str = "HealthCheckIntervalSec";
+pub(super) const HEALTH_CHECK_TIMEOUT: &str = "HealthCheckTimeoutSec";
+pub(super) const HEALTH_CHECK_FAILURES: &str = "HealthCheckFailures";
+pub(super) const HEALTH_CHECK_START: &str = "HealthCheckStartSec";
+pub(super) const HEALTH_CHECK_ACTION: &str = "HealthCheckAction";
 pub(super) const RESCHEDULE_AFTER: &str = "RescheduleAfter";
 pub(super) const MOVE_ORDER: &str = "MoveOrder";
 pub(super) const INSTANCES: &str = "Instances";
@@ -49,7 +55,7 @@ pub const FILES_VERSION: &str = "FilesVersion";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 33] = [
+pub const ALL: [&str; 39] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -74,6 +80,12 @@ pub const ALL: [&str; 33] = [
     FENCE,
     ADDRESS,
     PORT,
+    HEALTH_CHECK,
+    HEALTH_CHECK_INTERVAL,
+    HEALTH_CHECK_TIMEOUT,
+    HEALTH_CHECK_FAILURES,
+    HEALTH_CHECK_START,
+    HEALTH_CHECK_ACTION,
     RESCHEDULE_AFTER,
     MOVE_ORDER,
     INSTANCES,
@@ -102,8 +114,14 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 7] = [
+const WITHOUT_PLACEMENT: [&str; 13] = [
     PORT,
+    HEALTH_CHECK,
+    HEALTH_CHECK_INTERVAL,
+    HEALTH_CHECK_TIMEOUT,
+    HEALTH_CHECK_FAILURES,
+    HEALTH_CHECK_START,
+    HEALTH_CHECK_ACTION,
     UPDATE_MODE,
     UPDATE_TIMEOUT,
     UPDATE_PARALLELISM,

@@ -83,7 +83,7 @@ mod tests {
         let (one, two) = ("FilesVersion=1", "FilesVersion=2; UpdateMode=reload");
         for (old, new, action) in [
             ("", "Prefer=disk=ssd; UpdateSettleSec=2; Port=80", Keep),
-            ("Sticky=yes", "RescheduleAfter=2", Keep),
+            ("Sticky=yes", "HealthCheck=tcp://localhost:80", Keep),
             ("", "MoveOrder=start-first; [Unit]; Description=Web", Keep),
             ("", "Fence=yes", Restart),
             ("Address=10.0.0.5/24", "Address=10.0.0.6/24", Restart),

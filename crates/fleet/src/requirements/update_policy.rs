@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
+use super::Requirements;
 use super::option_names::{UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT};
 use super::section::Section;
 use crate::kind::is_job;
@@ -16,7 +17,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The options of a unit file that concern rollouts.
 ///
-/// They are no [`Requirements`](super::Requirements): the scheduler does not depend on them.
+/// They are no [`Requirements`]: the scheduler does not depend on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UpdatePolicy {
     /// `UpdateParallelism=`: how many units are updated at a time.
@@ -46,9 +47,10 @@ impl UpdatePolicy {
                 .and_then(|text| parse_duration(&text))
                 .unwrap_or(DEFAULT_SETTLE_TIME)
                 .min(MAX_SETTLE_TIME),
-            timeout: timeout
-                .and_then(|text| parse_limit(&text))
-                .map_or_else(|| default_timeout(file), |it| (!it.is_zero()).then_some(it)),
+            timeout: timeout.and_then(|text| parse_limit(&text)).map_or_else(
+                || default_timeout(unit, file),
+                |it| (!it.is_zero()).then_some(it),
+            ),
         }
     }
 }
@@ -62,7 +64,7 @@ pub(super) fn parse_limit(text: &str) -> Option<Duration> {
 }
 
 /// The default leaves room for all that the unit's own limits allow. A job runs for as long as it takes.
-fn default_timeout(file: &UnitFile) -> Option<Duration> {
+fn default_timeout(unit: &UnitName, file: &UnitFile) -> Option<Duration> {
     let limit = |option: &str| {
         let options = file.section("Service");
         let last = options
@@ -80,7 +82,9 @@ fn default_timeout(file: &UnitFile) -> Option<Duration> {
     ];
     let commands = commands.iter().flat_map(|it| file.values("Service", it));
     let commands = u32::try_from(commands.count()).unwrap_or(u32::MAX).max(1);
+    let check = Requirements::from_unit_file(unit, file).health_check;
     let own_limits = [
+        check.map_or(Duration::ZERO, |check| check.start_period),
         limit("TimeoutStopSec"),
         limit("TimeoutStartSec").saturating_mul(commands),
     ];
@@ -122,6 +126,10 @@ mod tests {
             (
                 "[Service]\nTimeoutSec=1h\nExecStartPre=a\nExecStart=b",
                 Some(210),
+            ),
+            (
+                "HealthCheck=tcp://localhost:80\nHealthCheckStartSec=1h",
+                Some(90),
             ),
             ("[Service]\nType=oneshot", None),
             ("UpdateTimeoutSec=5min\n[Service]\nType=oneshot", Some(5)),

@@ -13,7 +13,9 @@ use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
 use super::update_action::{RELOAD, can_reload, reloads};
 use super::update_policy::parse_limit;
-use super::{Expression, ExpressionError, Peer, Port, Requirements, SECTION, instances, port};
+use super::{
+    Expression, ExpressionError, Peer, Port, Requirements, SECTION, health_check, instances, port,
+};
 use crate::address::{self, UnitAddress};
 use crate::credentials::split_version;
 use crate::fence::{FenceError, max_stop_time};
@@ -57,6 +59,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
         check_weights(&section)?;
         check_expressions(&section)?;
         check_scalar_values(&section)?;
+        health_check::validate(&section)?;
     }
     if reloads(file) && !can_reload(file) {
         return Err(RequirementsError::NoReloadCommand);
@@ -125,6 +128,9 @@ pub enum RequirementsError {
     /// `UpdateMode=reload` in a unit that systemd cannot reload.
     #[error("UpdateMode=reload needs ExecReload= or Type=notify-reload in [Service]")]
     NoReloadCommand,
+    /// An option of services in a job, or in a unit of another type.
+    #[error("{0} can only be used in a service that keeps running")]
+    NotService(&'static str),
     /// `Fence=` in a unit that cannot be fenced.
     #[error(transparent)]
     Fence(#[from] FenceError),

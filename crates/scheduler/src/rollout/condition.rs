@@ -72,6 +72,7 @@ impl Condition {
     fn on_demand(machine: &MachineId, state: &UnitState) -> Condition {
         match state.activity() {
             Activity::Running => Condition::Up(machine.clone()),
+            Activity::Unhealthy => Condition::Failed(machine.clone(), state.explanation()),
             activity if activity.is_transitional() => Condition::InProgress,
             _ => Condition::Done,
         }
@@ -95,6 +96,7 @@ impl Condition {
             Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
                 Condition::InProgress
             }
+            Activity::Unhealthy => failed(state.explanation()),
             Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
             // releases before Ending did not tell a job from a service that has exited
             Activity::Finished

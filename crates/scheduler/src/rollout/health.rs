@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fleet::requirements::UpdatePolicy;
 use fleet::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId, TargetUpdate};
-use fleet::{Cluster, Order, format_time_span};
+use fleet::{Activity, Cluster, Order, Requirements, UpdateAction, Verb, format_time_span};
 use unitfile::Hash;
 
 use super::condition::{Condition, machine_of, state_of};
@@ -107,7 +107,11 @@ impl HealthMonitor {
             Condition::Done => return Health::Healthy,
             Condition::Failed(_, reason) => return failed(reason),
             Condition::Postponed => return Health::Unsettled,
-            Condition::Up(_) => (since, settle_time, Health::Healthy),
+            Condition::Up(_) if settle_time.is_zero() => return Health::Healthy,
+            Condition::Up(_) => {
+                let to_fail = time_to_fail(cluster, id, target, order).unwrap_or_default();
+                (since, settle_time.max(to_fail), Health::Healthy)
+            }
             Condition::Failing(_, reason) => (since, FAILURE_LIMIT, failed(reason)),
             Condition::Absent(_) => (since, ABSENCE_LIMIT, Health::Absent),
             Condition::InProgress => match timeout(cluster, id, target.current) {
@@ -125,7 +129,7 @@ impl HealthMonitor {
         Health::Unsettled
     }
 
-    /// Returns the crash of a target that was healthy with its new version at first.
+    /// Returns the failure of a target that was healthy with its new version at first.
     pub(super) fn later_crash(
         &mut self,
         cluster: &Cluster,
@@ -137,8 +141,8 @@ impl HealthMonitor {
         self.new_crash(cluster, id, now).filter(|_| is_of_update)
     }
 
-    /// Returns the crash of a target since it was healthy. A crash much later says little about the
-    /// rollout.
+    /// Returns the crash or the failed health check of a target since it was healthy. A failure much later
+    /// says little about the rollout.
     pub(super) fn new_crash(
         &mut self,
         cluster: &Cluster,
@@ -153,8 +157,12 @@ impl HealthMonitor {
         });
         let is_new = (state.restarts, &state.crash) != (known.restarts, &known.crash);
         let is_early = now < known.since.saturating_add(MAX_SETTLE_TIME);
-        let is_crash = is_new && is_early && !state.crash.is_empty();
-        is_crash.then(|| failure(cluster, id, state.crash.clone()))
+        let reason = match state.activity() {
+            _ if is_new && !state.crash.is_empty() => state.crash.clone(),
+            Activity::Unhealthy => state.explanation(),
+            _ => return None,
+        };
+        is_early.then(|| failure(cluster, id, reason))
     }
 
     /// Returns since when the target has been in this condition, and since when a machine has been
@@ -192,6 +200,30 @@ fn failure(cluster: &Cluster, id: &TargetId, reason: String) -> RolloutFailure {
     }
 }
 
+/// How long the health check of a target may take to fail, if its verdict is older than the change: the
+/// unit has kept running through a reload, or has got another check.
+fn time_to_fail(
+    cluster: &Cluster,
+    id: &TargetId,
+    target: &TargetUpdate,
+    order: Option<Order>,
+) -> Option<Duration> {
+    let file = |version| Some(&*cluster.files.get(&version)?.file);
+    let (old, new) = (file(target.from)?, file(target.current)?);
+    let check_of = |file| Requirements::from_unit_file(&id.unit, file).health_check;
+    let check = check_of(new)?;
+    let is_older = match UpdateAction::between(old, new) {
+        UpdateAction::Restart => false,
+        UpdateAction::Reload => true,
+        UpdateAction::Keep => {
+            order.is_some_and(|it| it.verb == Verb::Reload)
+                || check_of(old).is_some_and(|old| old != check)
+        }
+    };
+    let each = check.interval.saturating_add(check.timeout);
+    is_older.then(|| each.saturating_mul(check.failures).min(MAX_SETTLE_TIME))
+}
+
 /// `UpdateTimeoutSec=` of a version.
 fn timeout(cluster: &Cluster, id: &TargetId, version: Hash) -> Option<Duration> {
     UpdatePolicy::from_unit_file(&id.unit, &cluster.files.get(&version)?.file).timeout
@@ -201,6 +233,7 @@ fn timed_out(cluster: &Cluster, id: &TargetId, limit: Duration) -> String {
     let state = match state_of(cluster, id) {
         None => "its machine reports no state".to_owned(),
         Some(state) if !state.problem.is_empty() => state.problem.clone(),
+        Some(state) if !state.explanation().is_empty() => state.explanation(),
         Some(state) => format!("{} ({})", state.active, state.sub),
     };
     let limit = format_time_span(limit.as_secs());

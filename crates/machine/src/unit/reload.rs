@@ -1,6 +1,6 @@
 //! Changes while a unit keeps running: a version that needs no restart, and `ExecReload=`.
 
-use fleet::{ActiveState, Order, UpdateAction, Verb};
+use fleet::{ActiveState, HealthStatus, Order, UpdateAction, Verb};
 use unitfile::Hash;
 
 use super::Unit;
@@ -27,10 +27,12 @@ impl Unit {
     /// Returns what the unit needs to get another version.
     pub(crate) fn update_action(&self, next: &Version) -> UpdateAction {
         let stays_up = self.order.intent.is_run() || !self.phase.is_launched();
+        // an unhealthy unit would keep its verdict, and fail the version that is to repair it
+        let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
         match self.file.version() {
             // the processes of an edited file may have been started from any text
             Some(it) if it.hash == next.hash || it.is_edited() => UpdateAction::Restart,
-            Some(it) if stays_up && self.is_active() && !self.origin.is_outdated => {
+            Some(it) if stays_up && is_sound && !self.origin.is_outdated => {
                 UpdateAction::between(&it.file, &next.file)
             }
             _ => UpdateAction::Restart,

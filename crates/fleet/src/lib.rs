@@ -13,6 +13,7 @@
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
+//! | [`deployment`] | how a directory becomes one change of a set |
 //! | [`rollout`] | how a new version reaches the units of a service |
 //! | [`order`] | requests to restart, reload or stop a unit |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
@@ -20,6 +21,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //! | [`v1`], [`v2`] | the objects of the HTTP API |
 //!
@@ -32,7 +34,9 @@ mod change_set;
 mod claim_expiry;
 pub mod cluster;
 pub mod credentials;
+pub mod deployment;
 pub mod encoding;
+pub mod endpoints;
 pub mod escape;
 pub mod event;
 pub mod fence;
@@ -43,6 +47,7 @@ mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
+pub mod names;
 pub mod order;
 mod pending_reason;
 pub mod protocol;

@@ -5,6 +5,7 @@
 mod check;
 mod cluster;
 mod credential;
+mod deployment;
 mod diagnosis;
 mod endpoint;
 mod event;
@@ -16,6 +17,7 @@ mod machine;
 mod member_report;
 mod order;
 mod overrides;
+mod resolution;
 mod rollout;
 mod run;
 mod simulation;
@@ -29,6 +31,10 @@ pub use cluster::{
     RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
+pub use deployment::{
+    ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
+    Plan, Set, SetDiff, UndoRequest,
+};
 pub use endpoint::Endpoint;
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
@@ -41,6 +47,7 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};

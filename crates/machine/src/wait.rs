@@ -43,6 +43,9 @@ pub enum Wait {
     },
     /// Another machine must start the unit first (`MoveOrder=start-first`).
     Handover,
+    /// The stop would disturb this unit, whose clients may not know yet that it has left names and
+    /// endpoints.
+    Clients(UnitName),
     /// Units that are still stopping may need the file.
     OthersStopping,
     /// The machine is restarting this unhealthy unit.
@@ -60,6 +63,7 @@ impl Wait {
             self,
             Wait::JobRunning { .. }
                 | Wait::Handover
+                | Wait::Clients(_)
                 | Wait::OthersStopping
                 | Wait::OtherRestart(_)
                 | Wait::PeerRestart(..)
@@ -107,6 +111,7 @@ impl fmt::Display for Wait {
             Wait::Handover => {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
             }
+            Wait::Clients(unit) => write!(f, "waiting for clients to leave {unit} (StopDelaySec=)"),
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),
             Wait::OtherRestart(unit) => {
                 write!(f, "postponing the restart while it restarts {unit}")

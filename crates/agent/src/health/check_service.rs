@@ -9,6 +9,7 @@
 
 use std::path::Path;
 
+use fleet::names::RESOLVER_SOCKET;
 use systemd::Execution;
 use unitfile::{UnitFile, UnitName};
 
@@ -111,6 +112,11 @@ pub(super) fn text(
     let socket = format!("file:{}", socket.display()).replace('%', "%%");
     add("StandardInput", &socket);
     add("StandardOutput", &socket);
+    let mut wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
+    // fleetd restores the resolv.conf of the services that want the resolver
+    if wanted.any(|unit| unit == RESOLVER_SOCKET) {
+        text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
+    }
     text + "StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
             TimeoutStopSec=5\nLogLevelMax=notice\n"
 }

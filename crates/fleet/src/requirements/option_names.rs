@@ -33,6 +33,7 @@ pub(super) const FENCE: &str = "Fence";
 /// See [`address`](crate::address).
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
+pub(super) const STOP_DELAY: &str = "StopDelaySec";
 pub(super) const HEALTH_CHECK: &str = "HealthCheck";
 pub(super) const HEALTH_CHECK_INTERVAL: &str = "HealthCheckIntervalSec";
 pub(super) const HEALTH_CHECK_TIMEOUT: &str = "HealthCheckTimeoutSec";
@@ -55,7 +56,7 @@ pub const FILES_VERSION: &str = "FilesVersion";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 39] = [
+pub const ALL: [&str; 40] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -80,6 +81,7 @@ pub const ALL: [&str; 39] = [
     FENCE,
     ADDRESS,
     PORT,
+    STOP_DELAY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,
@@ -114,8 +116,9 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 13] = [
+const WITHOUT_PLACEMENT: [&str; 14] = [
     PORT,
+    STOP_DELAY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,

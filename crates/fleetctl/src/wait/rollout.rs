@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::{Client, ClientError};
 use fleet::Verb;
 use fleet::rollout::{RolloutPhase, TargetState};
-use fleet::v2::{PutResult, Rollout, RolloutUnit};
+use fleet::v2::{PutResult, Rollout, RolloutFailure, RolloutUnit};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -253,17 +253,16 @@ impl FollowedRollout {
         if std::mem::replace(&mut self.is_failure_reported, true) {
             return None;
         }
-        let machine = match failure.machine_id.as_str() {
-            "" => String::new(),
-            id => format!(" on {}", addresses.machine(id, false)),
-        };
-        let (service, unit, reason) = (&rollout.service, &failure.unit, &failure.reason);
+        let RolloutFailure {
+            unit,
+            machine_id,
+            reason,
+        } = failure;
         Some(Message::Progress(match self.verb {
-            None => format!(
-                "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
-            ),
+            None => failed(&rollout.service, failure, addresses),
             Some(verb) if rollout.units.iter().any(|it| it.name == *unit) => {
-                format!("Unable to {verb} unit {unit}{machine}: {reason}")
+                let machine = addresses.machine(machine_id, false);
+                format!("Unable to {verb} unit {unit} on {machine}: {reason}")
             }
             Some(_) => return None,
         }))
@@ -325,6 +324,22 @@ impl FollowedRollout {
     }
 }
 
+/// The message that the new version of a service is withdrawn.
+pub(super) fn failed(
+    service: &str,
+    failure: &RolloutFailure,
+    addresses: &MachineAddresses,
+) -> String {
+    let machine = match failure.machine_id.as_str() {
+        "" => String::new(),
+        id => format!(" on {}", addresses.machine(id, false)),
+    };
+    let RolloutFailure { unit, reason, .. } = failure;
+    format!(
+        "Rollout of {service} failed: {unit}{machine}: {reason}; restoring the previous version"
+    )
+}
+
 /// The message that a rollout was replaced by the given one.
 fn replaced(rollout: &Rollout) -> Message {
     let author = match rollout.author.as_str() {
@@ -365,7 +380,7 @@ fn is_updated(targets: &[&RolloutUnit]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fleet::v2::{Extensible, RolloutFailure};
+    use fleet::v2::Extensible;
 
     use super::*;
 

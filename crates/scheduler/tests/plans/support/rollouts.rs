@@ -297,6 +297,7 @@ impl TestRollouts {
             unwritable: false,
             rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
+            withdrawn: false,
             start_failed: false,
             health: self.health.get(&assignment.hash).cloned(),
             will_not_elapse: false,

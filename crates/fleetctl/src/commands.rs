@@ -28,6 +28,7 @@ mod load_start;
 mod man;
 mod move_unit;
 mod rebalance;
+mod reload;
 mod resolve;
 mod restart;
 mod runs;
@@ -70,6 +71,7 @@ pub(crate) enum Command {
     Check(check::Options),
     Scale(scale::Options),
     Restart(restart::Options),
+    Reload(reload::Options),
     History(history::Options),
     Diff(diff::Options),
     Undo(undo::Options),
@@ -155,6 +157,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,
+        Command::Reload(options) => reload::run(&client().await?, options).await,
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,

@@ -17,6 +17,7 @@ mod known_members;
 mod local_file;
 mod machine_selection;
 mod machines;
+mod orders;
 mod orphans;
 mod output;
 mod overrides;

@@ -233,6 +233,8 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
         ending: state.explanation(),
         restarts: state.restarts.into(),
         wait: state.wait.clone(),
+        order: state.order.serial,
+        order_failure: state.order.failure.clone(),
         start_request: state.start_request,
         health: state.health.as_ref().map(|health| fleet::v2::UnitHealth {
             status: health.status.into(),

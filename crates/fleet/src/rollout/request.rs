@@ -26,6 +26,8 @@ impl Rollout {
             phase: RolloutPhase::Requested,
             failure: None,
             targets: BTreeMap::new(),
+            order: None,
+            turn: 0,
             revision: 0,
             unknown_fields: UnknownFields::default(),
         }

@@ -157,6 +157,7 @@ impl TestApi {
                     ending: None,
                     restarts: 0,
                     wait: String::new(),
+                    order: fleet::OrderResult::default(),
                 };
                 self.publish(unit, id, state).await;
             }
@@ -196,6 +197,7 @@ impl TestApi {
                 hash,
                 desired: DesiredState::Launched,
                 start_request: 0,
+                order: None,
             },
             global: false,
         };

@@ -1,6 +1,7 @@
 //! Logs the changes that the leader has committed.
 
 use fleet::Change;
+use fleet::deployment::DeploymentStep;
 use fleet::rollout::{RolloutStep, VersionChange};
 
 pub(crate) fn log_change(change: &Change) {
@@ -59,6 +60,12 @@ pub(crate) fn log_change(change: &Change) {
     }
 }
 
+pub(crate) fn log_deployment_step(step: &DeploymentStep) {
+    for event in &step.events {
+        tracing::info!(set = %step.set, reason = event.reason, "{}", event.kind);
+    }
+}
+
 pub(crate) fn log_rollout_step(step: &RolloutStep) {
     for (unit, change) in &step.versions {
         match change {
@@ -67,6 +74,9 @@ pub(crate) fn log_rollout_step(step: &RolloutStep) {
             }
             VersionChange::Restore { to, .. } => {
                 tracing::info!(%unit, version = to.short(), "restored previous version of unit");
+            }
+            VersionChange::Order { order, .. } => {
+                tracing::info!(%unit, verb = %order.verb, "gave order to unit");
             }
         }
     }

@@ -89,6 +89,7 @@ mod tests {
             ending: None,
             restarts: 0,
             wait: String::new(),
+            order: crate::OrderResult::default(),
         }
     }
 

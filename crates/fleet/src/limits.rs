@@ -52,7 +52,10 @@ limits! {
     /// The instances that `Instances=` may ask for.
     INSTANCES: "a template", 10_000, "instances", "as `Instances=` and `fleetctl scale` start them";
     /// The units of a rollout, and the machines of its global units.
-    ROLLOUT: "a rollout", 2_000, "units and machines", "";
+    ROLLOUT: "a rollout", 20_000, "units and machines", "2,000 while a machine runs a release before 1.2.0";
+    /// The record of a rollout. The new unit files are part of the same request to the store.
+    ROLLOUT_RECORD: "the record of a rollout", 1_000_000, "bytes",
+        "an instance takes its name, or about 150 bytes if its unit file differs from the others";
     /// A credential.
     CREDENTIAL: "a credential", 1 << 20, "bytes", "a unit can use it only if its name fits in, too";
     /// What systemd passes to one unit.
@@ -63,6 +66,13 @@ limits! {
     CREDENTIAL_NAME: "the name of a credential", 128, "bytes", "";
     /// The name of a set of units.
     SET_NAME: "the name of a set", 255, "bytes", "";
+    /// The units of a deployment. The record of the set has a byte for each service.
+    SET_UNITS: "a set", 100_000, "units", "including those that a deployment removes";
+    /// The deployments that a set keeps.
+    DEPLOYMENTS: "the history of a set", 20, "deployments",
+        "the oldest one is deleted, unless it is the last that succeeded";
+    /// The message of a deployment.
+    MESSAGE: "the message of a deployment", 1024, "bytes", "";
     /// The reason of a cordon or a drain.
     CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.
@@ -70,7 +80,13 @@ limits! {
     /// A value of a machine's metadata that the API sets.
     METADATA_VALUE: "the value of metadata", 64 << 10, "bytes", "";
     /// The body of a request.
-    REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups";
+    REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups and directories";
+    /// The body of a request that carries a directory.
+    DIRECTORY_REQUEST: "a request to apply a directory", 32 << 20, "bytes",
+        "`fleetctl` applies a larger directory in several requests, without a deployment";
+    /// The unit files of a directory, in the memory of the fleetd that plans its deployment.
+    DIRECTORY: "a directory", 64 << 20, "bytes of unit files",
+        "each instance counts, and each option takes 32 bytes more";
     /// The units whose journals one request reads.
     JOURNAL_UNITS: "a request for journals", 4_000, "units", "";
     /// The units whose status one request follows.

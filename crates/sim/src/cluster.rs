@@ -254,7 +254,7 @@ impl SimCluster {
         let machines = Vec::from_iter(self.machines.keys());
         let (unit, machine) = (self.rng.choose(&placed), self.rng.pick(&machines));
         if let Some((unit, api)) = unit.zip(self.machines.values().find_map(SimMachine::api)) {
-            let is_accepted = api.request_move(&unit, machine).await.is_ok();
+            let is_accepted = api.request_move(&unit, machine, "").await.is_ok();
             self.trace
                 .log(format_args!("move {unit} to {machine}: {is_accepted}"));
         }
@@ -361,6 +361,11 @@ impl SimCluster {
             .filter(|machine| machine.last_disturbed + QUIET_PERIOD < now)
             .map(|machine| machine.id.clone())
             .collect()
+    }
+
+    /// Waits until a record changes, for `limit` at most.
+    pub(crate) async fn wait_for_write(&mut self, limit: Duration) {
+        let _ = tokio::time::timeout(limit, self.mirror.changed()).await;
     }
 
     /// Waits until the observer and the mirror have seen all writes. Returns the latest revision.

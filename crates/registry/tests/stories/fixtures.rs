@@ -70,6 +70,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         ending: None,
         restarts: 0,
         wait: String::new(),
+        order: fleet::OrderResult::default(),
     }
 }
 
@@ -78,6 +79,7 @@ pub(crate) fn launched(hash: Hash) -> Assignment {
         hash,
         desired: DesiredState::Launched,
         start_request: 0,
+        order: None,
     }
 }
 

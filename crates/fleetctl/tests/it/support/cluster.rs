@@ -78,7 +78,9 @@ impl TestCluster {
 
     /// Answers a request. The answer to a change comes when the machines have acted on it.
     pub(super) async fn respond(&self, request: Request) -> Response {
-        let is_change = matches!(request.method().as_str(), "PUT" | "DELETE");
+        let is_change = matches!(request.method().as_str(), "PUT" | "DELETE")
+            || request.uri().path().ends_with("/undo")
+            || (request.method() == "POST" && request.uri().path().ends_with("/deployments"));
         let response = self.api.clone().oneshot(request).await.unwrap();
         if is_change {
             sleep(SETTLE_TIME).await;
@@ -155,7 +157,7 @@ impl TestCluster {
         );
         connect(&self.store)
             .await
-            .cordon(&id, Some(&cordon))
+            .cordon(&id, Some(&cordon), "")
             .await
             .unwrap();
     }

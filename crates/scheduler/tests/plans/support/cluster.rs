@@ -409,6 +409,7 @@ impl TestCluster {
             ending: None,
             restarts: 0,
             wait: String::new(),
+            order: fleet::OrderResult::default(),
         }
     }
 

@@ -82,6 +82,10 @@ pub const DEPLOYMENTS: u32 = 3;
 /// The protocol that has added [orders](crate::order), and rollouts that restart or reload units.
 pub const ORDERS: u32 = 3;
 
+/// The protocol that has added `UpdateMode=` and `UpdateTimeoutSec=`. An earlier leader would not place
+/// such a unit.
+pub const UPDATE_OPTIONS: u32 = 3;
+
 /// The protocol that has added rollouts with more than
 /// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
 pub const LARGE_ROLLOUTS: u32 = 3;

@@ -37,7 +37,7 @@ pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
-pub use update_policy::UpdatePolicy;
+pub use update_policy::{UpdatePolicy, later_update_option};
 pub use validate::{RequirementsError, validate};
 
 /// The section's name in a unit file.

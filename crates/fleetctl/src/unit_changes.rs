@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use client::{CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options};
 use fleet::requirements::UpdatePolicy;
-use fleet::rollout::DEFAULT_SETTLE_TIME;
+use fleet::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
 use fleet::v2::{PutResult, PutUnits, UnitStatus};
-use fleet::{DesiredState, v1};
+use fleet::{DesiredState, Rollout, v1};
 use futures_util::{StreamExt, stream};
 use unitfile::{UnitFile, UnitName};
 
@@ -310,6 +310,9 @@ pub(crate) async fn send_changes(
     let updates: Vec<&UnitChange> = to_send().filter(|change| change.is_update()).collect();
     let must_settle = |change: &&UnitChange| change.global || change.settle_time.is_some();
     let rollout = updates.len() > 1 || updates.iter().any(must_settle);
+    check_rollout_size(client, &updates)
+        .await
+        .context(goal.error_prefix())?;
     let mut by_set: BTreeMap<&str, Vec<&UnitChange>> = BTreeMap::new();
     for change in to_send() {
         by_set.entry(&change.set).or_default().push(change);
@@ -331,6 +334,30 @@ pub(crate) async fn send_changes(
         }
     }
     Ok(sent)
+}
+
+/// Refuses an update that the rollout of an earlier release could not hold. The server learns the units in
+/// several requests, and would update those of the first ones.
+async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow::Result<()> {
+    let mut sizes: BTreeMap<UnitName, usize> = BTreeMap::new();
+    for unit in updates.iter().flat_map(|it| UnitName::parse(it.name())) {
+        *sizes.entry(Rollout::service(&unit)).or_default() += 1;
+    }
+    // the template is a target, too
+    let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
+        return Ok(());
+    };
+    let machines = client.machine_summaries().await?;
+    let is_earlier = |version: &str| version.starts_with("1.0.") || version.starts_with("1.1.");
+    match machines.iter().find(|it| is_earlier(&it.version)) {
+        Some(machine) => bail!(
+            "{service} has {size} instances to update, and a rollout takes fewer than \
+             {MAX_LISTED_TARGETS} before all machines are upgraded: machine {:.8} runs fleetd {}",
+            machine.machine_id,
+            machine.version
+        ),
+        None => Ok(()),
+    }
 }
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {

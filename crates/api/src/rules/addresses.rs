@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fleet::address::{MachineAddresses, conflict_with_machine, conflict_with_unit};
-use fleet::protocol::{ADDRESSES, HEALTH_CHECKS};
+use fleet::protocol::{ADDRESSES, HEALTH_CHECKS, UPDATE_OPTIONS};
+use fleet::requirements::later_update_option;
 use fleet::{Cluster, DesiredState, Requirements};
 use unitfile::UnitName;
 
@@ -18,6 +19,8 @@ pub(crate) struct ChangedUnit<'a> {
     has_new_file: bool,
     /// Whether the change launches the unit, or gives a launched one another address.
     takes_addresses: bool,
+    /// An option of its new file that only the rollouts of 1.2.0 know.
+    update_option: Option<&'static str>,
 }
 
 impl<'a> ChangedUnit<'a> {
@@ -40,6 +43,7 @@ impl<'a> ChangedUnit<'a> {
             requirements,
             desired,
             has_new_file: change.file().is_some(),
+            update_option: change.file().and_then(later_update_option),
             takes_addresses: desired == DesiredState::Launched && !had_addresses,
         }
     }
@@ -60,7 +64,9 @@ impl<'a> ChangedUnit<'a> {
         let used = options
             .into_iter()
             .filter(|(is_used, ..)| *is_used && self.has_new_file);
+        let update_option = self.update_option.map(|option| (option, UPDATE_OPTIONS));
         used.map(|(_, option, protocol)| (option, protocol))
+            .chain(update_option)
     }
 }
 

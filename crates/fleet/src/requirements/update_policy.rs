@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
-use super::Requirements;
-use super::option_names::{UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT};
+use super::option_names::{UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT};
 use super::section::Section;
+use super::{Requirements, SECTION};
 use crate::kind::is_job;
 use crate::rollout::{DEFAULT_SETTLE_TIME, MAX_SETTLE_TIME};
 use crate::time_span::parse_duration;
@@ -53,6 +53,12 @@ impl UpdatePolicy {
             ),
         }
     }
+}
+
+/// Returns an option of a unit file that needs [`UPDATE_OPTIONS`](crate::protocol::UPDATE_OPTIONS).
+pub fn later_update_option(file: &UnitFile) -> Option<&'static str> {
+    let mut options = [UPDATE_MODE, UPDATE_TIMEOUT].into_iter();
+    options.find(|option| file.values(SECTION, option).next().is_some())
 }
 
 /// Parses a time limit. As in systemd, zero and `infinity` mean that there is none; both are zero here.

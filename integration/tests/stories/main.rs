@@ -49,6 +49,7 @@ mod readiness;
 mod recovery;
 mod refusals;
 mod releases;
+mod renames;
 mod replication;
 mod restored_records;
 mod rollouts;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fleet::deployment::{DeployedUnit, Failure, Write};
-use fleet::rollout::{TargetId, TargetState, joins_rollout, needs_rollout};
+use fleet::rollout::{TargetId, TargetState, TargetUpdate, joins_rollout, needs_rollout};
 use fleet::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -145,10 +145,15 @@ impl<'a> Run<'a, '_> {
 
     fn machine_of_predecessor(&self, unit: &DeployedUnit) -> Option<&'a MachineId> {
         let predecessors = self.predecessors(unit.group?);
-        let mut candidates = predecessors.iter();
-        let predecessor = candidates.find(|it| it.name.instance() == unit.name.instance())?;
+        let is_like =
+            |it: &&&DeployedUnit| it.name.instance().is_some() == unit.name.instance().is_some();
+        let first = &predecessors.iter().find(is_like)?.name;
+        let predecessor = match unit.name.instance() {
+            Some(instance) => format!("{}@{instance}.{}", first.prefix(), first.suffix()),
+            None => first.to_string(),
+        };
         let is_global = Requirements::from_unit_file(&unit.name, self.file(unit.hash)?).global;
-        let machine = self.cluster.targets.get(&predecessor.name);
+        let machine = self.cluster.targets.get(predecessor.as_str());
         machine.filter(|_| !is_global && unit.state != DesiredState::Inactive)
     }
 
@@ -216,12 +221,17 @@ impl<'a> Run<'a, '_> {
 
 /// Whether a rollout changes a unit, or has changed it.
 pub(super) fn has_target(rollout: &Rollout, unit: &UnitName) -> bool {
+    first_target(rollout, unit).is_some()
+}
+
+/// The update of a unit, or that on the first machine of a global one.
+pub(super) fn first_target<'r>(rollout: &'r Rollout, unit: &UnitName) -> Option<&'r TargetUpdate> {
     let first = TargetId {
         unit: unit.clone(),
         machine: None,
     };
-    let next = rollout.targets.range(first..).next();
-    next.is_some_and(|(id, _)| id.unit == *unit)
+    let (id, update) = rollout.targets.range(first..).next()?;
+    (id.unit == *unit).then_some(update)
 }
 
 /// A failure that is not that of one machine.

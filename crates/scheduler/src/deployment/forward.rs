@@ -9,7 +9,7 @@ use fleet::requirements::UpdatePolicy;
 use fleet::{DesiredState, Kind, MachineId, Rollout};
 use unitfile::UnitName;
 
-use super::converge::{Direction, Goal, failure, has_target};
+use super::converge::{Direction, Goal, failure, first_target, has_target};
 use super::observe::Verdict;
 use super::run::Run;
 
@@ -80,7 +80,7 @@ impl<'a> Run<'a, '_> {
     /// Stops the predecessors of a group and, before a second attempt, its own units. Returns whether
     /// none of them runs.
     fn take_over(&mut self, group: usize) -> bool {
-        let mut units = self.predecessors(group);
+        let mut units = self.predecessors(group).to_vec();
         if self.is_second_attempt(group) {
             units.extend(self.layout.units(group));
         }
@@ -90,16 +90,21 @@ impl<'a> Run<'a, '_> {
             let Some(record) = record.filter(|record| self.owns(record)) else {
                 continue;
             };
-            // a loaded unit keeps its machine, and returns there
-            let stopped = if unit.unloads {
+            // A stopped unit keeps its machine, and returns there. The service of a socket is loaded
+            // while it runs.
+            let was_loaded = unit
+                .before
+                .as_ref()
+                .is_some_and(|it| it.state == DesiredState::Loaded);
+            let unloads = unit.unloads || (was_loaded && !unit.is_present());
+            let stopped = if unloads {
                 DesiredState::Inactive
             } else {
                 record.desired.min(DesiredState::Loaded)
             };
-            let was_started =
-                unit.state == DesiredState::Launched || unit.unloads || unit.inherited;
+            let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
             is_complete &= self.set_desired(record, stopped)
-                && !(was_started && self.observer.may_run(&unit.name));
+                && !(must_stop && self.observer.may_run(&unit.name));
         }
         is_complete
     }
@@ -261,7 +266,6 @@ fn has_way_back(unit: &DeployedUnit) -> bool {
 
 /// The failure of a rollout that was to give a unit its new version.
 fn failure_with(rollout: &Rollout, unit: &DeployedUnit) -> Option<Failure> {
-    let mut targets = rollout.targets.iter();
-    let is_of_version = targets.any(|(id, target)| id.unit == unit.name && target.to == unit.hash);
+    let is_of_version = first_target(rollout, &unit.name).is_some_and(|it| it.to == unit.hash);
     rollout.failure.clone().filter(|_| is_of_version)
 }

@@ -127,8 +127,9 @@ impl<'a, 'c> Run<'a, 'c> {
         }
     }
 
-    pub(super) fn predecessors(&self, group: usize) -> Vec<&'a DeployedUnit> {
-        self.predecessors.get(&group).cloned().unwrap_or_default()
+    /// Ordered by name.
+    pub(super) fn predecessors(&self, group: usize) -> &[&'a DeployedUnit] {
+        self.predecessors.get(&group).map_or(&[], Vec::as_slice)
     }
 
     /// Records a failure, unless the unit has one: tied rollouts all report the same.

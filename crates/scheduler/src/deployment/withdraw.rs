@@ -161,7 +161,7 @@ impl<'a> Run<'a, '_> {
         if !is_complete {
             return false;
         }
-        for unit in self.predecessors(group) {
+        for unit in self.predecessors(group).to_vec() {
             let record = self.cluster.units.get(&unit.name);
             if let Some((record, before)) = record.zip(unit.before.as_ref())
                 && self.has_touched(group, unit)

@@ -15,6 +15,7 @@
 //! | [`protocol`] | which releases of fleetd work in one cluster |
 //! | [`deployment`] | how a directory becomes one change of a set |
 //! | [`rollout`] | how a new version reaches the units of a service |
+//! | [`order`] | requests to restart, reload or stop a unit |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
 //! | [`event`] | what `fleetctl events` shows |
@@ -47,6 +48,7 @@ pub mod limits;
 mod losses;
 pub mod machine;
 pub mod names;
+pub mod order;
 mod pending_reason;
 pub mod protocol;
 mod record_change;
@@ -75,12 +77,13 @@ pub use health::{Health, HealthStatus};
 pub use kind::Kind;
 pub use losses::Losses;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};
+pub use order::{Order, OrderResult, Verb};
 pub use pending_reason::{is_skipped, pending_reason};
 pub use protocol::Protocols;
 pub use record_change::{FileRecord, RecordChange, ScheduleHeader};
 pub use refusal::Refusal;
 pub use remedy::closest_machine;
-pub use requirements::Requirements;
+pub use requirements::{Requirements, UpdateAction};
 pub use resources::Resources;
 pub use rollout::Rollout;
 pub use spec::UnitSpec;

@@ -51,6 +51,7 @@ mod refusals;
 mod releases;
 mod renames;
 mod replication;
+mod restarts;
 mod restored_records;
 mod rollouts;
 mod setup_machine;

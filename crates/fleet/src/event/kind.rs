@@ -81,6 +81,8 @@ pub enum EventKind {
     /// `fence_command` has failed.
     FenceFailed,
     // Recorded when an operator asks for it.
+    /// An operator asked to stop, unload, restart, reload or move a unit.
+    Requested,
     /// A machine was cordoned.
     Cordoned,
     /// A drain of a machine began.
@@ -96,7 +98,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 39] = [
+    pub const ALL: [EventKind; 40] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -133,6 +135,7 @@ impl EventKind {
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
+        EventKind::Requested,
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
@@ -177,6 +180,7 @@ impl EventKind {
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",
+            EventKind::Requested => "requested",
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",

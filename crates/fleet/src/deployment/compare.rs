@@ -10,7 +10,7 @@ use super::{
     Action, Before, Content, DeployedUnit, Deployment, GroupState, PlanError, Request, SetRecord,
 };
 use crate::requirements::{instance_file, instances};
-use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState};
+use crate::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
 /// those of the requested units; `files` has their files, and gets those of further instances.
@@ -203,6 +203,7 @@ impl Comparison<'_> {
         if !has_file {
             return match unit.desired {
                 _ if is_launched && kind.is_job() => Action::Run,
+                _ if self.stays_running(unit, desired, kind) => self.update(unit, planned.hash),
                 DesiredState::Launched => Action::Restart,
                 _ if is_launched => Action::Start,
                 state if state == desired => Action::Change,
@@ -220,6 +221,25 @@ impl Comparison<'_> {
             _ if is_requested && is_down(self.cluster, unit) => Action::Retry,
             _ if !planned.outside && unit.set.as_ref() != Some(&self.request.set) => Action::Adopt,
             _ => Action::Unchanged,
+        }
+    }
+
+    /// Whether a unit runs before and after a change: it is launched, or a socket has started it.
+    fn stays_running(&self, unit: &Unit, desired: DesiredState, kind: &Kind) -> bool {
+        let is_activated = matches!(kind, Kind::Service { .. })
+            && states(self.cluster, unit).any(UnitState::occupies_machine);
+        unit.desired == desired && (desired == DesiredState::Launched || is_activated)
+    }
+
+    /// What another version does to a running unit.
+    fn update(&self, unit: &Unit, hash: Hash) -> Action {
+        // with the same file, the version of an unfinished rollout is replaced
+        let files = self.file(unit.hash).zip(self.file(hash));
+        let files = files.filter(|_| hash != unit.hash && !is_down(self.cluster, unit));
+        match files.map(|(old, new)| UpdateAction::between(old, new)) {
+            Some(UpdateAction::Keep) => Action::Change,
+            Some(UpdateAction::Reload) => Action::Reload,
+            Some(UpdateAction::Restart) | None => Action::Restart,
         }
     }
 

@@ -36,3 +36,4 @@ mod write_units;
 pub use context::{Api, EtcdProblems};
 pub use credentials::Credentials;
 pub use server::Listener;
+pub use v2::reboot::can_lose_machine;

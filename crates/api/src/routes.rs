@@ -136,6 +136,12 @@ fn v2() -> Vec<Route> {
         PUT "/machines/{id}/cordon" Operator => cordons::put;
         /// ends the cordon or drain
         DELETE "/machines/{id}/cordon" Operator => cordons::delete;
+        /// the latest reboot: its machines, how many are `done`, the `step` of the next one, and the `failure`
+        GET "/reboot" Viewer => v2::reboot::get;
+        /// reboots machines one at a time: `{"machineIDs":["..."]}`; a `command` needs the role admin
+        POST "/reboot" Operator => v2::reboot::post;
+        /// ends the reboot that is in progress
+        DELETE "/reboot" Operator => v2::reboot::delete;
         /// all cordons, by machine ID
         GET "/cordons" Viewer => cordons::list;
         /// lost machines, how many units wait for each, and the `stickyUnits` among them

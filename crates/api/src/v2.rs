@@ -14,6 +14,7 @@ pub(super) mod machines;
 pub(super) mod orphans;
 pub(super) mod overrides;
 pub(super) mod rebalance;
+pub(super) mod reboot;
 pub(super) mod revision;
 pub(super) mod rollouts;
 pub(super) mod runs;

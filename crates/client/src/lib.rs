@@ -27,6 +27,7 @@ mod journal_entry;
 mod json_lines;
 mod page;
 mod put_units;
+mod reboot;
 mod reconnect;
 mod response;
 mod rollouts;

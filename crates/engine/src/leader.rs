@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use fleet::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
 use registry::{Leadership, Membership, Mirror, Registry};
-use scheduler::{Plan, PlanContext, PlanEvents, Planner, RolloutPlanner};
+use scheduler::{MaintenancePlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
@@ -39,6 +39,7 @@ pub(crate) async fn lead(
         changes: ChangeSet::All,
         unresponsive: BTreeSet::new(),
         planner: Planner::default(),
+        maintenance_planner: MaintenancePlanner::default(),
         rollout_planner: RolloutPlanner::default(),
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
@@ -62,6 +63,7 @@ struct Leader<'a> {
     /// Machines that have not renewed their leases lately.
     unresponsive: BTreeSet<MachineId>,
     planner: Planner,
+    maintenance_planner: MaintenancePlanner,
     rollout_planner: RolloutPlanner,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
@@ -78,6 +80,9 @@ impl Leader<'_> {
             }
             if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
                 Box::pin(self.begin_epoch(epoch)).await?;
+                continue;
+            }
+            if self.advance_maintenance().await? {
                 continue;
             }
             self.check_unresponsive().await;
@@ -187,6 +192,26 @@ impl Leader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Writes the next step of a reboot, or of the return of units. Returns whether there was one.
+    async fn advance_maintenance(&mut self) -> Result<bool, EndReason> {
+        let (cluster, context) = (self.mirror.cluster(), self.plan_context());
+        let can_lose_machine = &*self.options.can_lose_machine;
+        let planner = &mut self.maintenance_planner;
+        let Some(step) = planner.plan(cluster, &self.changes, &context, can_lose_machine) else {
+            return Ok(false);
+        };
+        match self.leadership.advance_maintenance(&step).await {
+            Ok(Some(revision)) => self.follow_until(revision).await.map(|()| true),
+            Ok(None) => Ok(false),
+            Err(error) if error.is_unreachable() => Err(error.into()),
+            // such as a record that is too large: the schedule does not depend on it
+            Err(error) => {
+                tracing::error!(%error, "cannot advance maintenance");
+                Ok(false)
+            }
+        }
     }
 
     /// Writes the next steps of all rollouts. Returns when to look at them again even if no record

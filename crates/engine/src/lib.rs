@@ -18,19 +18,22 @@ mod event_trimmer;
 mod leader;
 mod status;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use campaign::run;
 pub use status::{ReconcileFailures, RolloutCounts, Status, TaskCounts};
 
 /// The options of the engine.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Options {
     /// How often the leader plans if no record changes. Planning without changes is cheap.
     pub reconcile_interval: Duration,
     /// The mass-failure protection: when more than this percentage of the machines, and at least
     /// two, are lost at once, their units stay assigned to them. 100 disables it.
     pub brake_percent: u32,
+    /// Tells whether the store stays writable while any one machine reboots.
+    pub can_lose_machine: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Default for Options {
@@ -38,6 +41,7 @@ impl Default for Options {
         Options {
             reconcile_interval: Duration::from_secs(2),
             brake_percent: 50,
+            can_lose_machine: Arc::new(|| true),
         }
     }
 }

@@ -8,6 +8,7 @@ use unitfile::{Hash, UnitName};
 
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
+use crate::maintenance::{Displaced, Reboot};
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
     Machine, MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord,
@@ -67,6 +68,10 @@ pub struct Cluster {
     pub sets: BTreeMap<Arc<str>, SetRecord>,
     /// The contents of deployments.
     pub deployment_parts: Parts,
+    /// The latest request to reboot machines.
+    pub reboot: Option<Reboot>,
+    /// The units that machines had when they went down.
+    pub displaced: BTreeMap<MachineId, Displaced>,
     /// The claims of units with `Fence=yes`.
     pub claims: BTreeMap<UnitName, Claim>,
     /// The state of each unit, as each machine reports it.
@@ -157,6 +162,8 @@ impl Cluster {
                     changes.add(ChangedItem::File(file));
                 }
             }
+            RecordChange::Reboot(reboot) => self.reboot = reboot.map(|it| *it),
+            RecordChange::Displaced(id, record) => set(&mut self.displaced, id, record),
             RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),
             RecordChange::Leader(machine) => self.leader = machine,
         }

@@ -42,6 +42,7 @@ mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
+pub mod maintenance;
 mod pending_reason;
 pub mod protocol;
 mod record_change;

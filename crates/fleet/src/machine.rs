@@ -145,6 +145,9 @@ pub struct Machine {
     /// Whether other members may end the lease early if the machine answers none of their probes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub early_expiry: bool,
+    /// Whether the machine only votes, and runs no unit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub witness: bool,
 }
 
 impl Machine {
@@ -169,6 +172,7 @@ impl Machine {
             own_addresses: BTreeSet::new(),
             unusable_addresses: BTreeSet::new(),
             early_expiry: false,
+            witness: false,
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::change_set::ChangedItem;
 use crate::deployment::{Content, PartId, SetRecord};
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
+use crate::maintenance::{Displaced, Reboot};
 use crate::{
     Assignment, Cordon, Losses, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout,
     UnitRecord, UnitState,
@@ -57,6 +58,10 @@ pub enum RecordChange {
     Set(Arc<str>, Option<SetRecord>),
     /// `deployment/<id>/<index>`
     DeploymentPart(PartId, Option<Arc<Content>>),
+    /// `reboot`
+    Reboot(Option<Box<Reboot>>),
+    /// `displaced/<machine>`
+    Displaced(MachineId, Option<Displaced>),
     /// `claim/<unit>`
     Claim(UnitName, Option<Claim>),
     /// `leader`
@@ -114,6 +119,8 @@ impl RecordChange {
             }
             // `Cluster` adds what a rollout or a deployment affects
             RecordChange::Leader(_)
+            | RecordChange::Reboot(_)
+            | RecordChange::Displaced(..)
             | RecordChange::Claim(..)
             | RecordChange::Rollout(..)
             | RecordChange::Set(..)

@@ -15,6 +15,8 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 pub enum Refusal {
     /// `MachineID=` selects another machine.
     MachineIdMismatch(String),
+    /// The machine only votes (`witness=true` in its `fleet.conf`).
+    Witness,
     /// The machine lacks metadata that `MachineMetadata=` requires: `key=value`, with alternative
     /// values separated by `|`.
     MissingMetadata(String),
@@ -84,6 +86,7 @@ impl Refusal {
         matches!(
             self,
             Refusal::MachineIdMismatch(_)
+                | Refusal::Witness
                 | Refusal::MissingMetadata(_)
                 | Refusal::ConstraintUnmet(_)
                 | Refusal::OwnUnit(..)
@@ -152,6 +155,7 @@ impl Refusal {
                     verb("its", "their")
                 )
             }
+            Refusal::Witness => verb("is a witness", "are witnesses").to_owned(),
             Refusal::MachineLeaving => format!("{} leaving the cluster", verb("is", "are")),
             Refusal::MachineUnresponsive => format!("{} not responding", verb("is", "are")),
             Refusal::UnitFilesUnwritable => "cannot write unit files".to_owned(),

@@ -27,6 +27,7 @@ impl Refusal {
                 format!("connect {interface} of this machine, or set it up")
             }
             Refusal::OwnUnit(..) => "choose another name for the unit".to_owned(),
+            Refusal::Witness => "remove witness= from the fleet.conf of this machine".to_owned(),
             Refusal::MachineLeaving => "cancel the shutdown of this machine".to_owned(),
             Refusal::MachineUnresponsive => {
                 "restore the network connection of this machine".to_owned()
@@ -68,6 +69,7 @@ impl Refusal {
             | Refusal::UnsupportedOption(_)
             | Refusal::IncompatibleRelease(_) => 4,
             Refusal::MachineIdMismatch(_)
+            | Refusal::Witness
             | Refusal::CircularPeers(_)
             | Refusal::OwnUnit(..)
             | Refusal::UnitFileMissing

@@ -15,6 +15,7 @@ mod journal;
 mod machine;
 mod member_report;
 mod overrides;
+mod reboot;
 mod rollout;
 mod run;
 mod simulation;
@@ -39,6 +40,7 @@ pub use machine::{
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use overrides::{Override, Overrides};
+pub use reboot::{Reboot, RebootRequest};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};

@@ -26,6 +26,7 @@ mod load_start;
 mod man;
 mod move_unit;
 mod rebalance;
+mod reboot;
 mod restart;
 mod runs;
 mod scale;
@@ -88,6 +89,7 @@ pub(crate) enum Command {
     Cordon(cordon::Options),
     Uncordon(uncordon::Options),
     Drain(drain::Options),
+    Reboot(reboot::Options),
     Move(move_unit::Options),
     Rebalance(rebalance::Options),
     Forget(forget::Options),
@@ -168,6 +170,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Cordon(options) => cordon::run(&client().await?, options).await,
         Command::Uncordon(options) => uncordon::run(&client().await?, options).await,
         Command::Drain(options) => drain::run(&client().await?, options).await,
+        Command::Reboot(options) => reboot::run(&client().await?, options).await,
         Command::Move(options) => move_unit::run(&client().await?, options).await,
         Command::Rebalance(options) => rebalance::run(&client().await?, options).await,
         Command::Forget(options) => forget::run(&client().await?, options).await,

@@ -16,6 +16,12 @@ pub(crate) struct MachineArguments {
     machines: Vec<String>,
 }
 
+impl From<Vec<String>> for MachineArguments {
+    fn from(machines: Vec<String>) -> Self {
+        MachineArguments { machines }
+    }
+}
+
 /// The machines that arguments select.
 pub(crate) struct Selection {
     /// Each machine once, in the order of the arguments.

@@ -181,7 +181,7 @@ impl<S: Systemd> Daemon<S> {
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
-        daemon.start_engine(&config);
+        daemon.start_engine(&config, cluster.as_ref().map(|it| it.cluster.clone()));
         Ok(daemon)
     }
 
@@ -448,7 +448,7 @@ impl<S: Systemd> Daemon<S> {
         Some(agent)
     }
 
-    fn start_engine(&self, config: &Config) {
+    fn start_engine(&self, config: &Config, cluster: Option<ClusterHandle>) {
         if config.disable_engine {
             // the text of fleet 1.0, which operators' alerts look for
             tracing::info!("Not starting engine; disable-engine is set");
@@ -460,6 +460,9 @@ impl<S: Systemd> Daemon<S> {
             options: ::engine::Options {
                 reconcile_interval: config.engine_reconcile_interval,
                 brake_percent: config.brake_percent,
+                can_lose_machine: Arc::new(move || {
+                    cluster.as_ref().is_none_or(api::can_lose_machine)
+                }),
             },
             status: self.engine_status.clone(),
             resign: self.resign.clone(),

@@ -285,8 +285,11 @@ impl Process {
     }
 
     fn describe_machine(&self, config: &Config) -> Result<Machine, IdentityError> {
-        self.facts()
-            .describe(&config.public_ip, config.metadata.clone())
+        let machine = self
+            .facts()
+            .describe(&config.public_ip, config.metadata.clone())?;
+        let witness = config.witness;
+        Ok(Machine { witness, ..machine })
     }
 
     fn facts(&self) -> MachineFacts {

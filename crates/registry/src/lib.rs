@@ -37,6 +37,7 @@ mod fencing;
 mod identity;
 mod join;
 mod leadership;
+mod maintenance;
 mod membership;
 mod metadata;
 mod mirror;

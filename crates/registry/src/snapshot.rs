@@ -37,6 +37,8 @@ pub enum RecordKind {
     Machines,
     /// Metadata that was set through the API.
     Metadata,
+    /// The latest reboot.
+    Reboot,
     /// Rollouts of services.
     Rollouts,
     /// Schedules of all machines.
@@ -206,6 +208,7 @@ impl Registry {
             RecordKind::Losses => keyspace.range::<records::Losses>(),
             RecordKind::Machines => keyspace.range::<records::Machine>(),
             RecordKind::Metadata => keyspace.range::<records::Metadata>(),
+            RecordKind::Reboot => self.key_range::<fleet::maintenance::Reboot>(&()),
             RecordKind::Rollouts => keyspace.range::<records::Rollout>(),
             // includes the headers
             RecordKind::Schedule => keyspace.range::<records::Assignment>(),

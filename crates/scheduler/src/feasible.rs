@@ -54,7 +54,7 @@ impl<'a> View<'a> {
         self.check_capacity(unit, machine)
     }
 
-    /// `MachineID=`: the whole id or its first eight characters.
+    /// `MachineID=`: the whole id or its first eight characters. A witness runs only units that name it.
     pub(crate) fn check_identity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
         let required = requirements.and_then(|requirements| requirements.machine_id.as_ref());
@@ -63,6 +63,7 @@ impl<'a> View<'a> {
             Some(required) if required != id.as_str() && required != id.short() => {
                 Err(Refusal::MachineIdMismatch(required.clone()))
             }
+            None if self.snapshot.machines[machine].is_witness() => Err(Refusal::Witness),
             _ => Ok(()),
         }
     }

@@ -16,6 +16,7 @@
 //! invariants, with an example.
 //!
 //! `rollout` carries out updates of running units: it decides when each gets its new version.
+//! `maintenance` carries out reboots, and returns units to machines that are back.
 //!
 //! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
 //! machine id, so one cluster has one plan, and planning its outcome again changes nothing.
@@ -27,6 +28,7 @@ mod equivalence;
 mod events;
 mod explain;
 mod feasible;
+mod maintenance;
 mod pass;
 mod place;
 mod placements;
@@ -46,6 +48,7 @@ use fleet::Cluster;
 pub use disrupt::{Rebalance, rebalance};
 pub use events::{ConditionEvents, LastReported, PlanEvents};
 pub use explain::Explainer;
+pub use maintenance::MaintenancePlanner;
 pub use plan::{Plan, PlanContext};
 pub use planner::Planner;
 pub use recover::{Recovery, recover};

@@ -97,6 +97,7 @@ impl MachineRow {
         match (self.summary.live, &self.summary.cordon) {
             (true, _) if is_announced => (Health::Busy, "leaving"),
             (true, None) if self.summary.unstable.is_some() => (Health::Warning, "unstable"),
+            (true, None) if self.summary.witness => (Health::Good, "witness"),
             (true, None) => (Health::Good, "online"),
             (true, Some(cordon)) if cordon.drain.is_some() => (Health::Idle, "draining"),
             (true, Some(_)) => (Health::Idle, "cordoned"),

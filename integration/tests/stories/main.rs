@@ -43,6 +43,7 @@ mod placement;
 mod power_fencing;
 mod provisioning;
 mod readiness;
+mod reboots;
 mod recovery;
 mod refusals;
 mod releases;

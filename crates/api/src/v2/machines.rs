@@ -61,6 +61,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
             version: machine.map_or_else(String::new, |machine| machine.version.clone()),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
+            witness: cluster.machines.get(id).is_some_and(|it| it.witness),
             unstable: v2::Instability::of(cluster, id, clock::unix_time()),
         }
     };

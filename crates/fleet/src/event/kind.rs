@@ -35,6 +35,14 @@ pub enum EventKind {
     MassFailureOver,
     /// The units of a drained machine have left it.
     Drained,
+    /// A unit moves back to the machine that it was on before that one went down.
+    Returning,
+    /// The turn of a machine in a reboot has come.
+    RebootStarted,
+    /// A machine has rebooted, and its units run again.
+    RebootFinished,
+    /// A reboot has stopped at a machine.
+    RebootFailed,
     /// A machine was elected leader.
     LeaderElected,
     /// The leader has begun to give a new version to the units of a service.
@@ -92,7 +100,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 37] = [
+    pub const ALL: [EventKind; 41] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -107,6 +115,10 @@ impl EventKind {
         EventKind::MassFailure,
         EventKind::MassFailureOver,
         EventKind::Drained,
+        EventKind::Returning,
+        EventKind::RebootStarted,
+        EventKind::RebootFinished,
+        EventKind::RebootFailed,
         EventKind::LeaderElected,
         EventKind::RolloutStarted,
         EventKind::RolloutFinished,
@@ -149,6 +161,10 @@ impl EventKind {
             EventKind::MassFailure => "mass-failure",
             EventKind::MassFailureOver => "mass-failure-over",
             EventKind::Drained => "drained",
+            EventKind::Returning => "returning",
+            EventKind::RebootStarted => "reboot-started",
+            EventKind::RebootFinished => "reboot-finished",
+            EventKind::RebootFailed => "reboot-failed",
             EventKind::LeaderElected => "leader-elected",
             EventKind::RolloutStarted => "rollout-started",
             EventKind::RolloutFinished => "rollout-finished",

@@ -134,6 +134,9 @@ pub struct MachineSummary {
     /// Set if the machine was lost several times within minutes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unstable: Option<Instability>,
+    /// Whether the machine votes and runs no units.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
 }
 
 /// A machine with its units, and what a drain of it would leave behind.

@@ -5,7 +5,7 @@
 
 mod overview;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -47,6 +47,7 @@ struct Row {
     machine: Machine,
     lost: Option<LostMachine>,
     unstable: Option<Instability>,
+    is_witness: bool,
 }
 
 const COLUMNS: [Column<Row>; 5] = [
@@ -100,8 +101,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .filter(|machine| machine.live)
         .filter_map(|machine| Some((machine.machine_id.as_str(), machine.unstable?)))
         .collect();
+    let witnesses = summaries.iter().filter(|machine| machine.witness);
+    let witnesses: BTreeSet<&str> = witnesses.map(|it| it.machine_id.as_str()).collect();
     let live = |machine: Machine| Row {
         unstable: unstable.get(machine.id.as_str()).copied(),
+        is_witness: witnesses.contains(machine.id.as_str()),
         machine,
         lost: None,
     };
@@ -146,6 +150,7 @@ impl Row {
             machine,
             lost: Some(lost),
             unstable: None,
+            is_witness: false,
         }
     }
 }
@@ -178,6 +183,7 @@ fn state(row: &Row, context: &Context) -> String {
     }
     match context.cordons.get(&row.machine.id) {
         Some(cordon) => cordon_state(cordon, None),
+        None if row.is_witness => "witness".to_owned(),
         None => row
             .unstable
             .map_or_else(|| "-".to_owned(), |it| it.to_string()),

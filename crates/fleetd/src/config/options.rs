@@ -142,6 +142,9 @@ options! {
     /// Never make this machine the leader.
     disable_engine: bool = boolean("false"), RESTART;
 
+    /// Let this machine vote, and give it only the units whose MachineID= names it.
+    witness: bool = boolean("false"), RELOAD;
+
     /// Mass-failure protection: if more than this percentage of the machines, and at least two,
     /// are lost at once, their units do not move until enough machines are back or "fleetctl
     /// forget" is used. 100 disables the protection.

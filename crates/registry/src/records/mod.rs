@@ -11,12 +11,14 @@
 //! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
 //! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
 //! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment |
-//! | `move/<unit>` | machine that an operator wants the unit on | API |
+//! | `move/<unit>` | machine that the unit is wanted on | API; leader, to return it |
 //! | `machine/<machine>` | registration: address, metadata, version, boot | that machine |
 //! | `metadata/<machine>/<key>` | metadata set through the API | API |
-//! | `cordon/<machine>` | how an operator keeps new units away | API |
+//! | `cordon/<machine>` | how an operator keeps new units away | API; leader, for a reboot |
 //! | `lost/<machine>` | when the lease ended; whether units are retained | leader; that machine |
 //! | `losses/<machine>` | how often the machine was lost lately | leader |
+//! | `displaced/<machine>` | units that the machine had when it went down | leader |
+//! | `reboot` | latest request to reboot machines, and its progress | API; leader |
 //! | `forgotten/<machine>` | none: an operator gave the lost machine up | API |
 //! | `fencing/<machine>` | machine that is switching the lost one off | the one in the value |
 //! | `duplicate/<machine>` | registration that was refused: its id is taken | that machine |
@@ -55,6 +57,7 @@ mod leader;
 mod losses;
 mod lost;
 mod machine;
+mod maintenance;
 mod metadata;
 mod move_request;
 mod ran_on;
@@ -105,6 +108,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Cordon>(),
     Kind::of::<fleet::deployment::Content>(),
     Kind::of::<Destroyed>(),
+    Kind::of::<fleet::maintenance::Displaced>(),
     Kind::of::<Duplicate>(),
     Kind::of::<Epoch>(),
     Kind::of::<Events>(),
@@ -118,6 +122,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Metadata>(),
     Kind::of::<MoveRequest>(),
     Kind::of::<fleet::RanOn>(),
+    Kind::of::<fleet::maintenance::Reboot>(),
     Kind::of::<Reschedule>(),
     Kind::of::<Rollout>(),
     Kind::of::<fleet::run::RunLog>(),

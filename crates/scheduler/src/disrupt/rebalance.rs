@@ -69,7 +69,9 @@ impl View<'_> {
         let machines = &self.snapshot.machines;
         let loads: Vec<u32> = machines
             .members()
-            .filter(|&machine| machines[machine].cordon().is_none())
+            .filter(|&machine| {
+                machines[machine].cordon().is_none() && !machines[machine].is_witness()
+            })
             .map(|machine| self.placements.load(machine))
             .collect();
         let lowest = loads.iter().min().copied();
@@ -78,20 +80,32 @@ impl View<'_> {
     }
 
     /// The first worthwhile move, trying the most loaded machines first. No unit is moved twice.
+    ///
+    /// Moves for a preference come first: they often even out the load as well.
     fn find_improvement(self, moved_units: &BTreeSet<UnitKey>) -> Option<Improvement> {
+        let is_preferred = |it: &Improvement| {
+            let first = it.group.first();
+            first.is_some_and(|&unit| {
+                self.penalty(unit, it.to) < self.penalty_in_place(unit, it.from)
+            })
+        };
+        let preferred = self.improvements(moved_units).find(is_preferred);
+        preferred.or_else(|| self.improvements(moved_units).next())
+    }
+
+    fn improvements(self, moved_units: &BTreeSet<UnitKey>) -> impl Iterator<Item = Improvement> {
         let mut machines: Vec<MachineKey> = self.snapshot.machines.members().collect();
         machines.sort_by_key(|&machine| std::cmp::Reverse(self.placements.load(machine)));
-        for from in machines {
-            for group in self.affinity_groups(from) {
-                if group.iter().any(|unit| moved_units.contains(unit)) {
-                    continue;
-                }
-                if let Some(to) = self.better_machine(&group, from) {
-                    return Some(Improvement { group, from, to });
-                }
-            }
-        }
-        None
+        let groups = machines.into_iter().flat_map(move |from| {
+            self.affinity_groups(from)
+                .into_iter()
+                .map(move |group| (group, from))
+        });
+        let unmoved = groups.filter(|(group, _)| !group.iter().any(|it| moved_units.contains(it)));
+        unmoved.filter_map(move |(group, from)| {
+            let to = self.better_machine(&group, from)?;
+            Some(Improvement { group, from, to })
+        })
     }
 
     /// A machine that the group's first unit prefers, or that is less loaded even with the group.

@@ -37,6 +37,7 @@ pub(crate) type Metadata = BTreeMap<String, String>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) leaving: bool,
+    pub(crate) is_witness: bool,
     pub(crate) cordon: Option<Cordon>,
     pub(crate) metadata: Metadata,
     pub(crate) capacity: Resources,
@@ -53,6 +54,10 @@ pub(crate) struct Member {
 impl Machine {
     pub(crate) fn is_member(&self) -> bool {
         self.member.is_some()
+    }
+
+    pub(crate) fn is_witness(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.is_witness)
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

@@ -11,6 +11,7 @@ use testkit::scenario::play;
 
 use crate::support::cluster::TestCluster;
 use crate::support::events::EventLog;
+use crate::support::maintenance::TestMaintenance;
 use crate::support::rollouts::TestRollouts;
 
 #[test]
@@ -34,6 +35,14 @@ fn rollouts_match_scenarios() {
     play("tests/scenarios/rollouts", || {
         let mut rollouts = TestRollouts::default();
         move |line: &str| rollouts.line(line)
+    });
+}
+
+#[test]
+fn maintenance_matches_scenarios() {
+    play("tests/scenarios/maintenance", || {
+        let mut maintenance = TestMaintenance::default();
+        move |line: &str| maintenance.line(line)
     });
 }
 

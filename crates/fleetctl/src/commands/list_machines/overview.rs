@@ -76,6 +76,7 @@ fn state(machine: &MachineSummary, lost: Option<&LostMachine>) -> String {
         (Some(lost), _) if lost.retained_units > 0 => format!("lost, {}", retained_units(lost)),
         (Some(_), _) if !machine.live => "lost".to_owned(),
         (_, Some(cordon)) => cordon_state(cordon, None),
+        _ if machine.witness => "witness".to_owned(),
         _ if machine.live => machine
             .unstable
             .map_or_else(|| "online".to_owned(), |it| it.to_string()),

@@ -46,6 +46,13 @@ impl TestCluster {
             ["network", id, interface, network] => self.network(id, interface, network),
             ["disconnect", id, interface] => self.disconnect(id, interface),
             ["unusable", id, ip] => self.unusable(id, ip),
+            ["witness", id] => {
+                let (witness, machine) = (true, self.cluster.machines[*id].clone());
+                self.apply(RecordChange::Machine(
+                    machine_id(id),
+                    Some(Machine { witness, ..machine }),
+                ));
+            }
             ["refuses-templates", id] => {
                 if let Some(mut machine) = self.cluster.machines.get(*id).cloned() {
                     machine.protocols = fleet::Protocols::FIRST;
@@ -201,7 +208,7 @@ impl TestCluster {
         self.apply(RecordChange::Cordon(machine_id(machine), cordon));
     }
 
-    fn apply(&mut self, event: RecordChange) {
+    pub(crate) fn apply(&mut self, event: RecordChange) {
         self.cluster.apply_tracked(event, &mut self.changes);
     }
 

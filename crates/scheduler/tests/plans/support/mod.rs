@@ -2,5 +2,6 @@
 
 pub(crate) mod cluster;
 pub(crate) mod events;
+pub(crate) mod maintenance;
 pub(crate) mod random;
 pub(crate) mod rollouts;

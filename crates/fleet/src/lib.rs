@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`cluster`] | a snapshot of all records, kept up to date with [`RecordChange`]s |
 //! | [`activity`] | what a unit is doing on a machine, and why it is not running |
+//! | [`health`] | what the health check of a unit has found |
 //! | [`unit`], [`machine`] | units and machines, as their records describe them |
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
@@ -19,6 +20,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //! | [`v1`], [`v2`] | the objects of the HTTP API |
 //!
@@ -33,16 +35,19 @@ pub mod cluster;
 pub mod credentials;
 pub mod deployment;
 pub mod encoding;
+pub mod endpoints;
 pub mod escape;
 pub mod event;
 pub mod fence;
 pub mod glob;
 pub mod handover;
+pub mod health;
 mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
 pub mod maintenance;
+pub mod names;
 mod pending_reason;
 pub mod protocol;
 mod record_change;
@@ -67,6 +72,7 @@ pub use change_set::{ChangeSet, ChangedItem};
 pub use claim_expiry::ClaimExpiry;
 pub use cluster::Cluster;
 pub use event::{Event, EventKind};
+pub use health::{Health, HealthStatus};
 pub use kind::Kind;
 pub use losses::Losses;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};

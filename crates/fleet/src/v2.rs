@@ -16,6 +16,7 @@ mod machine;
 mod member_report;
 mod overrides;
 mod reboot;
+mod resolution;
 mod rollout;
 mod run;
 mod simulation;
@@ -41,13 +42,14 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use overrides::{Override, Overrides};
 pub use reboot::{Reboot, RebootRequest};
+pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
-    UnitAddress, UnitStatus, UnitSummary, WatchUnits,
+    UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
 

@@ -188,7 +188,7 @@ impl Comparison<'_> {
             // it has the version already, but has not proved it
             (planned.action, planned.start_request) = (earlier.action, earlier.start_request);
         }
-        if planned.action.is_change() {
+        if planned.action.is_change() || is_down(self.cluster, unit) {
             planned.before = self.before(unit);
             planned.inherited = inherited.is_some();
         }
@@ -210,7 +210,11 @@ impl Comparison<'_> {
             };
         }
         match unit.desired {
-            DesiredState::Loaded if is_launched && self.has_run(planned, kind) => Action::Unchanged,
+            DesiredState::Loaded
+                if is_launched && !unit.is_global(false) && self.has_run(planned, kind) =>
+            {
+                Action::Unchanged
+            }
             state if state != desired && is_launched => Action::Start,
             state if state != desired => Action::Load,
             _ if is_requested && is_down(self.cluster, unit) => Action::Retry,

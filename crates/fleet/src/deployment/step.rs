@@ -17,8 +17,8 @@ pub struct DeploymentStep {
     pub revision: i64,
     /// Credentials to set or to delete.
     pub credentials: Vec<DeployedCredential>,
-    /// The record of the set after the step.
-    pub record: SetRecord,
+    /// The record of the set after the step; none if it stays as it is.
+    pub record: Option<SetRecord>,
     /// What to report.
     pub events: Vec<Event>,
     /// Changes of units.
@@ -48,4 +48,24 @@ pub enum Write {
         /// The rollout.
         rollout: Rollout,
     },
+}
+
+/// What the leader writes when the rollout of `fleetctl credential set` fails.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CredentialWithdrawal {
+    /// The values that are no longer the latest ones.
+    pub values: Vec<WithdrawnValue>,
+    /// Returns the units that got these values without a rollout.
+    pub writes: Vec<Write>,
+}
+
+/// A value of a credential with which a unit has failed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WithdrawnValue {
+    /// The name of the credential.
+    pub name: String,
+    /// The version of the value.
+    pub version: String,
+    /// The version that the unit returns to.
+    pub previous: String,
 }

@@ -10,6 +10,7 @@ use std::path::Path;
 use testkit::scenario::play;
 
 use crate::support::cluster::TestCluster;
+use crate::support::deployments::TestDeployments;
 use crate::support::events::EventLog;
 use crate::support::maintenance::TestMaintenance;
 use crate::support::rollouts::TestRollouts;
@@ -43,6 +44,14 @@ fn maintenance_matches_scenarios() {
     play("tests/scenarios/maintenance", || {
         let mut maintenance = TestMaintenance::default();
         move |line: &str| maintenance.line(line)
+    });
+}
+
+#[test]
+fn deployments_match_scenarios() {
+    play("tests/scenarios/deployments", || {
+        let mut deployments = TestDeployments::default();
+        move |line: &str| deployments.line(line)
     });
 }
 

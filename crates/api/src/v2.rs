@@ -19,6 +19,7 @@ pub(super) mod reboot;
 pub(super) mod revision;
 pub(super) mod rollouts;
 pub(super) mod runs;
+pub(super) mod sets;
 pub(super) mod simulate;
 mod stream;
 mod target_groups;

@@ -222,6 +222,8 @@ impl Leader<'_> {
                 Ok(false)
             }
         }
+    }
+
     /// Writes the next steps of all deployments. Returns when to look at them again even if no record
     /// changes.
     async fn advance_deployments(&mut self) -> Result<Option<Duration>, EndReason> {

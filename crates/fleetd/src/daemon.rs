@@ -175,13 +175,14 @@ impl<S: Systemd> Daemon<S> {
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
+        let handle = cluster.as_ref().map(|parts| parts.cluster.clone());
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());
             daemon.follow_identity_records(cluster);
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
-        daemon.start_engine(&config, cluster.as_ref().map(|it| it.cluster.clone()));
+        daemon.start_engine(&config, handle);
         Ok(daemon)
     }
 

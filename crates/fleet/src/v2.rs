@@ -15,6 +15,7 @@ mod fault_tolerance;
 mod journal;
 mod machine;
 mod member_report;
+mod order;
 mod overrides;
 mod reboot;
 mod resolution;
@@ -45,6 +46,7 @@ pub use machine::{
     PoweredOff,
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
+pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
 pub use reboot::{Reboot, RebootRequest};
 pub use resolution::{NamedUnit, Resolution};

@@ -29,6 +29,7 @@ mod man;
 mod move_unit;
 mod rebalance;
 mod reboot;
+mod reload;
 mod resolve;
 mod restart;
 mod runs;
@@ -71,6 +72,7 @@ pub(crate) enum Command {
     Check(check::Options),
     Scale(scale::Options),
     Restart(restart::Options),
+    Reload(reload::Options),
     History(history::Options),
     Diff(diff::Options),
     Undo(undo::Options),
@@ -157,6 +159,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,
+        Command::Reload(options) => reload::run(&client().await?, options).await,
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,

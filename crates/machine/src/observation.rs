@@ -44,6 +44,8 @@ pub struct Found {
     pub is_outdated: bool,
     /// The latest request to start it that was handled, if that is known.
     pub start_request: Option<u64>,
+    /// The serial number of the latest order that was carried out, if that is known.
+    pub order: Option<u64>,
     /// What its health check had found last.
     pub health: Option<Health>,
 }
@@ -65,6 +67,8 @@ pub enum UnitEvent {
     StartQueued(Result<(), Failure>),
     /// Its start has ended.
     StartEnded(StartResult),
+    /// Its `ExecReload=` has succeeded, or has failed for this reason.
+    ReloadEnded(Result<(), String>),
     /// Its main process has crashed, and its start lasts until `ExecStartPost=` has ended.
     CrashedWhileStarting,
     /// A [`Check`](crate::Check) has ended.

@@ -89,6 +89,8 @@ pub enum EventKind {
     /// `fence_command` has failed.
     FenceFailed,
     // Recorded when an operator asks for it.
+    /// An operator asked to stop, unload, restart, reload or move a unit.
+    Requested,
     /// A machine was cordoned.
     Cordoned,
     /// A drain of a machine began.
@@ -104,7 +106,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 43] = [
+    pub const ALL: [EventKind; 44] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -145,6 +147,7 @@ impl EventKind {
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
+        EventKind::Requested,
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
@@ -193,6 +196,7 @@ impl EventKind {
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",
+            EventKind::Requested => "requested",
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",

@@ -416,6 +416,7 @@ impl TestCluster {
             ending: None,
             restarts: 0,
             wait: String::new(),
+            order: fleet::OrderResult::default(),
         }
     }
 

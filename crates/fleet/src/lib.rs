@@ -47,6 +47,7 @@ mod kind;
 pub mod limits;
 mod losses;
 pub mod machine;
+pub mod maintenance;
 pub mod names;
 pub mod order;
 mod pending_reason;

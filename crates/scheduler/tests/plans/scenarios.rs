@@ -12,6 +12,7 @@ use testkit::scenario::play;
 use crate::support::cluster::TestCluster;
 use crate::support::deployments::TestDeployments;
 use crate::support::events::EventLog;
+use crate::support::maintenance::TestMaintenance;
 use crate::support::rollouts::TestRollouts;
 
 #[test]
@@ -35,6 +36,14 @@ fn rollouts_match_scenarios() {
     play("tests/scenarios/rollouts", || {
         let mut rollouts = TestRollouts::default();
         move |line: &str| rollouts.line(line)
+    });
+}
+
+#[test]
+fn maintenance_matches_scenarios() {
+    play("tests/scenarios/maintenance", || {
+        let mut maintenance = TestMaintenance::default();
+        move |line: &str| maintenance.line(line)
     });
 }
 

@@ -28,6 +28,7 @@ mod json_lines;
 mod orders;
 mod page;
 mod put_units;
+mod reboot;
 mod reconnect;
 mod response;
 mod rollouts;

@@ -99,6 +99,8 @@ fn v2() -> Vec<Route> {
         GET "/units/{name}/status" Viewer => unit_report::get;
         /// moves a unit: `{"machineID":"..."}`
         PUT "/units/{name}/machine" Operator => v2::units::put_machine;
+        /// restarts, reloads or stops units: `{"verb":"restart","units":["web@1.service"]}`; a status for each
+        POST "/orders" Operator => v2::orders::post;
         /// the status of all units on their machines, as a watch has it
         GET "/state" Viewer => watch::list;
         /// a stream: one line per unit, then one for each change
@@ -169,6 +171,12 @@ fn v2() -> Vec<Route> {
         PUT "/machines/{id}/cordon" Operator => cordons::put;
         /// ends the cordon or drain
         DELETE "/machines/{id}/cordon" Operator => cordons::delete;
+        /// the latest reboot: its machines, how many are `done`, the `step` of the next one, and the `failure`
+        GET "/reboot" Viewer => v2::reboot::get;
+        /// reboots machines one at a time: `{"machineIDs":["..."]}`; a `command` needs the role admin
+        POST "/reboot" Operator => v2::reboot::post;
+        /// ends the reboot that is in progress
+        DELETE "/reboot" Operator => v2::reboot::delete;
         /// all cordons, by machine ID
         GET "/cordons" Viewer => cordons::list;
         /// lost machines, how many units wait for each, and the `stickyUnits` among them

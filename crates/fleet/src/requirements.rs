@@ -15,6 +15,7 @@ mod references;
 mod section;
 mod selector;
 mod ties;
+mod update_action;
 mod update_policy;
 mod validate;
 
@@ -38,7 +39,8 @@ pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};
-pub use update_policy::UpdatePolicy;
+pub use update_action::{UpdateAction, can_reload};
+pub use update_policy::{UpdatePolicy, later_update_option};
 pub use validate::{RequirementsError, validate};
 
 /// The section's name in a unit file.

@@ -16,7 +16,9 @@ mod fault_tolerance;
 mod journal;
 mod machine;
 mod member_report;
+mod order;
 mod overrides;
+mod reboot;
 mod resolution;
 mod rollout;
 mod run;
@@ -46,7 +48,9 @@ pub use machine::{
     PoweredOff,
 };
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
+pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use reboot::{Reboot, RebootRequest};
 pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;

@@ -28,6 +28,8 @@ mod load_start;
 mod man;
 mod move_unit;
 mod rebalance;
+mod reboot;
+mod reload;
 mod resolve;
 mod restart;
 mod runs;
@@ -70,6 +72,7 @@ pub(crate) enum Command {
     Check(check::Options),
     Scale(scale::Options),
     Restart(restart::Options),
+    Reload(reload::Options),
     History(history::Options),
     Diff(diff::Options),
     Undo(undo::Options),
@@ -94,6 +97,7 @@ pub(crate) enum Command {
     Cordon(cordon::Options),
     Uncordon(uncordon::Options),
     Drain(drain::Options),
+    Reboot(reboot::Options),
     Move(move_unit::Options),
     Rebalance(rebalance::Options),
     Forget(forget::Options),
@@ -155,6 +159,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,
+        Command::Reload(options) => reload::run(&client().await?, options).await,
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
@@ -177,6 +182,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Cordon(options) => cordon::run(&client().await?, options).await,
         Command::Uncordon(options) => uncordon::run(&client().await?, options).await,
         Command::Drain(options) => drain::run(&client().await?, options).await,
+        Command::Reboot(options) => reboot::run(&client().await?, options).await,
         Command::Move(options) => move_unit::run(&client().await?, options).await,
         Command::Rebalance(options) => rebalance::run(&client().await?, options).await,
         Command::Forget(options) => forget::run(&client().await?, options).await,

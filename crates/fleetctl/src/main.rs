@@ -18,6 +18,7 @@ mod known_members;
 mod local_file;
 mod machine_selection;
 mod machines;
+mod orders;
 mod orphans;
 mod output;
 mod overrides;

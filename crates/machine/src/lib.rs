@@ -8,6 +8,7 @@
 //!
 //! ```text
 //! Prepare ─▶ Fetch ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//! Prepare ─▶ Fetch ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
 //!                     Stop ─▶ RemoveFile ─▶ Release
 //! ```
 //!

@@ -39,6 +39,7 @@ mod fencing;
 mod identity;
 mod join;
 mod leadership;
+mod maintenance;
 mod membership;
 mod metadata;
 mod mirror;
@@ -79,7 +80,7 @@ pub use rollouts::StoredRollout;
 pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
-pub use units::{Precondition, UnitWrite, WriteOutcome};
+pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
 
 use epoch::RequiredEpoch;
 use etcd::{Etcd, Range, RangeUpdate, RangeWatch};

@@ -17,6 +17,7 @@
 //!
 //! `rollout` carries out updates of running units: it decides when each gets its new version.
 //! `deployment` carries out the change of a whole set: it decides which services change next.
+//! `maintenance` carries out reboots, and returns units to machines that are back.
 //!
 //! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
 //! machine id, so one cluster has one plan, and planning its outcome again changes nothing.
@@ -29,6 +30,7 @@ mod equivalence;
 mod events;
 mod explain;
 mod feasible;
+mod maintenance;
 mod pass;
 mod place;
 mod placements;
@@ -49,6 +51,7 @@ pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withd
 pub use disrupt::{Rebalance, rebalance};
 pub use events::{ConditionEvents, LastReported, PlanEvents};
 pub use explain::Explainer;
+pub use maintenance::MaintenancePlanner;
 pub use plan::{Plan, PlanContext};
 pub use planner::Planner;
 pub use recover::{Recovery, recover};

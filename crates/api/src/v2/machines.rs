@@ -62,6 +62,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
             architecture: machine.map_or_else(String::new, |it| it.architecture.clone()),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
+            witness: cluster.machines.get(id).is_some_and(|it| it.witness),
             unstable: v2::Instability::of(cluster, id, clock::unix_time()),
         }
     };

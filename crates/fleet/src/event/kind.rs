@@ -35,6 +35,14 @@ pub enum EventKind {
     MassFailureOver,
     /// The units of a drained machine have left it.
     Drained,
+    /// A unit moves back to the machine that it was on before that one went down.
+    Returning,
+    /// The turn of a machine in a reboot has come.
+    RebootStarted,
+    /// A machine has rebooted, and its units run again.
+    RebootFinished,
+    /// A reboot has stopped at a machine.
+    RebootFailed,
     /// A machine was elected leader.
     LeaderElected,
     /// The leader has begun to give a new version to the units of a service.
@@ -81,6 +89,8 @@ pub enum EventKind {
     /// `fence_command` has failed.
     FenceFailed,
     // Recorded when an operator asks for it.
+    /// An operator asked to stop, unload, restart, reload or move a unit.
+    Requested,
     /// A machine was cordoned.
     Cordoned,
     /// A drain of a machine began.
@@ -96,7 +106,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 39] = [
+    pub const ALL: [EventKind; 44] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -111,6 +121,10 @@ impl EventKind {
         EventKind::MassFailure,
         EventKind::MassFailureOver,
         EventKind::Drained,
+        EventKind::Returning,
+        EventKind::RebootStarted,
+        EventKind::RebootFinished,
+        EventKind::RebootFailed,
         EventKind::LeaderElected,
         EventKind::RolloutStarted,
         EventKind::RolloutFinished,
@@ -133,6 +147,7 @@ impl EventKind {
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
+        EventKind::Requested,
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
@@ -155,6 +170,10 @@ impl EventKind {
             EventKind::MassFailure => "mass-failure",
             EventKind::MassFailureOver => "mass-failure-over",
             EventKind::Drained => "drained",
+            EventKind::Returning => "returning",
+            EventKind::RebootStarted => "reboot-started",
+            EventKind::RebootFinished => "reboot-finished",
+            EventKind::RebootFailed => "reboot-failed",
             EventKind::LeaderElected => "leader-elected",
             EventKind::RolloutStarted => "rollout-started",
             EventKind::RolloutFinished => "rollout-finished",
@@ -177,6 +196,7 @@ impl EventKind {
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",
+            EventKind::Requested => "requested",
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",

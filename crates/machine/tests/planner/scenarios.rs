@@ -5,6 +5,8 @@
 //! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service`, or `files` |
 //! | `found UNIT V FACT...` | an earlier agent has left it: `launched`, `stopping`, `uncertain`, `outdated`, an active state |
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
+//! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
+//! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
@@ -123,6 +125,14 @@ impl Player {
                 world.read(name, ending.join(" ").parse().ok());
             }
             ("file", [label, options @ ..]) => drop(self.define(name, label, options)),
+            ("edit", [label, earlier, options @ ..]) => {
+                let text = self.version(name, earlier).file.to_string();
+                self.extend(name, label, text, options);
+            }
+            ("order", order) => {
+                let order = order.join(" ").parse().unwrap();
+                world.intents.orders.insert(name.clone(), order);
+            }
             ("found", [label, facts @ ..]) => self.find(name, label, facts),
             _ => {
                 let intent = self.intent(command, name, arguments);
@@ -145,7 +155,16 @@ impl Player {
     }
 
     fn define(&mut self, name: &UnitName, label: &str, options: &[&str]) -> Arc<Version> {
-        let mut text = format!("[Unit]\nDescription={label}\n");
+        self.extend(name, label, format!("[Unit]\nX-Version={label}\n"), options)
+    }
+
+    fn extend(
+        &mut self,
+        name: &UnitName,
+        label: &str,
+        mut text: String,
+        options: &[&str],
+    ) -> Arc<Version> {
         let files = format!("X-Fleet.FilesVersion={}", Digest::of(label.as_bytes()));
         let options = options
             .iter()
@@ -288,6 +307,7 @@ impl Player {
             self.label(state.hash)
         );
         let restarts = (state.restarts > 0).then(|| format!("{} restarts", state.restarts));
+        let order = (state.order.serial > 0).then(|| format!("order {}", state.order.serial));
         let is_explained = state.health.is_some() || state.will_not_elapse;
         let explanation = is_explained.then(|| state.explanation());
         let strikes = state.health.as_ref().filter(|_| state.failures > 0);
@@ -301,6 +321,8 @@ impl Player {
             state.crash,
             state.wait,
             restarts.unwrap_or_default(),
+            order.unwrap_or_default(),
+            state.order.failure,
         ];
         parts.retain(|part| !part.is_empty());
         parts.join("; ") + "\n"

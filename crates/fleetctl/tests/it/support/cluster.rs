@@ -158,7 +158,7 @@ impl TestCluster {
         );
         connect(&self.store)
             .await
-            .cordon(&id, Some(&cordon))
+            .cordon(&id, Some(&cordon), "")
             .await
             .unwrap();
     }

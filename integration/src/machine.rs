@@ -189,7 +189,7 @@ impl Machine {
         fs::read(&path).with_context(|| format!("reading {}", path.display()))
     }
 
-    fn on_host(&self, path: &Path) -> Result<PathBuf> {
+    pub(crate) fn on_host(&self, path: &Path) -> Result<PathBuf> {
         let inside = path
             .strip_prefix("/")
             .with_context(|| format!("{} is no absolute path", path.display()))?;

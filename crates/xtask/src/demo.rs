@@ -1,12 +1,11 @@
-//! `cargo xtask demo`: creates a cluster of three machines and cuts the power of the first one; its
-//! units move to the others.
+//! `cargo xtask demo`: creates a cluster of three machines, deploys the example `shop`, and cuts the
+//! power of a machine while a client counts its answers.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 
@@ -16,8 +15,11 @@ use crate::deps;
 /// The default lab of `cargo xtask lab`, so that its commands work on the demo's machines.
 const LAB: &str = "lab";
 
-/// The machine that loses its power: the one that has created the cluster.
-const LOST_MACHINE: &str = "m1";
+/// The address of the shop in the lab's network.
+const ADDRESS: &str = "10.99.0.80";
+
+/// The client's pause between two requests.
+const CLIENT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Maximum time for the units of the lost machine to run elsewhere.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +39,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let progress = Progress(Instant::now());
     deps::ensure()?;
+    deps::ensure_shop()?;
     let profile = if options.release {
         Profile::Release
     } else {
@@ -67,8 +70,25 @@ fn show(progress: &Progress, lab: Lab, fleet: &Fleet) -> Result<Cluster> {
     );
     progress.fleetctl(&cluster, "cluster status")?;
 
-    start_examples(progress, &cluster)?;
-    lose_power(progress, &cluster)?;
+    deploy_shop(progress, &cluster)?;
+    let victim = choose_victim(&cluster)?;
+    let is_over = AtomicBool::new(false);
+    let (answered, failed) = std::thread::scope(|scope| {
+        let client = scope.spawn(|| count_answers(&cluster.lab, &is_over));
+        let moved = lose_power(progress, &cluster, &victim);
+        is_over.store(true, Relaxed);
+        moved.and(
+            client
+                .join()
+                .map_err(|_| anyhow!("the client has panicked")),
+        )
+    })?;
+    progress.step(&format!(
+        "The client got {answered} answers; {failed} requests failed"
+    ));
+    show_page(progress, &cluster.lab)?;
+    progress.fleetctl(&cluster, "list-units")?;
+    show_tolerance(progress, &cluster)?;
     Ok(cluster)
 }
 
@@ -82,69 +102,81 @@ fn remove_previous_demo(progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-fn start_examples(progress: &Progress, cluster: &Cluster) -> Result<()> {
-    copy_examples(cluster)?;
-    for command in [
-        "start hello.service",
-        "start ping.service pong.service",
-        "submit web@.service",
-        "start web@1 web@2",
-        "start monitor.service",
-        "load echo.service",
-        "start echo.socket",
-        "start myapp.service",
-    ] {
-        let start = Instant::now();
-        cluster.fleetctl(command)?;
-        progress.step(&format!(
-            "fleetctl {command}   ({} ms)",
-            start.elapsed().as_millis()
-        ));
+fn deploy_shop(progress: &Progress, cluster: &Cluster) -> Result<()> {
+    let variables = format!("address={ADDRESS}/24\npassword=only-for-the-demo\n");
+    for machine in cluster.lab.machines() {
+        machine.copy_example("shop")?;
+        machine.copy_example("examples")?;
+        machine.write_file("/root/units/prod.env", &variables)?;
     }
-    progress.fleetctl(cluster, "list-units")
+    progress
+        .step("Deploying a database, a migration, three web servers, a load balancer and a backup");
+    progress.fleetctl(cluster, "apply --var-file prod.env shop")?;
+    progress.fleetctl(cluster, "list-units")?;
+    show_page(progress, &cluster.lab)
 }
 
-/// Copies the example unit files to every machine, without the applications in sub-directories.
-fn copy_examples(cluster: &Cluster) -> Result<()> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../unitfiles/examples");
-    let entries =
-        fs::read_dir(&directory).with_context(|| format!("reading {}", directory.display()))?;
-    for entry in entries {
-        let path = entry?.path();
-        if path.is_dir() {
-            continue;
+fn request_page(lab: &Lab) -> Result<String, String> {
+    let mut curl = lab.command("curl");
+    let output = curl
+        .args(["-sSf", "--noproxy", "*", "--max-time", "2", ADDRESS])
+        .output();
+    match output.map_err(|error| error.to_string())? {
+        output if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         }
-        let text =
-            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        for machine in cluster.lab.machines() {
-            machine.write_file(format!("/root/units/{name}"), &text)?;
-        }
+        output => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     }
+}
+
+fn show_page(progress: &Progress, lab: &Lab) -> Result<()> {
+    let page = wait_for("the shop to answer", MOVE_TIMEOUT, || request_page(lab))?;
+    progress.step(&format!("curl {ADDRESS}"));
+    page.lines().for_each(|line| println!("    {line}"));
     Ok(())
 }
 
-fn lose_power(progress: &Progress, cluster: &Cluster) -> Result<()> {
-    let rows = cluster.units()?;
-    let mut units: BTreeSet<String> = rows
-        .into_iter()
-        .filter(|row| row.machine == LOST_MACHINE && row.active == "active")
-        // monitor.service is global: it runs on every machine already
-        .filter(|row| row.unit != "monitor.service")
-        .map(|row| row.unit)
-        .collect();
+/// Returns how many requests were answered, and how many failed.
+fn count_answers(lab: &Lab, is_over: &AtomicBool) -> (u32, u32) {
+    let (mut answered, mut failed) = (0, 0);
+    while !is_over.load(Relaxed) {
+        match request_page(lab) {
+            Ok(_) => answered += 1,
+            Err(_) => failed += 1,
+        }
+        std::thread::sleep(CLIENT_PAUSE);
+    }
+    (answered, failed)
+}
+
+/// The database of the example has its data on one machine, and would wait for that one.
+fn choose_victim(cluster: &Cluster) -> Result<String> {
+    let spared = [
+        cluster.wait_active("db.service")?,
+        cluster.wait_active("front.service")?,
+    ];
+    let mut names = cluster.lab.machines().iter().map(|it| it.name().to_owned());
+    names
+        .find(|name| !spared.contains(name))
+        .context("no machine is left")
+}
+
+fn lose_power(progress: &Progress, cluster: &Cluster, victim: &str) -> Result<()> {
+    let rows = cluster.units()?.into_iter();
+    let running = rows.filter(|row| row.machine == victim && row.active == "active");
+    let mut units: BTreeSet<String> = running.map(|row| row.unit).collect();
     let names: Vec<&str> = units.iter().map(String::as_str).collect();
     progress.step(&format!(
-        "Cutting the power of {LOST_MACHINE}, which has created the cluster and runs {}",
+        "Cutting the power of {victim}, which runs {}",
         names.join(", ")
     ));
     let power_cut = Instant::now();
-    cluster.machine(LOST_MACHINE)?.kill()?;
+    cluster.machine(victim)?.kill()?;
     wait_for("the units to run elsewhere", MOVE_TIMEOUT, || {
         // fails while the other machines elect a new leader
         let rows = cluster.units().map_err(|error| format!("{error:#}"))?;
         for row in rows {
-            if row.machine != LOST_MACHINE && row.active == "active" && units.remove(&row.unit) {
+            if row.machine != victim && row.active == "active" && units.remove(&row.unit) {
                 progress.step(&format!(
                     "{} runs on {}, {:.1} s after the power cut",
                     row.unit,
@@ -158,8 +190,10 @@ fn lose_power(progress: &Progress, cluster: &Cluster) -> Result<()> {
         } else {
             Err(format!("{units:?}"))
         }
-    })?;
-    progress.fleetctl(cluster, "list-units")?;
+    })
+}
+
+fn show_tolerance(progress: &Progress, cluster: &Cluster) -> Result<()> {
     // the store reports a member as offline some seconds after its units have moved
     wait_for(
         "the store to miss the machine",
@@ -174,11 +208,18 @@ fn lose_power(progress: &Progress, cluster: &Cluster) -> Result<()> {
 
 fn keep_cluster(progress: &Progress, mut cluster: Cluster) -> Result<()> {
     cluster.lab.keep()?;
-    progress.step("The cluster keeps running. Unit files are in /root/units on each machine.");
+    let name = |is_running| {
+        let mut machines = cluster.lab.machines().iter();
+        machines
+            .find(|it| it.is_running() == is_running)
+            .map_or("m1", |it| it.name())
+    };
+    let (on, off) = (name(true), name(false));
+    progress.step("The cluster keeps running. The examples are in /root/units on each machine.");
     println!(
-        "    cargo xtask lab shell m2       open a shell, to run fleetctl list-units and others"
+        "    cargo xtask lab shell {on}       open a shell, to run fleetctl list-units and others"
     );
-    println!("    cargo xtask lab boot m1        switch the machine on again");
+    println!("    cargo xtask lab boot {off}        switch the machine on again");
     println!(
         "    cargo xtask lab --help         list further commands: kill, cut, heal, freeze, thaw"
     );

@@ -24,7 +24,7 @@ const PACKAGES: [&str; 13] = [
 
 /// The applications that the tests on real machines deploy, and a second package manager.
 const APPLICATIONS: [&str; 13] = [
-    "haproxy",
+    "git",
     "bind9-dnsutils",
     "busybox-static",
     "dnsmasq-base",
@@ -38,6 +38,9 @@ const APPLICATIONS: [&str; 13] = [
     "postgresql-15",
     "rpm",
 ];
+
+/// What the example `shop` runs.
+const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
 /// The browser in which the web page is tested.
 const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
@@ -73,7 +76,15 @@ pub(crate) fn ensure() -> Result<()> {
 /// # Errors
 /// As [`ensure`].
 pub(crate) fn ensure_applications() -> Result<()> {
-    ensure_installed(&APPLICATIONS)
+    ensure_installed(&[&APPLICATIONS[..], &SHOP].concat())
+}
+
+/// Installs missing packages of the application that the demo deploys.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_shop() -> Result<()> {
+    ensure_installed(&SHOP)
 }
 
 /// Installs missing packages of the browser.

@@ -138,10 +138,10 @@ fn postgres_fails_over_with_its_data_on_shared_storage() -> Result<()> {
 
 fn a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine() -> Result<()> {
     run_story("app-nightly-s", 3, Backing::EmbeddedStore, |cluster| {
-        copy_unit_files(cluster, "shop")?;
+        copy_unit_files(cluster, "examples/site")?;
         let soon = "[Timer]\nOnCalendar=\nOnActiveSec=1s\nAccuracySec=100ms\n";
-        cluster.write_unit("shop/backup.timer.d/soon.conf", soon)?;
-        cluster.fleetctl("apply shop")?;
+        cluster.write_unit("examples/site/backup.timer.d/soon.conf", soon)?;
+        cluster.fleetctl("apply examples/site")?;
         let first = cluster.wait_active("backup.timer")?;
         ensure_backed_up_once(cluster, &first)?;
 
@@ -155,10 +155,10 @@ fn a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine() -> Result<()
 fn ensure_backed_up_once(cluster: &Cluster, machine: &str) -> Result<()> {
     let machine = cluster.machine(machine)?;
     wait_until_elapsed(machine, "backup.timer")?;
-    let journal = wait_for_text(&["Backed up the shop"], || {
+    let journal = wait_for_text(&["Backed up the site"], || {
         machine.journal("backup.service")
     })?;
-    let runs = journal.matches("Backed up the shop").count();
+    let runs = journal.matches("Backed up the site").count();
     ensure!(runs == 1, "{runs} runs:\n{journal}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `fleetctl apply` with the example in `unitfiles/shop`, and the guides that describe it.
+//! `fleetctl apply` with the examples in `unitfiles`, and the guides that describe it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -106,12 +106,12 @@ fn wait_for_page(machine: &Machine, port: u32) -> Result<()> {
 stories! {
     a_directory_is_the_desired_state(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
-        copy_unit_files(cluster, "shop")?;
-        let would_change = cluster.try_fleetctl("apply --dry-run shop")?;
+        copy_unit_files(cluster, "examples/site")?;
+        let would_change = cluster.try_fleetctl("apply --dry-run examples/site")?;
         ensure!(would_change.status.code() == Some(2));
         ensure!(cluster.units()?.is_empty(), "a dry run changes nothing");
 
-        cluster.fleetctl("apply shop")?;
+        cluster.fleetctl("apply examples/site")?;
         let mut machines = BTreeSet::new();
         for instance in 1..=3 {
             let machine = cluster.wait_active(&format!("web@{instance}.service"))?;
@@ -126,12 +126,12 @@ stories! {
         })?;
 
         let before = running_units(cluster)?;
-        cluster.fleetctl("apply shop")?;
-        ensure!(cluster.fleetctl("apply --dry-run shop")?.is_empty(), "nothing is left to do");
+        cluster.fleetctl("apply examples/site")?;
+        ensure!(cluster.fleetctl("apply --dry-run examples/site")?.is_empty(), "nothing is left to do");
         ensure_undisturbed(cluster, &before)?;
 
-        cluster.write_unit("shop/web@2.service.d/name.conf", "[Service]\nEnvironment=NAME=second\n")?;
-        cluster.fleetctl("apply shop")?;
+        cluster.write_unit("examples/site/web@2.service.d/name.conf", "[Service]\nEnvironment=NAME=second\n")?;
+        cluster.fleetctl("apply examples/site")?;
         let machine = cluster.wait_active("web@2.service")?;
         let environment = cluster.machine(&machine)?.property("web@2.service", "Environment")?;
         ensure!(environment == "PORT=8082 NAME=second", "{environment}");
@@ -143,6 +143,34 @@ stories! {
     the_commands_of_the_guide_work(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         copy_unit_files(cluster, "shop")?;
+        cluster.write_unit("prod.env", "address=10.99.0.80/24\npassword=it's a $ecret\n")?;
         run_commands(cluster, DEPLOY_GUIDE, "Deploy an application")
+    }
+
+    a_repository_is_applied_once_for_each_commit(1, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let m1 = cluster.machine("m1")?;
+        let commit = |command: &str| {
+            let unit = format!("[Service]\nExecStart={command}\n[X-Fleet]\nUpdateSettleSec=1\n");
+            m1.write_file("/srv/app/web.service", unit)?;
+            let git = "cd /srv/app && git init -q && git add . && \
+                       git -c user.name=ci -c user.email=ci@localhost commit -qm Change";
+            m1.read(["sh", "-c", git])
+        };
+        // the job runs as another user than the owner of this repository
+        m1.write_file("/etc/gitconfig", "[safe]\ndirectory=*\n")?;
+        copy_unit_files(cluster, "examples/gitops")?;
+        cluster.write_unit("examples/gitops/gitops.timer", "[Timer]\nOnActiveSec=1d\n")?;
+        cluster.fleetctl("apply --var repository=file:///srv/app --var set=app examples/gitops")?;
+        let run = || m1.read(["systemctl", "start", "gitops.service"]);
+        commit("/bin/sleep infinity")?;
+        run().with_context(|| m1.journal("gitops.service").unwrap_or_default())?;
+        cluster.wait_active("web.service")?;
+        commit("/bin/false")?;
+        ensure!(run().is_err(), "the broken commit was applied");
+        run()?;
+        let history = cluster.fleetctl("history --set app")?;
+        ensure!(history.matches("Change").count() == 2, "{history}");
+        Ok(())
     }
 }

@@ -5,7 +5,6 @@ pub(crate) mod shared_cluster;
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
@@ -83,12 +82,7 @@ pub(crate) fn ensure_failed_with(outcome: &Output, message: &str) -> Result<()> 
 
 /// Copies a directory in `unitfiles`, such as `shop`, to the directory in which `fleetctl` runs.
 pub(crate) fn copy_unit_files(cluster: &Cluster, directory: &str) -> Result<()> {
-    let unitfiles = Path::new(env!("CARGO_MANIFEST_DIR")).join("../unitfiles");
-    for path in files_below(&unitfiles.join(directory))? {
-        let name = path.strip_prefix(&unitfiles)?.display().to_string();
-        cluster.write_unit(&name, &std::fs::read_to_string(&path)?)?;
-    }
-    Ok(())
+    cluster.fleetctl_machine()?.copy_example(directory)
 }
 
 /// Replaces a text in a file below the directory in which `fleetctl` runs.
@@ -99,20 +93,6 @@ pub(crate) fn edit(cluster: &Cluster, name: &str, old: &str, new: &str) -> Resul
     let text = String::from_utf8(file)?;
     ensure!(text.contains(old), "{name} has no {old:?}:\n{text}");
     cluster.write_unit(name, &text.replace(old, new))
-}
-
-fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
-    let entries = directory.read_dir();
-    let mut files = Vec::new();
-    for entry in entries.with_context(|| format!("reading {}", directory.display()))? {
-        let path = entry?.path();
-        if path.is_dir() {
-            files.extend(files_below(&path)?)
-        } else {
-            files.push(path)
-        }
-    }
-    Ok(files)
 }
 
 /// The machine and the main process of each unit. Equal before and after a fault if no unit was

@@ -1,0 +1,3 @@
+-- Each statement can run again: a migration finds any earlier version of the schema.
+CREATE TABLE IF NOT EXISTS products (name text PRIMARY KEY, price numeric NOT NULL);
+INSERT INTO products VALUES ('Anchor', 120), ('Compass', 35), ('Rope', 9) ON CONFLICT DO NOTHING;

@@ -113,6 +113,8 @@ fn v2() -> Vec<Route> {
 
         /// the last runs of jobs, latest first; `limit=N` for each job
         GET "/runs" Viewer => v2::runs::list;
+        /// when timers elapse next, the earliest first
+        GET "/timers" Viewer => v2::timers::get;
         /// memory and processor time of the units that have processes
         GET "/usage" Viewer => v2::usage::get;
         /// the machines' own drop-ins that override options of unit files

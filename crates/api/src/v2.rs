@@ -24,6 +24,7 @@ pub(super) mod sets;
 pub(super) mod simulate;
 mod stream;
 mod target_groups;
+pub(super) mod timers;
 pub(super) mod unit_report;
 mod unit_status;
 pub(super) mod units;

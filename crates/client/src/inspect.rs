@@ -2,7 +2,7 @@
 //!
 //! `units` are names, templates or patterns; none select all units.
 
-use fleet::v2::{Endpoint, Overrides, Resolution, UnitRun, Usage};
+use fleet::v2::{Endpoint, Overrides, Resolution, Timers, UnitRun, Usage};
 
 use crate::client::{encode_query, percent_encode};
 use crate::{Client, ClientError};
@@ -35,6 +35,14 @@ impl Client {
     /// If the request fails.
     pub async fn overrides(&self, units: &[String]) -> Result<Overrides, ClientError> {
         self.get(&path("overrides", units, "machine", None)).await
+    }
+
+    /// Returns when these timers, or all, elapse next.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn timers(&self, units: &[String]) -> Result<Timers, ClientError> {
+        self.get(&path("timers", units, "machine", None)).await
     }
 
     /// Returns where running units listen: on all ports, or on those with this name or number.

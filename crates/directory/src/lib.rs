@@ -16,6 +16,7 @@
 //! | `describe` | the deployment as the API returns it, with the reason for each change |
 //! | `diff` | the differences between two deployments |
 //! | `unused_files` | files without effect, and files that were meant to become units |
+//! | `scale` | changes their number without a deployment |
 //! | `separated` | units that name one another and may run on different machines |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!
@@ -34,6 +35,7 @@ mod instances;
 mod plan;
 mod refusal;
 mod request_files;
+mod scale;
 mod separated;
 mod source_file;
 mod unit_directory;
@@ -50,6 +52,7 @@ pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
 pub use plan::Plan;
 pub use refusal::Refusal;
+pub use scale::{ScaleError, Scaling, scale};
 pub use source_file::{CREDENTIALS, FileKind, SourceFile};
 pub use unit_directory::UnitDirectory;
 pub use variables::{AssignmentError, Placeholder, Variables, placeholders};

@@ -23,6 +23,7 @@ mod rollout;
 mod run;
 mod simulation;
 mod sticky;
+mod timers;
 mod unit;
 mod usage;
 
@@ -54,6 +55,7 @@ pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
+pub use timers::{Timer, Timers};
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
     UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,

@@ -133,12 +133,38 @@ impl Tools {
     /// # Errors
     /// systemctl cannot be started, or does not end in time.
     pub async fn status(&self, unit: &UnitName, color: bool) -> io::Result<Output> {
+        let arguments = ["status", "--full", "--no-pager", "--", unit.as_str()];
+        self.run_systemctl(&arguments, color).await
+    }
+
+    /// Returns when the active timers elapse next, since the Unix epoch.
+    ///
+    /// # Errors
+    /// systemctl fails, or does not end in time.
+    pub async fn next_elapses(&self) -> io::Result<BTreeMap<UnitName, Duration>> {
+        #[derive(serde::Deserialize)]
+        struct Row {
+            unit: String,
+            /// In microseconds.
+            next: Option<u64>,
+        }
+        let arguments = ["list-timers", "--full", "--no-pager", "--output=json"];
+        let output = self.run_systemctl(&arguments, false).await?;
+        let rows: Vec<Row> = serde_json::from_slice(&output.stdout)?;
+        let times = rows.into_iter().filter_map(|Row { unit, next }| {
+            let next = next.filter(|time| (1..u64::MAX).contains(time))?;
+            Some((UnitName::parse(&unit).ok()?, Duration::from_micros(next)))
+        });
+        Ok(times.collect())
+    }
+
+    async fn run_systemctl(&self, arguments: &[&str], color: bool) -> io::Result<Output> {
         let mut command = Command::new(&self.systemctl);
         if self.bus == Bus::User {
             command.arg("--user");
         }
         command
-            .args(["status", "--full", "--no-pager", "--", unit.as_str()])
+            .args(arguments)
             // the dots and the tree of processes are not ASCII
             .env("LC_ALL", "C.UTF-8")
             .env("SYSTEMD_COLORS", if color { "16" } else { "0" })

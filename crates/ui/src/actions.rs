@@ -3,6 +3,8 @@
 
 pub(crate) mod machine;
 mod restart;
+pub(crate) mod scale;
+pub(crate) mod set;
 pub(crate) mod unit;
 
 use axum::http::StatusCode;
@@ -24,6 +26,7 @@ pub(crate) enum Action {
     Restart,
     Move,
     Undo,
+    Scale,
     Cordon,
     Drain,
     Uncordon,
@@ -50,7 +53,7 @@ impl Action {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fields {
-    /// The machine of a move, or the version of an undo.
+    /// The machine of a move, the version or deployment of an undo, or the number of instances.
     to: String,
     /// The reason of a cordon.
     reason: String,
@@ -94,14 +97,26 @@ fn confirmation(
     back: &str,
     consequences: &Markup,
 ) -> Page {
-    let title = format!("{} {}", action.label(), arguments.join(" to "));
+    let (subject, command) = (arguments.join(" to "), command(&action.name(), arguments));
+    confirmation_of(section, action, &subject, &command, back, consequences)
+}
+
+fn confirmation_of(
+    section: Section,
+    action: Action,
+    subject: &str,
+    command: &Markup,
+    back: &str,
+    consequences: &Markup,
+) -> Page {
+    let title = format!("{} {subject}", action.label());
     let body = html! {
         h1 { (title) "?" }
         section.narrow {
             form method="post" {
                 (consequences)
                 h2 { "Command line" }
-                p { (command(&action.name(), arguments)) }
+                p { (command) }
                 div.actions { button.primary { (action.label()) } a.button href=(back) { "Cancel" } }
             }
         }

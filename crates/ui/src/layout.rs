@@ -16,6 +16,7 @@ use crate::pages::store;
 
 const NAVIGATION: &[(Section, &str, &str)] = &[
     (Section::Overview, "/", "Overview"),
+    (Section::Applications, "/sets", "Applications"),
     (Section::Units, "/units", "Units"),
     (Section::Machines, "/machines", "Machines"),
     (Section::Jobs, "/jobs", "Jobs"),

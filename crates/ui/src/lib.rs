@@ -35,7 +35,7 @@ pub use visit::Visit;
 
 /// Returns the routes of the page. Each request must have a [`Visit`] as an extension.
 pub fn router() -> Router {
-    use pages::{events, home, jobs, journal, machine, machines, rollouts, unit, units};
+    use pages::{events, home, jobs, journal, machine, machines, rollouts, set, sets, unit, units};
     let unit_action = get(actions::unit::propose).post(actions::unit::perform);
     let machine_action = get(actions::machine::propose).post(actions::machine::perform);
     let style = asset("text/css", include_str!("../assets/style.css"));
@@ -43,10 +43,20 @@ pub fn router() -> Router {
     let icon = asset("image/svg+xml", include_str!("../assets/icon.svg"));
     Router::new()
         .route("/", get(home::get))
+        .route("/sets", get(sets::get))
+        .route("/sets/{name}", get(set::get))
+        .route(
+            "/sets/{name}/undo",
+            get(actions::set::propose).post(actions::set::perform),
+        )
         .route("/units", get(units::get))
         .route("/units/{name}", get(unit::get))
         .route("/units/{name}/journal", get(journal::get))
         .route("/units/{name}/journal/follow", get(journal::follow))
+        .route(
+            "/units/{name}/scale",
+            get(actions::scale::propose).post(actions::scale::perform),
+        )
         .route("/units/{name}/{action}", unit_action)
         .route("/machines", get(machines::get))
         .route("/machines/{name}", get(machine::get))

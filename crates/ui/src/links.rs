@@ -14,6 +14,15 @@ pub(crate) fn unit_path(name: &str) -> String {
     format!("/units/{}", utf8_percent_encode(name, &ENCODED))
 }
 
+pub(crate) fn set_path(name: &str) -> String {
+    format!("/sets/{}", utf8_percent_encode(name, &ENCODED))
+}
+
+/// The name of a set as a link to its view.
+pub(crate) fn set_link(name: &str) -> Markup {
+    html! { a href=(set_path(name)) { (name) } }
+}
+
 pub(crate) fn machine_path(id: &str) -> String {
     format!("/machines/{}", utf8_percent_encode(id, &ENCODED))
 }

@@ -9,6 +9,7 @@ use maud::Markup;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Overview,
+    Applications,
     Units,
     Machines,
     Jobs,

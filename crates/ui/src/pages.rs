@@ -7,6 +7,8 @@ pub(crate) mod journal;
 pub(crate) mod machine;
 pub(crate) mod machines;
 pub(crate) mod rollouts;
+pub(crate) mod set;
+pub(crate) mod sets;
 pub(crate) mod store;
 pub(crate) mod unit;
 pub(crate) mod units;

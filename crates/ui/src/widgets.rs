@@ -73,6 +73,11 @@ pub(crate) fn command(name: &str, arguments: &[&str]) -> Markup {
     }
 }
 
+/// A command line with long options and their values.
+pub(crate) fn command_with_options(name: &str, options: &[(&str, &str)]) -> Markup {
+    html! { code.command { "fleetctl " (name) @for (option, value) in options { " --" (option) "=" (shell_word(value)) } } }
+}
+
 /// A table, or the text `empty` if it has no rows. Columns without any content are left out.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],

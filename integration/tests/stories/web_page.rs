@@ -105,6 +105,49 @@ fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
 }
 
 #[test]
+fn an_application_is_undone_and_scaled() -> Result<()> {
+    let (cluster, fleet) = boot("page-sets", 1)?;
+    let options = "[X-Fleet]\nInstances=1\nUpdateSettleSec=0\n";
+    cluster.write_unit(
+        "shop/web@.service",
+        &format!("{SLEEP}Nice={{{{nice}}}}\n{options}"),
+    )?;
+    cluster.write_unit(
+        "shop/backup.timer",
+        &format!(
+            "[Timer]\nOnActiveSec=1d\n{}",
+            options.replace("Instances=1\n", "")
+        ),
+    )?;
+    cluster.write_unit(
+        "shop/backup.service",
+        "[Service]\nType=oneshot\nExecStart=/bin/true\n",
+    )?;
+    cluster.fleetctl("apply --var nice=1 shop")?;
+    cluster.fleetctl(&format!("apply --var nice=2 -m '{HOSTILE}' shop"))?;
+    let mut page = cluster.web_page(&fleet, "alice", "operator")?;
+    let browser = Browser::enter(&cluster.lab, &page.next_link()?, Scripts::Allowed)?;
+    browser.activate("Applications")?;
+    browser.shows("td", HOSTILE_AS_TEXT)?;
+    browser.activate("shop")?;
+    browser.shows("#deployment ins", "Nice=2")?;
+    browser.shows("#timers", "backup.timer")?;
+    act(
+        &browser,
+        "/sets/shop",
+        "Undo",
+        "fleetctl undo --set=shop --to=1",
+    )?;
+    browser.sees("#deployment", "succeeded Deployment 3 by alice")?;
+    ensure!(cluster.fleetctl("cat web@1")?.contains("Nice=1"));
+
+    browser.open("/units/web@/scale?to=2")?;
+    browser.shows("main", "Starts web@2.service")?;
+    browser.activate("Scale")?;
+    browser.sees("#instances", "web@2.service")
+}
+
+#[test]
 fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
     let (cluster, fleet) = boot("page-actions", 2)?;
     let mut page = cluster.web_page(&fleet, "alice", "operator")?;

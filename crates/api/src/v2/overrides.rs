@@ -1,18 +1,17 @@
 //! `GET /fleet/v2/overrides`: the machines' own drop-ins that override the cluster's unit files, as
 //! `systemctl edit` leaves them. The machines look for them for each request; nothing is stored.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
+use fleet::MachineId;
 use fleet::v2::{Override, Overrides};
-use fleet::{Cluster, MachineId};
 use unitfile::UnitName;
 
 use super::machines::address;
-use crate::ask_machines::ask_machines;
+use crate::ask_machines::{ask_machines, selected_machines};
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
@@ -25,13 +24,7 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
     let (this_machine, _) = api.this_machine()?;
-    let mut machines = if let Some(machine) = &selection.machine {
-        BTreeSet::from([machine.clone()])
-    } else {
-        let units = selection.clone();
-        api.query(move |it| machines_of(it.cluster(), &units))
-            .await?
-    };
+    let mut machines = selected_machines(&api, &selection, |_| true).await?;
     let mut all = Overrides::default();
     if machines.remove(this_machine) {
         all.overrides = find_here(&api, this_machine.clone(), selection).await?;
@@ -49,14 +42,6 @@ pub(crate) async fn get(
     }
     all.overrides.sort();
     Ok(json::response(&all))
-}
-
-/// Returns the registered machines that have selected units.
-fn machines_of(cluster: &Cluster, selection: &Selection) -> BTreeSet<MachineId> {
-    let schedules = cluster.schedule.iter().filter(|(machine, units)| {
-        cluster.machines.contains_key(*machine) && units.keys().any(|it| selection.has_unit(it))
-    });
-    schedules.map(|(machine, _)| machine.clone()).collect()
 }
 
 async fn find_here(

@@ -7,13 +7,14 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use client::Client;
-use directory::{FileKind, SourceFile};
+use directory::{FileKind, Refusal, SourceFile};
+use fleet::v2::ApplyRequest;
 
 use super::exit_code;
 use crate::check::check;
-use crate::output;
 use crate::source_files::{read_named_files, read_source_files};
 use crate::variables::VariableOptions;
+use crate::{deployment, output};
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
@@ -22,6 +23,9 @@ pub(crate) struct Options {
     /// Directories for `fleetctl apply`, or single unit files
     #[arg(value_name = "DIR|FILE", required = true)]
     paths: Vec<PathBuf>,
+    /// Also check that the units and credentials may belong to this set
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    set: Option<String>,
     /// The values for `{{NAME}}`.
     #[command(flatten)]
     variables: VariableOptions,
@@ -30,7 +34,8 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Prints a line for each problem, with the file and the line: options and sections that have no effect,
 values that systemd does not understand, and what the cluster would refuse. A member of the cluster
-asks its systemd (systemd-analyze verify). Nothing is stored or started.
+asks its systemd (systemd-analyze verify). A directory also gets the refusals and warnings of
+\"fleetctl apply\". Nothing is stored or started.
 
 Programs and units that a file names may be missing: they may exist on other machines. A template is
 checked as its instances. What a drop-in on a machine or the name of an instance can put right is a
@@ -42,6 +47,9 @@ Examples:
   fleetctl check shop
   fleetctl check web.service backup.timer";
 
+/// Stands for the set if its name is not given.
+const ANY_SET: &str = "check";
+
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let mut is_clean = true;
     let mut unchecked = None;
@@ -49,6 +57,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let result = check(client, directory, &files).await;
         output::print(&result.to_text());
         is_clean &= result.problems.is_empty();
+        if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
+            is_clean &= is_accepted(client, directory, files, options.set.as_deref()).await;
+        }
         if result.unchecked.is_some() {
             unchecked = Some(result);
         }
@@ -57,6 +68,33 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         result.warn_if_unchecked();
     }
     Ok(exit_code(is_clean))
+}
+
+/// Prints why `apply` would refuse a directory, and its warnings. Those are no problem of the files.
+async fn is_accepted(
+    client: &Client,
+    directory: &Path,
+    files: Vec<SourceFile>,
+    set: Option<&str>,
+) -> bool {
+    let request = ApplyRequest {
+        files: files.into_iter().map(Into::into).collect(),
+        // `apply` may get any name
+        take_over: set.is_none(),
+        ..ApplyRequest::default()
+    };
+    let plan = deployment::preview(client, set.unwrap_or(ANY_SET), &request).await;
+    match plan.map_err(anyhow::Error::downcast::<Refusal>) {
+        Ok(plan) => plan.warnings.iter().for_each(|line| output::eprint(line)),
+        Err(Ok(Refusal(reasons))) => {
+            for reason in reasons {
+                output::print(&format!("{}: error: {reason}", directory.display()));
+            }
+            return false;
+        }
+        Err(Err(error)) => output::eprint(&format!("Not compared with the cluster: {error:#}")),
+    }
+    true
 }
 
 /// Reads the files by their directories. Single files of one directory are checked together.

@@ -46,6 +46,7 @@ pub(crate) fn available(
         ),
         (Action::Stop, is_launched || is_activated),
         (Action::Move, !unit.status().machine_id.is_empty()),
+        (Action::Scale, unit.unit.is_template()),
         (Action::Undo, has_earlier_version),
     ];
     actions

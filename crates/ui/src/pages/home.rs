@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use axum::Extension;
 use fleet::text::{names, unit_count};
 use fleet::v1;
-use fleet::v2::{ClusterStatus, Orphan, Rollout, UnitRun};
+use fleet::v2::{ClusterStatus, Deployment, Orphan, Rollout, UnitRun};
 use maud::{Markup, html};
 
 use super::machines::{self, Tile};
-use super::{events, rollouts, store};
+use super::{events, rollouts, sets, store};
 use crate::Visit;
 use crate::error::Result;
-use crate::links::unit_link;
+use crate::links::{set_link, unit_link};
 use crate::machine_index::MachineIndex;
 use crate::page::{Page, Section};
 use crate::paging::more;
@@ -61,6 +61,8 @@ struct Overview<'a> {
     units: &'a [UnitRow<'a>],
     machines: &'a MachineIndex,
     rollouts: &'a [Rollout],
+    /// The latest one of each set.
+    deployments: &'a [Deployment],
     /// The last run of each job.
     runs: &'a [UnitRun],
     now: u64,
@@ -79,11 +81,14 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
     let runs = client.runs(&[], 1).await?;
     // machines without certificates are no members of anything
     let status = client.recent_diagnosis().await.ok();
+    let sets = client.sets().await.unwrap_or_default();
+    let deployments = Vec::from_iter(sets.into_iter().filter_map(|set| set.deployment));
     let units = unit_row::rows(&statuses, *now);
     let overview = Overview {
         units: &units,
         machines: &machines,
         rollouts: &rollouts,
+        deployments: &deployments,
         runs: &runs,
         now: *now,
     };
@@ -171,11 +176,27 @@ impl Overview<'_> {
         problems.add(failed, Some("/rollouts"), |it| {
             rollouts::summary(it, self.machines, self.now)
         });
+        // a withdrawn rollout is listed already
+        let is_listed = |unit: &str| {
+            let mut failures = self.rollouts.iter().filter_map(|it| it.failure.as_ref());
+            failures.any(|failure| failure.unit == unit)
+        };
+        let failed = self.deployments.iter().filter(|it| {
+            self.now.saturating_sub(it.time) < RECENT_ROLLOUT
+                && it.failures.iter().any(|failure| !is_listed(&failure.unit))
+        });
+        problems.add(failed, Some("/sets"), |it| self.deployment(it));
         problems
+    }
+
+    fn deployment(&self, deployment: &Deployment) -> Markup {
+        html! { b { (set_link(&deployment.set)) } " " (sets::summary(deployment, self.now)) }
     }
 
     fn progress(&self, tiles: &[Tile<'_>]) -> Findings {
         let mut progress = Findings::default();
+        let deployments = self.deployments.iter().filter(|it| !it.has_ended());
+        progress.add(deployments, Some("/sets"), |it| self.deployment(it));
         let active = self.rollouts.iter().filter(|it| rollouts::is_active(it));
         progress.add(active, Some("/rollouts"), |it| {
             rollouts::summary(it, self.machines, self.now)

@@ -7,7 +7,7 @@ use axum::extract::Query;
 use fleet::DesiredState;
 use fleet::run::RunResult;
 use fleet::text::duration;
-use fleet::v2::UnitRun;
+use fleet::v2::{Timer, UnitRun};
 use maud::{Markup, Render, html};
 
 use crate::error::Result;
@@ -33,9 +33,12 @@ pub(crate) async fn get(
         it.job && it.desired_state != DesiredState::Inactive && !has_run.contains(&*it.name)
     });
     let new = unit_row::rows(new, visit.now);
+    // an earlier release of fleetd does not know the request
+    let timers = visit.client.timers(&[]).await.unwrap_or_default().timers;
     let body = html! {
         div.title { h1 { "Jobs" } p.muted { "The last run of each job" } }
         section { (runs(shown, &machines)) (pages) }
+        (next_runs(&timers, &machines))
         @if !new.is_empty() {
             section {
                 h2 { "No run yet" }
@@ -45,6 +48,27 @@ pub(crate) async fn get(
         }
     };
     Ok(Page::new(Section::Jobs, "Jobs", body))
+}
+
+/// Shows when timers elapse next; nothing if there are none.
+pub(crate) fn next_runs(timers: &[Timer], machines: &MachineIndex) -> Markup {
+    let rows = timers.iter().take(PAGE_SIZE);
+    let rows = rows.map(|it| {
+        [
+            unit_link(&it.unit),
+            time(it.next),
+            machines.link(&it.machine_id),
+        ]
+    });
+    html! {
+        @if !timers.is_empty() {
+            section #timers {
+                h2 { "Next runs" }
+                (table(["Timer", "Time", "Machine"], rows, ""))
+                (paging::more(timers.len(), PAGE_SIZE, None))
+            }
+        }
+    }
 }
 
 /// Shows what `fleetctl runs` prints.

@@ -45,7 +45,9 @@ pub(crate) async fn get(
     )?;
     let selected = [unit.name().to_owned()];
     let runs = client.runs(&selected, MAX_RUNS).await?;
-    let (journal, resources) = tokio::join!(
+    let its_timer = [format!("{}.timer", unit.unit.stem())];
+    let (timers, journal, resources) = tokio::join!(
+        client.timers(&its_timer),
         journal::latest(&visit, &unit, JOURNAL_LINES, &update),
         resources(client, unit.status())
     );
@@ -83,6 +85,7 @@ pub(crate) async fn get(
                     (more(rows.len(), LISTED, Some(&with_query("/units", &[("q", &pattern(&unit.unit))]))))
                 }
             }
+            (jobs::next_runs(&timers.unwrap_or_default().timers, &unit.machines))
             @if !runs.is_empty() {
                 section #runs {
                     h2 { "Runs" }

@@ -232,10 +232,10 @@ impl UnitState {
         ending.or_else(health).unwrap_or_default()
     }
 
-    /// Whether the unit has a health check, and neither passes nor fails it yet.
+    /// Whether the unit has a health check, and has no verdict since its latest start or change.
     pub fn awaits_readiness(&self) -> bool {
         let health = self.health.as_ref();
-        health.is_some_and(|health| health.status == HealthStatus::Starting)
+        health.is_some_and(|health| health.status == HealthStatus::Starting || health.unconfirmed)
     }
 
     /// Returns the state of the unit in systemd.

@@ -31,6 +31,10 @@ pub struct Health {
     /// Whether the machine is going to restart the unit, or has done so and awaits the outcome.
     #[serde(skip_serializing_if = "is_default")]
     pub recovering: bool,
+    /// Whether the ready unit has not passed a check since it was reloaded or got another check. It stays
+    /// an endpoint, and a rollout waits.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unconfirmed: bool,
 }
 
 /// The verdict of a health check.

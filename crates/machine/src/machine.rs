@@ -134,7 +134,7 @@ impl Machine {
                 version: unit.file.version()?,
                 options: unit.health_check()?,
                 run,
-                ready_by: (unit.health.status() == HealthStatus::Starting).then_some(ready_by),
+                ready_by: unit.health.awaits_verdict().then_some(ready_by),
             })
         })
     }

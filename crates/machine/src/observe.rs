@@ -262,6 +262,9 @@ fn changed(
                 .read_version
                 .or(unit.file.version().map(|it| it.hash));
             unit.reload.read_version = previous.filter(|_| in_place == Some(true));
+            if unit.health_check() != version.spec.requirements.health_check.as_deref() {
+                unit.health.check_again();
+            }
             unit.file = FileState::Present(version);
             (unit.next_version, unit.install_problem) = (None, install_problem);
             unit.restart_backoff = RestartBackoff::default();

@@ -155,6 +155,25 @@ impl HealthState {
         (self.health.restarts, self.strikes) = (0, 0);
     }
 
+    /// Asks for a new verdict about a unit that keeps running with another configuration or check.
+    pub(crate) fn check_again(&mut self) {
+        match &mut self.run {
+            Some(run) if self.health.status == HealthStatus::Ready => {
+                // results that are on their way are about the past
+                self.runs += 1;
+                (run.failures, run.ready_by) = (0, Duration::ZERO);
+                (self.health.unconfirmed, self.is_unnoted) = (true, true);
+            }
+            // the next look at the status begins another run
+            _ => self.run = None,
+        }
+    }
+
+    /// Whether the next result is awaited.
+    pub(crate) fn awaits_verdict(&self) -> bool {
+        self.health.status == HealthStatus::Starting || self.health.unconfirmed
+    }
+
     /// Begins and ends runs as the status of the unit says.
     pub(crate) fn follow_status(&mut self, check: Option<&HealthCheck>, seen: &Seen, now: Time) {
         let Some(check) = check else {
@@ -230,6 +249,9 @@ impl HealthState {
             Ok(()) => 0,
             Err(_) => run.failures.saturating_add(1),
         };
+        if result.is_ok() {
+            self.is_unnoted |= std::mem::take(&mut self.health.unconfirmed);
+        }
         if result.is_err() && self.cause == Cause::Suspected {
             self.cause = Cause::Own;
         }
@@ -267,6 +289,7 @@ impl HealthState {
             _ => Restart::None,
         };
         (self.health.status, self.health.since) = (status, now.unix.as_secs());
+        self.health.unconfirmed = false;
         (self.since, self.cause) = (now.monotonic, Cause::Unknown);
         self.is_unnoted |= status != HealthStatus::Starting;
     }

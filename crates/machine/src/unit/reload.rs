@@ -70,6 +70,7 @@ impl Unit {
         let Some((version, order)) = self.reload.in_progress.take() else {
             return;
         };
+        self.health.check_again();
         let failure = result.err().map(|it| format!("reload failed: {it}"));
         if let Some(order) = order {
             let failure = failure.as_deref().unwrap_or_default();

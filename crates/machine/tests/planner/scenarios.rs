@@ -297,6 +297,8 @@ impl Player {
         );
         let restarts = (state.restarts > 0).then(|| format!("{} restarts", state.restarts));
         let order = (state.order.serial > 0).then(|| format!("order {}", state.order.serial));
+        let is_unconfirmed = state.health.as_ref().is_some_and(|it| it.unconfirmed);
+        let summary = summary + if is_unconfirmed { ", unconfirmed" } else { "" };
         let is_explained = state.health.is_some() || state.will_not_elapse;
         let explanation = is_explained.then(|| state.explanation());
         let strikes = state.health.as_ref().filter(|_| state.failures > 0);

@@ -71,6 +71,7 @@ impl Condition {
     /// The condition of a loaded unit that has not crashed. It need not run.
     fn on_demand(machine: &MachineId, state: &UnitState) -> Condition {
         match state.activity() {
+            Activity::Running if state.awaits_readiness() => Condition::InProgress,
             Activity::Running => Condition::Up(machine.clone()),
             Activity::Unhealthy => Condition::Failed(machine.clone(), state.explanation()),
             activity if activity.is_transitional() => Condition::InProgress,
@@ -92,6 +93,7 @@ impl Condition {
         let is_launched = state.current_state == DesiredState::Launched;
         let explanation = state.ending.as_ref().map(Ending::explanation);
         match state.activity() {
+            Activity::Running if state.awaits_readiness() => Condition::InProgress,
             Activity::Running => Condition::Up(machine.clone()),
             Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
                 Condition::InProgress

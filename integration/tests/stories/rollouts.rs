@@ -80,7 +80,11 @@ stories! {
 
         let history = cluster.fleetctl("history web@2")?;
         ensure!(history.lines().count() == 3 && history.contains("root@m1"), "{history}");
+        // the last change was withdrawn: only --to goes back further
         cluster.fleetctl("undo web@")?;
+        ensure!(cluster.fleetctl("cat web@2")?.contains("sleep 30d"));
+        let first = history.lines().last().and_then(|line| line.split('\t').next());
+        cluster.fleetctl(&format!("undo web@ --to {}", first.unwrap_or_default()))?;
         ensure!(versions(cluster)?.len() == 1);
         ensure!(cluster.fleetctl("cat web@2")?.contains("sleep infinity"));
         Ok(())
@@ -189,7 +193,7 @@ fn an_interrupted_rollout_ends_in_one_version() -> Result<()> {
             write_app(cluster, "/bin/sleep 20d")?;
             cluster.fleetctl("apply app").map(drop)
         })?;
-        ensure_failed_with(&replaced, "Stopped waiting for web@.service")?;
+        ensure_failed_with(&replaced, "Deployment 2 of set app was replaced")?;
         for unit in INSTANCES.split(' ') {
             ensure_runs(cluster, &format!("{unit}.service"), 1, "sleep 20d")?;
         }

@@ -63,9 +63,9 @@ Fields: time, kind, unit, machine, reason
 Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, machine-leaving,
 machine-returned, machine-forgotten, machine-unstable, machine-stable, mass-failure,
 mass-failure-over, drained, leader-elected, rollout-started, rollout-finished, rollout-failed,
-rollout-restored, started, exited, stopped, restarted, unhealthy, ready, skipped, failed, pending,
-address-added, address-lost, adopted, machine-fenced, fence-failed, requested, cordoned, draining,
-uncordoned
+rollout-restored, deployment-started, deployment-finished, deployment-failed, started, exited,
+stopped, restarted, unhealthy, ready, skipped, failed, pending, address-added, address-lost,
+adopted, machine-fenced, fence-failed, requested, cordoned, draining, uncordoned
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -17,6 +17,7 @@ mod machine;
 mod member_report;
 mod order;
 mod overrides;
+mod reboot;
 mod resolution;
 mod rollout;
 mod run;
@@ -47,6 +48,7 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use reboot::{Reboot, RebootRequest};
 pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;

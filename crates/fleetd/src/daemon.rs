@@ -175,13 +175,14 @@ impl<S: Systemd> Daemon<S> {
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
+        let handle = cluster.as_ref().map(|parts| parts.cluster.clone());
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());
             daemon.follow_identity_records(cluster);
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
-        daemon.start_engine(&config);
+        daemon.start_engine(&config, handle);
         Ok(daemon)
     }
 
@@ -448,7 +449,7 @@ impl<S: Systemd> Daemon<S> {
         Some(agent)
     }
 
-    fn start_engine(&self, config: &Config) {
+    fn start_engine(&self, config: &Config, cluster: Option<ClusterHandle>) {
         if config.disable_engine {
             // the text of fleet 1.0, which operators' alerts look for
             tracing::info!("Not starting engine; disable-engine is set");
@@ -460,6 +461,9 @@ impl<S: Systemd> Daemon<S> {
             options: ::engine::Options {
                 reconcile_interval: config.engine_reconcile_interval,
                 brake_percent: config.brake_percent,
+                can_lose_machine: Arc::new(move || {
+                    cluster.as_ref().is_none_or(api::can_lose_machine)
+                }),
             },
             status: self.engine_status.clone(),
             resign: self.resign.clone(),

@@ -141,7 +141,7 @@ impl View<'_> {
         identity
             .into_iter()
             .chain(self.check_metadata(unit, machine))
-            .chain(self.check_name(unit, machine).err())
+            .chain(self.check_acceptance(unit, machine).err())
             .chain(self.check_availability(unit, machine).err())
             .chain(missing_peer)
             .chain(self.check_conflicts(unit, machine).err())

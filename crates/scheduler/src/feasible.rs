@@ -5,8 +5,8 @@
 //!
 //! 1. [`check_identity`](View::check_identity) and [`check_metadata`](View::check_metadata): the
 //!    machine itself (`MachineID=`, `MachineMetadata=`, `Constraint=`)
-//!    and whether the machine has a unit of its own with this name
-//!    ([`check_name`](View::check_name))
+//!    and whether the machine is a witness, or has a unit of its own with this name
+//!    ([`check_acceptance`](View::check_acceptance))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
 //!    network for the addresses of this one, and the unit has not failed there lately
 //! 3. [`check_peers`](View::check_peers): `MachineOf=`
@@ -47,14 +47,14 @@ impl<'a> View<'a> {
 
     /// Rules 2 to 5, for a machine that fulfils rule 1.
     pub(crate) fn check_placement(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
-        self.check_name(unit, machine)?;
+        self.check_acceptance(unit, machine)?;
         self.check_availability(unit, machine)?;
         self.check_peers(unit, machine, &[])?;
         self.check_conflicts(unit, machine)?;
         self.check_capacity(unit, machine)
     }
 
-    /// `MachineID=`: the whole id or its first eight characters. A witness runs only units that name it.
+    /// `MachineID=`: the whole id or its first eight characters.
     pub(crate) fn check_identity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
         let required = requirements.and_then(|requirements| requirements.machine_id.as_ref());
@@ -63,13 +63,23 @@ impl<'a> View<'a> {
             Some(required) if required != id.as_str() && required != id.short() => {
                 Err(Refusal::MachineIdMismatch(required.clone()))
             }
-            None if self.snapshot.machines[machine].is_witness() => Err(Refusal::Witness),
             _ => Ok(()),
         }
     }
 
-    /// Whether the name is free on the machine: its own units are never replaced.
-    pub(crate) fn check_name(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+    /// Whether the machine accepts the unit. Its own units are never replaced, and a witness takes only
+    /// units with `MachineID=`.
+    pub(crate) fn check_acceptance(
+        self,
+        unit: UnitKey,
+        machine: MachineKey,
+    ) -> Result<(), Refusal> {
+        let requirements = self.snapshot.units[unit].requirements();
+        if self.snapshot.machines[machine].is_witness()
+            && requirements.is_none_or(|it| it.machine_id.is_none())
+        {
+            return Err(Refusal::Witness);
+        }
         let name = &self.snapshot.units[unit].name;
         let own_units = self.snapshot.own_units.get(&machine);
         match own_units.and_then(|units| units.get(name)) {

@@ -147,7 +147,7 @@ impl View<'_> {
             return self.check_conflicts(unit, machine);
         }
         self.check_machine(unit, machine)?;
-        self.check_name(unit, machine)?;
+        self.check_acceptance(unit, machine)?;
         self.check_conflicts(unit, machine)?;
         self.check_leaving(unit, machine)
     }

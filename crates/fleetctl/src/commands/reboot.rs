@@ -113,7 +113,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     {
         output::eprint(&format!(
             "The machine is cordoned until \"fleetctl uncordon {machine:.8}\". \"fleetctl journal \
-             {REBOOT_JOB}\" has the output of the command."
+             {REBOOT_JOB}\" has the output of a failed command."
         ));
     }
     Ok(super::exit_code(options.cancel))

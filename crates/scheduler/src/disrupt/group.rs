@@ -93,7 +93,7 @@ impl View<'_> {
         machine: MachineKey,
     ) -> Result<(), Refusal> {
         self.check_machine(unit, machine)?;
-        self.check_name(unit, machine)?;
+        self.check_acceptance(unit, machine)?;
         self.check_availability(unit, machine)?;
         self.check_peers(unit, machine, group)?;
         self.check_conflicts(unit, machine)?;

@@ -120,7 +120,7 @@ impl Planning<'_> {
     }
 
     fn has_rebooted(&self) -> Result<(), Obstacle> {
-        let job = reboot_job::name().and_then(|job| self.state_here(&job));
+        let job = self.job_state();
         match self.cluster.machines.get(self.machine) {
             Some(machine) if machine.boot_id != self.turn.boot_id => Ok(()),
             Some(machine) if !machine.leaving => match job.map(|it| (it.activity(), it)) {
@@ -251,7 +251,10 @@ impl Planning<'_> {
         if self.cluster.displaced.contains_key(self.machine) {
             self.step.displaced.insert(self.machine.clone(), None);
         }
-        self.destroy_job();
+        // a job that has failed stays, for its journal
+        if self.job_state().map(UnitState::activity) != Some(Activity::Failed) {
+            self.destroy_job();
+        }
         self.record(EventKind::RebootFailed, reason.clone());
         (self.reboot.turn, self.reboot.failure) = (None, Some(reason));
     }
@@ -265,6 +268,13 @@ impl Planning<'_> {
             grace: drain.map_or(Duration::ZERO, |_| self.reboot.timeout),
         };
         self.step.cordons.insert(self.machine.clone(), Some(cordon));
+    }
+
+    /// The machine may still report the failed job of an earlier reboot.
+    fn job_state(&self) -> Option<&UnitState> {
+        let job = reboot_job::name()?;
+        let hash = self.cluster.units.get(&job)?.hash;
+        self.state_here(&job).filter(|state| state.hash == hash)
     }
 
     fn destroy_job(&mut self) {

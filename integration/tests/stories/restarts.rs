@@ -35,6 +35,8 @@ fn only_what_must_restart_does_and_the_first_failure_ends_it() -> Result<()> {
         let hangs = "TimeoutStartSec=0\nExecStartPre=/bin/sleep infinity";
         let outcome = apply(cluster, hangs, "UpdateTimeoutSec=2\nUpdateSettleSec=0")?;
         ensure_failed_with(&outcome, "not healthy after 2s")?;
+        let history = cluster.fleetctl("history web@1")?;
+        ensure!(history.contains("withdrawn: web@1.service"), "{history}");
         let restored = pids(m1)?;
         ensure!(
             restored[0] != "0" && restored[1] == first[1],

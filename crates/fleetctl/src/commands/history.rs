@@ -5,7 +5,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use client::{Client, ClientError};
-use fleet::v2::{Deployment, UnitVersion};
+use fleet::rollout::TargetState;
+use fleet::v2::{Deployment, Rollout, UnitVersion};
+use unitfile::UnitName;
 
 use crate::args::OutputFormat;
 use crate::format::or_dash;
@@ -105,13 +107,42 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
         return Err(unit_not_found(client, &name).await);
     }
     let versions = response.with_context(|| format!("Error retrieving the versions of {name}"))?;
-    let header = ["VERSION", "SUBMITTED", "AUTHOR"];
-    let rows = versions.iter().map(row);
-    match format {
-        OutputFormat::Json => output::print_json(&versions)?,
-        OutputFormat::Text => output::print(&table::with_header(header, rows)),
+    if format == OutputFormat::Json {
+        return Ok(output::print_json(&versions)?);
     }
+    let service = fleet::Rollout::service(&UnitName::parse(&name)?);
+    let rollouts = client.rollouts(Some(service.as_str())).await?;
+    let rows = versions.iter().map(row);
+    output::print(&match rollouts
+        .iter()
+        .find_map(|it| withdrawn_row(it, &name, &versions))
+    {
+        None => table::with_header(["VERSION", "SUBMITTED", "AUTHOR"], rows),
+        Some(withdrawn) => {
+            let kept = rows.map(|[hash, time, author]| [hash, time, author, "-".to_owned()]);
+            let header = ["VERSION", "SUBMITTED", "AUTHOR", "OUTCOME"];
+            table::with_header(header, std::iter::once(withdrawn).chain(kept))
+        }
+    });
     Ok(())
+}
+
+/// The version that a rollout has given to a unit and taken back, unless a later one has come since.
+/// The unit does not keep it.
+fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Option<[String; 4]> {
+    let (failure, present) = (rollout.failure.as_ref()?, versions.first()?);
+    let target = rollout.units.iter().find(|it| {
+        let has_returned = it.state == TargetState::Restoring || it.state == TargetState::Restored;
+        it.name == unit && has_returned && it.from == present.hash && it.to != it.from
+    })?;
+    let [hash, time, author] = row(&UnitVersion {
+        hash: target.to.clone(),
+        time: rollout.time,
+        author: rollout.author.clone(),
+        options: Vec::new(),
+    });
+    let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);
+    (rollout.time >= present.time).then_some([hash, time, author, outcome])
 }
 
 fn row(version: &UnitVersion) -> [String; 3] {

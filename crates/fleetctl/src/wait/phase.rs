@@ -93,6 +93,7 @@ fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
         return Phase::Reached;
     }
     match status.pending_reason.as_str() {
+        "" if status.global => Phase::InProgress(describe(status)),
         "" => Phase::InProgress("not scheduled yet".to_owned()),
         reason if status.skipped => Phase::Skipped(reason.to_owned()),
         reason => Phase::Pending(reason.to_owned()),

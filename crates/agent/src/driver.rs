@@ -6,6 +6,7 @@
 
 mod act;
 mod clock;
+mod fetches;
 mod status;
 mod tasks;
 
@@ -25,6 +26,7 @@ use crate::agent::{Agent, AgentError};
 use crate::health::Checks;
 use crate::task_result::TaskResult;
 pub(crate) use clock::Clock;
+use fetches::Fetch;
 use tasks::Tasks;
 
 /// The planner of this machine, and the actions in progress. These end when it is dropped.
@@ -37,6 +39,7 @@ pub(crate) struct Driver<S> {
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
     pub(crate) clock: Clock,
     tasks: Tasks,
+    fetches: BTreeMap<UnitName, Fetch>,
     checks: Checks,
     /// From the latest plan.
     waits: BTreeMap<UnitName, Wait>,
@@ -65,6 +68,7 @@ impl<S: Systemd> Driver<S> {
             known_files: BTreeMap::new(),
             clock: Clock::new(),
             tasks: Tasks::new(),
+            fetches: BTreeMap::new(),
             checks: Checks::default(),
             waits: BTreeMap::new(),
             wake_at: None,
@@ -154,6 +158,7 @@ impl<S: Systemd> Driver<S> {
     fn log(&self, unit: &UnitName, event: &UnitEvent) {
         match event {
             UnitEvent::Prepared(Err(failure))
+            | UnitEvent::Fetched(_, Err(failure))
             | UnitEvent::Stopped(Err(failure))
             | UnitEvent::Changed(_, Outcome::Failed(failure))
             | UnitEvent::StartQueued(Err(failure))

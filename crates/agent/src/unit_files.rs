@@ -16,6 +16,8 @@ mod names;
 mod receipts;
 #[cfg(test)]
 mod tests;
+mod tree_drop_in;
+mod trees;
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -33,6 +35,8 @@ pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
 pub use history::UnitHistory;
+pub(crate) use trees::Reservation;
+use trees::Trees;
 
 /// The directories that an agent uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +54,8 @@ pub struct Directories {
     pub credentials: PathBuf,
     /// The addresses that this machine may have. Must not survive a reboot.
     pub addresses: PathBuf,
+    /// The files that travel with units (`Files=`).
+    pub files: PathBuf,
     /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
     pub resolv_conf: Option<PathBuf>,
 }
@@ -64,6 +70,7 @@ impl Directories {
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
+            files: root.join("files"),
             resolv_conf: Some(root.join("resolv.conf")),
         }
     }
@@ -78,6 +85,7 @@ impl Default for Directories {
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
+            files: fleet::files::DIRECTORY.into(),
             resolv_conf: None,
         }
     }
@@ -90,6 +98,7 @@ pub(crate) struct UnitFiles {
     /// The drop-ins that bind units to the lease and to their addresses. They survive a reboot if the unit files do.
     lasting_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
+    pub(crate) trees: Trees,
 }
 
 /// The name under which a file is written before it is renamed. systemd ignores it.
@@ -109,6 +118,7 @@ impl UnitFiles {
             runtime_units,
             credentials: _,
             addresses: _,
+            files: _,
             resolv_conf: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
@@ -123,6 +133,7 @@ impl UnitFiles {
         let mut files = UnitFiles {
             lasting_drop_ins,
             history: UnitHistory::default(),
+            trees: Trees::new(&directories),
             directories,
         };
         files.restore_receipts()?;
@@ -182,6 +193,7 @@ impl UnitFiles {
         let is_fenced = spec.requirements.fence;
         let mut must_reload = is_fenced && self.write_fence(name, file)?;
         must_reload |= self.write_addresses(name, &spec.requirements)?;
+        must_reload |= self.install_tree(version)?;
         replace_file(&path, &file.to_string())?;
         if !is_fenced {
             self.remove_fence(name)?;
@@ -203,6 +215,7 @@ impl UnitFiles {
         self.remove_addresses(name)?;
         self.remove_names(name)?;
         self.remove_credentials(name)?;
+        self.remove_tree(name)?;
         self.remove_marks(name)?;
         self.remove_health_files(name)?;
         self.remove_receipt(name)?;
@@ -243,7 +256,9 @@ impl UnitFiles {
         let is_complete = match text {
             None => false,
             Some(text) if Hash::of(&text) == hash => {
-                phase.is_launched() || !self.lacks_credentials(&version.spec)
+                let spec = &version.spec;
+                phase.is_launched()
+                    || !(self.lacks_credentials(spec) || self.trees.is_lacking(spec))
             }
             Some(_) => {
                 tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");

@@ -113,6 +113,8 @@ fn v2() -> Vec<Route> {
 
         /// the last runs of jobs, latest first; `limit=N` for each job
         GET "/runs" Viewer => v2::runs::list;
+        /// when timers elapse next, the earliest first
+        GET "/timers" Viewer => v2::timers::get;
         /// memory and processor time of the units that have processes
         GET "/usage" Viewer => v2::usage::get;
         /// the machines' own drop-ins that override options of unit files
@@ -131,6 +133,17 @@ fn v2() -> Vec<Route> {
         PUT "/credentials/{name}" Operator => credentials::put;
         /// deletes a credential that no unit names
         DELETE "/credentials/{name}" Operator => credentials::delete;
+
+        /// the manifests that unit files name, with their units and the machines that have a copy
+        GET "/contents" Viewer => v2::contents::list;
+        /// begins or continues the upload of the manifest with this SHA-256 and `size=N`; says what is missing
+        PUT "/contents/{id}" Operator => v2::contents::put;
+        /// takes parts of the manifest and of its contents
+        POST "/contents/{id}/upload" Operator => v2::contents::upload;
+        /// the manifest, as parts
+        GET "/contents/{id}" Viewer => v2::contents::get;
+        /// contents of the manifest, as parts: `[{"digest":"...","size":812}]`
+        POST "/contents/{id}/download" Viewer => v2::contents::download;
 
         /// all sets, each with the number of its units and its latest deployment
         GET "/sets" Viewer => sets::list;
@@ -152,7 +165,7 @@ fn v2() -> Vec<Route> {
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 
-        /// all machines with their hostnames, versions, cordons and instability, also members that are off
+        /// all machines with their hostnames, versions, architectures, cordons and instability, also members that are off
         GET "/machines" Viewer => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there
         GET "/machines/{id}" Viewer => v2::machines::get;

@@ -2,6 +2,7 @@
 
 pub(super) mod check;
 pub(super) mod cluster;
+pub(super) mod contents;
 pub(super) mod cordons;
 pub(super) mod credentials;
 pub(super) mod duplicates;
@@ -24,6 +25,7 @@ pub(super) mod sets;
 pub(super) mod simulate;
 mod stream;
 mod target_groups;
+pub(super) mod timers;
 pub(super) mod unit_report;
 mod unit_status;
 pub(super) mod units;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fleet::credentials::{UsedCredential, used_credentials, without_credential_versions};
 use fleet::deployment::{Action, Content, DeployedUnit, Deployment, Progress};
+use fleet::files::{files_version, without_files_version};
 use fleet::rollout::{RolloutPhase, TargetState};
 use fleet::{Activity, Cluster, DesiredState, Kind, Requirements, Rollout, requirements, text, v2};
 use unitfile::{Hash, UnitFile, UnitName};
@@ -172,11 +173,11 @@ impl Description<'_> {
     }
 }
 
-/// Names what differs: `ExecStart= Restart=, credential web.conf`.
+/// Names what differs: `ExecStart= Restart=, files, credential web.conf`.
 fn difference(old: &UnitFile, new: &UnitFile) -> String {
     let options = changed_options(
-        &without_credential_versions(old),
-        &without_credential_versions(new),
+        &without_files_version(&without_credential_versions(old)),
+        &without_files_version(&without_credential_versions(new)),
     );
     let old_credentials = used_credentials(old);
     let credentials = used_credentials(new).into_iter().filter(|credential| {
@@ -185,7 +186,12 @@ fn difference(old: &UnitFile, new: &UnitFile) -> String {
         old_credentials.iter().any(has_other_version)
     });
     let credentials = credentials.map(|credential| format!("credential {}", credential.name));
-    let parts: Vec<String> = options.into_iter().chain(credentials).collect();
+    let files = (files_version(old) != files_version(new)).then(|| "files".to_owned());
+    let parts: Vec<String> = options
+        .into_iter()
+        .chain(files)
+        .chain(credentials)
+        .collect();
     if parts.is_empty() {
         "order of options".to_owned()
     } else {

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::Cluster;
+use fleet::content::Digest;
 use fleet::credentials::{used_credentials, without_credential_versions};
 use fleet::deployment::{Content, CredentialAction};
+use fleet::files::files_version;
 use fleet::requirements::instance_file;
 use fleet::v2::Difference;
 use similar::TextDiff;
@@ -34,6 +36,8 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
             from,
             to,
             lines: lines.unwrap_or_default(),
+            from_files: old.files(name).filter(|_| !is_plain),
+            to_files: new.files(name).filter(|_| !is_plain),
         })
     });
     let (old, new) = (old.credentials(from), new.credentials(to));
@@ -43,7 +47,7 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
         name: name.clone(),
         from: old.get(name).cloned().unwrap_or_default(),
         to: new.get(name).cloned().unwrap_or_default(),
-        lines: String::new(),
+        ..Difference::default()
     });
     (units.collect(), credentials.collect())
 }
@@ -76,6 +80,10 @@ impl<'a> Side<'a> {
         Some(&self.cluster.files.get(self.units.get(name)?)?.file)
     }
 
+    fn files(&self, name: &UnitName) -> Option<Digest> {
+        files_version(self.file(name)?)
+    }
+
     /// Whether a unit is absent, or is an instance with the file of its template.
     fn follows_template(&self, name: &UnitName) -> bool {
         let template = name.template();
@@ -103,7 +111,8 @@ impl<'a> Side<'a> {
     }
 }
 
-fn hunks(old: &str, new: &str) -> String {
+/// Returns the hunks of a unified diff of two texts.
+pub fn hunks(old: &str, new: &str) -> String {
     let (old_count, new_count) = (old.lines().count(), new.lines().count());
     if old == new || old_count.min(new_count) <= MAX_COMPARED_LINES {
         let diff = TextDiff::from_lines(old, new);

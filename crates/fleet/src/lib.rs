@@ -9,6 +9,8 @@
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
+//! | [`content`] | the contents of the files of units, named by their SHA-256 |
+//! | [`files`] | the files that travel with a unit (`Files=`), and their manifest |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
@@ -33,6 +35,7 @@ pub mod change;
 mod change_set;
 mod claim_expiry;
 pub mod cluster;
+pub mod content;
 pub mod credentials;
 pub mod deployment;
 pub mod encoding;
@@ -40,6 +43,7 @@ pub mod endpoints;
 pub mod escape;
 pub mod event;
 pub mod fence;
+pub mod files;
 pub mod glob;
 pub mod handover;
 pub mod health;

@@ -4,6 +4,7 @@
 
 mod check;
 mod cluster;
+mod content;
 mod credential;
 mod deployment;
 mod diagnosis;
@@ -23,6 +24,7 @@ mod rollout;
 mod run;
 mod simulation;
 mod sticky;
+mod timers;
 mod unit;
 mod usage;
 
@@ -31,6 +33,7 @@ pub use cluster::{
     ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,
     RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
 };
+pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use deployment::{
     ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
@@ -54,6 +57,7 @@ pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
 pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
+pub use timers::{Timer, Timers};
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
     UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,

@@ -10,6 +10,7 @@ mod confirm;
 mod connect;
 mod credentials;
 mod deployment;
+mod files;
 mod format;
 mod handover;
 mod journal_format;

@@ -4,6 +4,7 @@
 //! While etcd is unreachable, the API answers 503 and the units keep running.
 
 mod agent;
+mod contents;
 mod engine;
 mod liveness;
 mod membership;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
+use ::contents::Contents;
 use api::{Api, Credentials, EtcdProblems, Listener};
 use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
@@ -29,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
 use self::agent::{release_stopped_units, run_agent};
+use self::contents::AgentContents;
 use self::engine::EngineRunner;
 use self::liveness::Liveness;
 use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
@@ -64,6 +67,8 @@ pub struct Parts<S> {
     pub tools: Tools,
     /// The agent's directories.
     pub directories: Directories,
+    /// The directory for the contents of files. `None` for a simulated machine, which keeps none.
+    pub content_dir: Option<PathBuf>,
     /// The sockets of the API.
     pub listeners: Vec<Listener>,
     /// The cluster that gave this machine its certificate. `None` if the machine has none.
@@ -144,11 +149,23 @@ impl<S: Systemd> Daemon<S> {
             systemd,
             tools,
             directories,
+            content_dir,
             listeners,
             cluster,
         } = parts;
         let membership = watch::Sender::new(None);
-        let agent = Agent::new(registry.clone(), systemd, directories, credentials).await?;
+        let contents = content_dir.map(|directory| {
+            Contents::new(::contents::Options {
+                machine: machine.id.clone(),
+                directory,
+                quota: config.content_quota_bytes,
+                voters: config.store_voters,
+                registry: registry.clone(),
+                cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
+            })
+        });
+        let source = contents.clone().map(|it| Arc::new(AgentContents(it)) as _);
+        let agent = Agent::new(registry.clone(), systemd, directories, credentials, source).await?;
         let components = Components::default();
         let liveness = Liveness {
             agent: agent.clone(),
@@ -172,6 +189,7 @@ impl<S: Systemd> Daemon<S> {
         let fence_agent = daemon.start_fencer(&config, cluster.as_ref());
         let api = daemon
             .api(&config, tools, cluster.as_ref())
+            .with_contents(contents.clone())
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
@@ -179,6 +197,9 @@ impl<S: Systemd> Daemon<S> {
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());
             daemon.follow_identity_records(cluster);
+        }
+        if let Some(contents) = contents {
+            daemon.start_contents(contents);
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
@@ -414,6 +435,13 @@ impl<S: Systemd> Daemon<S> {
         self.components
             .membership
             .spawn_supervised("failure detector", run);
+    }
+
+    /// Maintains this machine's copies of files, for as long as it is a member.
+    fn start_contents(&self, contents: Contents) {
+        let memberships = self.memberships.clone();
+        let run = move || contents.clone().run(memberships.clone()).map(Err::<(), _>);
+        self.components.membership.spawn_supervised("contents", run);
     }
 
     fn start_agent(&self) {

@@ -28,6 +28,8 @@ pub struct Paths {
     pub credentials: PathBuf,
     /// The addresses that this machine may have.
     pub addresses: PathBuf,
+    /// The files that travel with units (`Files=`).
+    pub files: PathBuf,
     /// The files of the name servers. A user has none: they need port 53 and mounts.
     pub names: Option<PathBuf>,
 }
@@ -52,6 +54,7 @@ impl Paths {
                 runtime_units: "/run/systemd/system".into(),
                 credentials: "/run/fleet/credentials".into(),
                 addresses: "/run/fleet/addresses".into(),
+                files: fleet::files::DIRECTORY.into(),
                 names: Some("/run/fleet/names".into()),
             });
         }
@@ -73,6 +76,9 @@ impl Paths {
         if config.store_dir == defaults.store_dir {
             config.store_dir = state_home.join("fleet/store");
         }
+        if config.content_dir == defaults.content_dir {
+            config.content_dir = state_home.join("fleet/contents");
+        }
         Ok(Paths {
             lock: runtime_dir.join("fleet/fleetd.lock"),
             api_socket: runtime_dir.join("fleet.sock"),
@@ -82,6 +88,7 @@ impl Paths {
             runtime_units: runtime_dir.join("systemd/user"),
             credentials: runtime_dir.join("fleet/credentials"),
             addresses: runtime_dir.join("fleet/addresses"),
+            files: state_home.join("fleet/files"),
             names: None,
         })
     }

@@ -7,9 +7,9 @@
 //! A unit reaches its intent through these actions; those that it does not need are left out:
 //!
 //! ```text
-//! Prepare ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
-//! Prepare ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
-//!            Stop ─▶ RemoveFile ─▶ Release
+//! Prepare ─▶ Fetch ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//! Prepare ─▶ Fetch ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
+//!                     Stop ─▶ RemoveFile ─▶ Release
 //! ```
 //!
 //! | stage | question |
@@ -17,7 +17,7 @@
 //! | `observe` | What does an observation say about a unit? |
 //! | `follow` | What follows from new intents and from the time, without an action? |
 //! | `need` | Which step brings a unit closer to its intent? |
-//! | `decide` | May that step be taken now? `stop` and `start` have the reasons to wait. |
+//! | `decide` | May that step be taken now? `fetch`, `stop` and `start` have the reasons to wait. |
 //! | `begin` | Notes the actions as in progress, so that the next plan does not repeat them. |
 //!
 //! Health checks run beside the plans: [`Machine::checks`] lists them, and `unit::health` judges their

@@ -15,6 +15,7 @@ use crate::version::{FileState, Version};
 #[derive(Debug)]
 pub(crate) enum Need {
     Prepare(Hash),
+    Fetch(Arc<Version>),
     Stop(StopReason),
     RemoveFile,
     Change(Change),
@@ -54,7 +55,7 @@ impl Need {
             Need::Change(change) if change.write.is_some() => {
                 unit.file.present_hash().is_some() || (change.restart && unit.may_be_up())
             }
-            Need::Prepare(_) | Need::Change(_) | Need::Start => false,
+            Need::Prepare(_) | Need::Fetch(_) | Need::Change(_) | Need::Start => false,
         }
     }
 
@@ -112,6 +113,14 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     let Some(version) = &unit.next_version else {
         return Need::Prepare(hash);
     };
+    if unit.needs_fetch() {
+        let must_stop = !unit.order.intent.is_run() && unit.phase.is_launched();
+        return if must_stop && unit.may_be_up() {
+            Need::Stop(StopReason::Stopped)
+        } else {
+            Need::Fetch(Arc::clone(version))
+        };
+    }
     let action = unit.update_action(version);
     if action != UpdateAction::Restart {
         let must_reload = action == UpdateAction::Reload || unit.reload.read_version.is_some();

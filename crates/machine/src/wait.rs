@@ -43,6 +43,10 @@ pub enum Wait {
     },
     /// Another machine must start the unit first (`MoveOrder=start-first`).
     Handover,
+    /// The machine is fetching what the next version needs.
+    Fetching,
+    /// The next machine of this unit, or of one that moves with it, must fetch its version first.
+    FetchElsewhere(UnitName),
     /// The stop would disturb this unit, whose clients may not know yet that it has left names and
     /// endpoints.
     Clients(UnitName),
@@ -63,6 +67,8 @@ impl Wait {
             self,
             Wait::JobRunning { .. }
                 | Wait::Handover
+                | Wait::Fetching
+                | Wait::FetchElsewhere(_)
                 | Wait::Clients(_)
                 | Wait::OthersStopping
                 | Wait::OtherRestart(_)
@@ -110,6 +116,10 @@ impl fmt::Display for Wait {
             }
             Wait::Handover => {
                 f.write_str("waiting until another machine has started it (MoveOrder=start-first)")
+            }
+            Wait::Fetching => f.write_str("fetching its files"),
+            Wait::FetchElsewhere(unit) => {
+                write!(f, "waiting until the next machine has fetched {unit}")
             }
             Wait::Clients(unit) => write!(f, "waiting for clients to leave {unit} (StopDelaySec=)"),
             Wait::OthersStopping => f.write_str("waiting for other units to stop"),

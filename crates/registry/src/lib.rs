@@ -15,6 +15,7 @@
 //! | submit units, cordon machines | [`Registry::put_units`], [`Registry::cordon`] |
 //! | manage members, users and join tokens | [`Registry::identity_records`] |
 //! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
+//! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -27,6 +28,7 @@
 mod claims;
 mod commit;
 mod compare;
+mod copies;
 mod deployments;
 mod duplicates;
 mod early_expiry;
@@ -58,6 +60,7 @@ use std::time::Duration;
 
 pub use claims::ClaimOutcome;
 pub use commit::CommitSummary;
+pub use copies::CopyWatch;
 pub use deployments::DEPLOYMENT_KINDS;
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd::{

@@ -5,8 +5,8 @@
 //!
 //! 1. [`check_identity`](View::check_identity) and [`check_metadata`](View::check_metadata): the
 //!    machine itself (`MachineID=`, `MachineMetadata=`, `Constraint=`)
-//!    and whether the machine is a witness, or has a unit of its own with this name
-//!    ([`check_acceptance`](View::check_acceptance))
+//!    and whether the machine is a witness, cannot install files, or has a unit of its own with this
+//!    name ([`check_acceptance`](View::check_acceptance))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
 //!    network for the addresses of this one, and the unit has not failed there lately
 //! 3. [`check_peers`](View::check_peers): `MachineOf=`
@@ -17,8 +17,8 @@
 //! Placed units must keep fulfilling rules 1, 3 and 4. The others apply to new placements only. Rule 6
 //! does not keep a unit from having a machine: it yields if no machine fulfils it.
 
-use fleet::requirements::{ADDRESS, Peer};
-use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources};
+use fleet::requirements::{ADDRESS, FILES, Peer};
+use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources, protocol};
 
 use crate::placements::Placements;
 use crate::snapshot::{MachineKey, Member, PatternKey, Snapshot, Unit, UnitKey};
@@ -67,14 +67,20 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the machine accepts the unit. Its own units are never replaced, and a witness takes only
-    /// units with `MachineID=`.
+    /// Whether the machine accepts the unit. Its own units are never replaced, a witness takes only
+    /// units with `MachineID=`, and an earlier release would run a unit without its files.
     pub(crate) fn check_acceptance(
         self,
         unit: UnitKey,
         machine: MachineKey,
     ) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
+        let member = self.snapshot.machines[machine].member.as_ref();
+        if requirements.is_some_and(|it| it.files.is_some())
+            && member.is_some_and(|it| !it.protocols.include(protocol::FILES))
+        {
+            return Err(Refusal::UnsupportedOption(FILES));
+        }
         if self.snapshot.machines[machine].is_witness()
             && requirements.is_none_or(|it| it.machine_id.is_none())
         {

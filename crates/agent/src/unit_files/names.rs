@@ -10,6 +10,7 @@ use fleet::names::{RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET, are
 use machine::Version;
 use unitfile::{UnitName, UnitType, expand_specifiers};
 
+use super::tree_drop_in::shares_mounts;
 use super::{
     Credential, Credentials, FileError, UnitFiles, create_directory, escape_specifiers,
     write_if_changed,
@@ -54,7 +55,10 @@ impl UnitFiles {
 }
 
 /// Whether the names occur in a service's options, in its credentials, or in a file that it names.
-fn uses_names(Version { file, spec, .. }: &Version, credentials: &Credentials) -> bool {
+///
+/// Any of the files that travel with a service may have them, and it has a mount namespace anyway.
+fn uses_names(version: &Version, credentials: &Credentials) -> bool {
+    let Version { file, spec, .. } = version;
     let name = &spec.names.systemd;
     // the resolver listens on the machine's loopback interface
     let has_own_network = file.is_enabled("Service", "PrivateNetwork")
@@ -75,7 +79,8 @@ fn uses_names(Version { file, spec, .. }: &Version, credentials: &Credentials) -
             || ["EnvironmentFile", "HealthCheck"].contains(&it.name.as_str())
     });
     let mut lines = with_files.map(|option| expand_specifiers(&option.value, name));
-    options().any(|option| are_mentioned_in(option.value.as_bytes()))
+    (spec.requirements.files.is_some() && !shares_mounts(version))
+        || options().any(|option| are_mentioned_in(option.value.as_bytes()))
         || credentials.values().any(in_credential)
         || lines.any(|line| paths_in(&line).any(is_in_file))
 }

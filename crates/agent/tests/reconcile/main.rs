@@ -6,6 +6,7 @@ mod adoption;
 mod credentials;
 mod endings;
 mod fencing;
+mod files;
 mod handover;
 mod health;
 mod isolation;

@@ -56,7 +56,7 @@ pub const FILES_VERSION: &str = "FilesVersion";
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 40] = [
+pub const ALL: [&str; 42] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -97,6 +97,8 @@ pub const ALL: [&str; 40] = [
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
     CREDENTIAL_VERSION,
+    FILES,
+    FILES_VERSION,
 ];
 
 /// The first option of a unit file that is not among them.
@@ -116,7 +118,7 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 14] = [
+const WITHOUT_PLACEMENT: [&str; 16] = [
     PORT,
     STOP_DELAY,
     HEALTH_CHECK,
@@ -131,6 +133,8 @@ const WITHOUT_PLACEMENT: [&str; 14] = [
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
     CREDENTIAL_VERSION,
+    FILES,
+    FILES_VERSION,
 ];
 
 /// Whether a unit file says where the unit runs, or how many copies of it.

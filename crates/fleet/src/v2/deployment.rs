@@ -222,6 +222,12 @@ pub struct Difference {
     /// credentials, and for an instance with the file of its template.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lines: String,
+    /// The manifest of the unit's files in the first deployment, unless they are its template's.
+    #[serde(rename = "fromFiles", skip_serializing_if = "Option::is_none")]
+    pub from_files: Option<crate::content::Digest>,
+    /// The same for the second deployment.
+    #[serde(rename = "toFiles", skip_serializing_if = "Option::is_none")]
+    pub to_files: Option<crate::content::Digest>,
 }
 
 impl Plan {

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod api_json;
+mod files;
 mod health;
 mod requirements;

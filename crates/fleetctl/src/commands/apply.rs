@@ -12,6 +12,7 @@ use fleet::v2::ApplyRequest;
 use super::exit_code;
 use crate::args::Blocking;
 use crate::check::check;
+use crate::files::DirectoryFiles;
 use crate::source_files::read_source_files;
 use crate::variables::VariableOptions;
 use crate::{deployment, output};
@@ -77,7 +78,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
-    let Some(files) = checked_files(client, options).await else {
+    let Some((files, named)) = checked_files(client, options).await else {
         // `apply || undo` must not go back further; if this fails, the error below matters more
         if !options.dry_run
             && let Ok(set) = set_name(options)
@@ -87,6 +88,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Err(not_applied(path));
     };
     let set = set_name(options)?;
+    if !options.dry_run
+        && let Err(error) = named.upload(client).await
+    {
+        let _ = client.note_refusal(&set).await;
+        output::eprint(&format!("{error:#}"));
+        return Err(not_applied(path));
+    }
     let request = ApplyRequest {
         files: files.into_iter().map(Into::into).collect(),
         prune: options.prune,
@@ -107,18 +115,22 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 /// Reads and checks the files, and prints their problems. `None` if one of them is an error.
-async fn checked_files(client: &Client, options: &Options) -> Option<Vec<SourceFile>> {
+async fn checked_files(
+    client: &Client,
+    options: &Options,
+) -> Option<(Vec<SourceFile>, DirectoryFiles)> {
     let path = options.directory.as_path();
-    let files = read_source_files(path, &options.variables)
+    let mut files = read_source_files(path, &options.variables)
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
-    let check = check(client, path, &files).await;
+    let named = DirectoryFiles::pin(path, &mut files);
+    let check = check(client, path, &files, &named).await;
     output::eprint(&check.to_text());
     if check.has_errors() {
         return None;
     }
     check.warn_if_unchecked();
-    Some(files)
+    Some((files, named))
 }
 
 async fn send(

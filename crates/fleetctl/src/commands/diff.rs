@@ -8,6 +8,7 @@ use client::Client;
 use fleet::v2::{Difference, SetDiff};
 
 use crate::args::OutputFormat;
+use crate::files::describe_changes;
 use crate::output;
 
 /// Show the differences between two deployments of a set
@@ -27,9 +28,10 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Prints the lines of the unit files that differ, with their drop-ins. Of credentials, it prints only
-that they differ. \"fleetctl history --set\" lists the deployments; \"fleetctl apply --dry-run\"
-compares a directory with the cluster.
+Prints the lines of the unit files that differ, with their drop-ins and the text files that they
+name with Files=. Of other files and of credentials, it prints only that they differ.
+\"fleetctl history --set\" lists the deployments; \"fleetctl apply --dry-run\" compares a directory
+with the cluster.
 
 Examples:
   fleetctl diff --set shop                     what the latest deployment has changed
@@ -46,6 +48,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     for unit in &diff.units {
         output::print(&format_unit(&diff, unit));
+        if unit.from_files != unit.to_files {
+            let changes =
+                describe_changes(client, &unit.name, [unit.from_files, unit.to_files]).await;
+            let failed = || format!("Unable to compare the files of {}", unit.name);
+            output::print(&changes.with_context(failed)?);
+        }
     }
     for credential in &diff.credentials {
         let (name, verb) = (&credential.name, verb(credential));

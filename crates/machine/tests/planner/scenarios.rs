@@ -2,7 +2,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service` |
+//! | `file UNIT V OPTION...` | defines the version `V`, with options such as `Unit.Requires=db.service`, or `files` |
 //! | `found UNIT V FACT...` | an earlier agent has left it: `launched`, `stopping`, `uncertain`, `outdated`, an active state |
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
 //! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
@@ -11,7 +11,7 @@
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
 //! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
-//! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `desired UNIT STATE` | what the records say |
+//! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::MachineId;
+use fleet::content::Digest;
 use fleet::handover::HandoverState;
 use fleet::health::Peers;
 use machine::{
@@ -79,6 +80,10 @@ impl Player {
                 Answer::OtherCopy(MachineId::parse(id).ok()),
             ),
             ("handover", [state]) => answer(Question::Handover, Answer::Handover(handover(state))),
+            ("awaits-fetch", [awaits]) => answer(
+                Question::Fetch,
+                Answer::AwaitsFetch(awaits.parse().unwrap()),
+            ),
             ("desired", [state]) => {
                 answer(Question::Desired, Answer::Desired(state.parse().unwrap()))
             }
@@ -160,7 +165,11 @@ impl Player {
         mut text: String,
         options: &[&str],
     ) -> Arc<Version> {
-        for (section, option) in options.iter().map(|it| it.split_once('.').unwrap()) {
+        let files = format!("X-Fleet.FilesVersion={}", Digest::of(label.as_bytes()));
+        let options = options
+            .iter()
+            .map(|it| if *it == "files" { files.as_str() } else { *it });
+        for (section, option) in options.map(|it| it.split_once('.').unwrap()) {
             text += &format!("[{section}]\n{option}\n");
         }
         let version = self.world.store(name, &text);
@@ -271,7 +280,9 @@ impl Player {
     fn describe(&self, action: &Action) -> String {
         let detail = match action {
             Action::Prepare(hash) => self.label(*hash).to_owned(),
-            Action::WriteFile(version) => self.label(version.hash).to_owned(),
+            Action::Fetch(version) | Action::WriteFile(version) => {
+                self.label(version.hash).to_owned()
+            }
             Action::Ask(question) => format!("{question:?}"),
             Action::Note(note) => format!("{note:?}"),
             Action::Stop { may_return: true } => "(may return)".to_owned(),
@@ -334,6 +345,7 @@ fn failure(kind: &str) -> Failure {
         "transient" => Failure::transient("it failed"),
         "permanent" => Failure::permanent("it was refused"),
         "missing-unit" => Failure::new(FailureKind::MissingUnit, "a unit is missing"),
+        "not-fetched" => Failure::new(FailureKind::NotFetched, "the disk is full"),
         "claimed" => Wait::Claim(MachineId::parse("m2").unwrap()).into(),
         _ => panic!("unknown kind of failure: {kind}"),
     }

@@ -4,6 +4,7 @@ mod address;
 mod apply;
 mod cpu;
 mod detect;
+mod files;
 mod health;
 mod idle;
 mod journal;
@@ -48,6 +49,8 @@ enum Benchmark {
     Start(start::Options),
     /// Time and memory to apply directories of 1,000 and 10,000 files, changed and unchanged
     Apply(apply::Options),
+    /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
+    Files(files::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
     /// A cluster of thousands of simulated machines, with the real store, engine and agents
@@ -95,6 +98,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
+        Benchmark::Files(files_options) => files::run(&boot_cluster(options)?, files_options),
         Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
         Benchmark::Health(health_options) => health::run(&boot_cluster(options)?, health_options),
         Benchmark::Journal(journal_options) => {

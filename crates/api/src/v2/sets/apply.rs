@@ -147,6 +147,7 @@ impl Submission {
             check_releases(&cluster)?;
             let planned = self.plan(api, cluster).await?;
             let plan = &planned.plan.deployment;
+            check_files(api, &planned).await?;
             let recorded = api
                 .registry
                 .record_deployment(plan, &planned.cluster, &planned.values)
@@ -239,6 +240,18 @@ fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
         machine.version
     );
     Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message))
+}
+
+/// Refuses new versions whose files are not on enough machines.
+async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
+    let plan = &planned.plan.deployment;
+    let changed = plan.content.units.iter().filter(|it| it.has_new_version());
+    let files = Vec::from_iter(changed.filter_map(|unit| plan.files.get(&unit.hash)));
+    let checked = api.require_files(files.iter().map(|file| &***file)).await;
+    files
+        .iter()
+        .find_map(|file| checked.refusal(file))
+        .map_or(Ok(()), Err)
 }
 
 /// Refuses the return to a deployment if one of its credentials was deleted with all values.

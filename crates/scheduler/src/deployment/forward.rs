@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use fleet::deployment::{Action, DeployedUnit, Failure, GroupState};
 use fleet::requirements::UpdatePolicy;
+use fleet::rollout::{TargetState, TargetUpdate};
 use fleet::{DesiredState, Kind, MachineId, Rollout};
-use unitfile::UnitName;
+use unitfile::{UnitName, UnitType};
 
-use super::converge::{Direction, Goal, failure, first_target, has_target};
+use super::converge::{Direction, Goal, failure, first_target};
 use super::observe::Verdict;
 use super::run::Run;
 
@@ -201,16 +202,28 @@ impl<'a> Run<'a, '_> {
                     unit.desired
                 );
                 findings.add(failure(name, reason), false);
-            } else if planned.action != Action::Adopt && !own.is_some_and(|it| has_target(it, name))
-            {
-                let policy = self.file(unit.hash);
-                let policy = policy.map(|file| UpdatePolicy::from_unit_file(name, file));
+            } else if planned.action != Action::Adopt {
+                // A rollout has judged its targets, apart from those that no machine could run. Those
+                // say nothing about the version.
+                let target = own.and_then(|rollout| first_target(rollout, name));
+                let is_left =
+                    |it: &TargetUpdate| it.state == TargetState::Pending && !unit.is_global(false);
+                if target.is_some_and(|target| !is_left(target)) {
+                    continue;
+                }
+                // as with `fleetctl start`, only a service must prove that it keeps running
+                let file = self
+                    .file(unit.hash)
+                    .filter(|_| name.unit_type() == UnitType::Service);
+                let policy = file.map(|file| UpdatePolicy::from_unit_file(name, file));
                 let settle_time = policy.map_or(Duration::ZERO, |policy| policy.settle_time);
                 match self.observer.judge(unit, settle_time) {
                     Verdict::Healthy => {}
                     Verdict::Unsettled => findings.is_unsettled = true,
                     Verdict::Failed(failure) => findings.add(failure, true),
-                    Verdict::Pending(failure) => findings.add(failure, has_way_back(planned)),
+                    Verdict::Pending(failure) => {
+                        findings.add(failure, target.is_none() && has_way_back(planned));
+                    }
                 }
             }
         }

@@ -32,7 +32,7 @@ type Disruption = fn(&Cluster, &Machine) -> Result<()>;
 const DISRUPTIONS: [(&str, Disruption); 6] = [
     ("deployment", |cluster, _| deploy(cluster, 2)),
     ("restart", |cluster, _| {
-        cluster.fleetctl("restart web@* old@*").map(drop)
+        cluster.fleetctl("restart 'web@*' 'old@*'").map(drop)
     }),
     ("drain", |cluster, machine| {
         cluster.fleetctl(&format!("drain {}", machine.name()))?;

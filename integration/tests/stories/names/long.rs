@@ -121,7 +121,7 @@ fn answers_outlast_a_restart_of_fleetd_and_the_loss_of_the_leader() -> Result<()
 }
 
 #[test]
-fn no_request_is_lost_in_an_update_a_drain_or_a_reboot() -> Result<()> {
+fn no_request_is_lost_in_an_update_a_restart_a_drain_or_a_reboot() -> Result<()> {
     run_story("dns-planned-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.write_unit(
             "app/web@.service",
@@ -165,6 +165,7 @@ fn no_request_is_lost_in_an_update_a_drain_or_a_reboot() -> Result<()> {
             "Restart=on-failure",
         )?;
         cluster.fleetctl("apply app")?;
+        cluster.fleetctl("restart 'web@*'")?;
         let mut others = cluster
             .lab
             .machines()

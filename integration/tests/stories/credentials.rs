@@ -64,6 +64,11 @@ fn a_changed_configuration_reaches_running_units() -> Result<()> {
             stderr_of(&used)
         );
         ensure!(!cluster.fleetctl("cat web@1")?.contains("CredentialVersion"));
+
+        // a new instance does not get the withdrawn value
+        cluster.fleetctl("start web@3")?;
+        let machine = cluster.machine(&cluster.wait_active("web@3.service")?)?;
+        ensure!(machine.read(["cat", "/run/credentials/web@3.service/web.conf"])? == "port=81");
         Ok(())
     })
 }

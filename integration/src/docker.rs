@@ -31,7 +31,7 @@ pub(crate) fn configure_engine(root: &Path) -> Result<()> {
     write(root, "etc/docker/daemon.json", &configuration)
 }
 
-/// Lets systemd-nspawn permit what docker needs: keyrings, BPF programs, and settings in
+/// Lets systemd-nspawn permit what docker and podman need: keyrings, BPF programs, and settings in
 /// `/proc/sys/net`.
 pub(crate) fn permit_engine(nspawn: &mut Command) {
     nspawn

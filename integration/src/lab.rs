@@ -12,7 +12,7 @@ use crate::guard::{self, Guard};
 use crate::machine::{Booting, Machine};
 use crate::network::LabNetwork;
 use crate::record::{self, Record};
-use crate::release::Release;
+use crate::release::{Release, WITH_PODMAN};
 use crate::{Etcd, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
@@ -82,6 +82,18 @@ impl Lab {
     /// The record cannot be written.
     pub fn with_docker(mut self) -> Result<Lab> {
         self.record.docker = true;
+        self.record.write()?;
+        Ok(self)
+    }
+
+    /// Makes the machines run Debian 13 with podman, which trusts the lab's
+    /// [registry](crate::ImageRegistry).
+    ///
+    /// # Errors
+    /// The release cannot be created, or the record cannot be written.
+    pub fn with_podman(mut self) -> Result<Lab> {
+        Release::create(WITH_PODMAN)?;
+        self.record.release = Some(WITH_PODMAN.to_owned());
         self.record.write()?;
         Ok(self)
     }

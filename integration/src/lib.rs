@@ -19,7 +19,7 @@
 //! ```
 //!
 //! With the name of another Debian release in `$FLOTILLA_RELEASE`, such as `trixie`, the machines run
-//! that one's systemd. Its first use takes about five minutes.
+//! that one's systemd. Its first use takes about two minutes. `trixie-podman` also has podman.
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
@@ -38,6 +38,7 @@ mod machine;
 mod network;
 mod nspawn;
 mod packages;
+mod podman;
 mod process;
 mod record;
 mod release;
@@ -53,6 +54,7 @@ pub use etcd::Etcd;
 pub use fleet::{Fleet, Version};
 pub use lab::Lab;
 pub use machine::Machine;
+pub use podman::{ImageRegistry, create_podman_release};
 pub use process::Process;
 pub use record::home;
 pub use ssh::Operator;

@@ -13,7 +13,7 @@ use crate::cgroup::Cgroup;
 use crate::network::{InterfaceAddress, NetworkInterface};
 use crate::record::{Record, replace};
 use crate::release::{self, Release};
-use crate::{Fleet, Process, docker, nspawn, root, shell};
+use crate::{Fleet, Process, docker, nspawn, podman, root, shell};
 
 pub(crate) use crate::nspawn::Booting;
 
@@ -241,6 +241,8 @@ impl Machine {
             .and_then(|()| {
                 if self.has_docker {
                     docker::configure_engine(&root)
+                } else if self.release.has_podman() {
+                    podman::configure(&root, &self.release)
                 } else {
                     docker::install_stand_in(&root)
                 }

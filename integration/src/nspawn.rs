@@ -103,7 +103,7 @@ fn command(machine: &Machine) -> Command {
     // with cgroup v1, systemd in a container is not notified when the last process of a unit ends
     command.env("SYSTEMD_NSPAWN_UNIFIED_HIERARCHY", "1");
     command.env("NOTIFY_SOCKET", machine.notify_socket());
-    if machine.has_docker {
+    if machine.has_docker || machine.release.has_podman() {
         docker::permit_engine(&mut command);
     }
     command

@@ -1,6 +1,6 @@
 //! Other Debian releases, whose systemd a lab's machines can run instead of the host's.
 //!
-//! debootstrap creates the root file system of a release once, in about five minutes. All labs share
+//! debootstrap creates the root file system of a release once, in about two minutes. All labs share
 //! it read-only.
 
 use std::ffi::OsStr;
@@ -14,6 +14,12 @@ use crate::shell;
 
 /// The packages of a release's root file system, beside the essential ones.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,iproute2,procps";
+
+/// The release with podman, and the packages that it has beside those. A registry and the programs of
+/// images come from it too.
+pub(crate) const WITH_PODMAN: &str = "trixie-podman";
+const PODMAN_PACKAGES: &str =
+    "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry";
 
 /// The directory on a machine with the host's C library, for programs that need a newer one than the
 /// release has.
@@ -49,21 +55,30 @@ impl Release {
         if release.root.exists() {
             return Ok(());
         }
-        println!("creating the root file system of Debian {codename}, about five minutes");
+        println!("creating the root file system of Debian {codename}, about two minutes");
         let unfinished = home().join(format!("{codename}.new"));
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished)?;
         }
+        let (suite, packages) = match codename {
+            WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
+            _ => (codename, PACKAGES.to_owned()),
+        };
         let mut command = Command::new("debootstrap");
         command
-            .args(["--variant=minbase", &format!("--include={PACKAGES}")])
-            .arg(codename)
+            .args(["--variant=minbase", &format!("--include={packages}")])
+            .arg(suite)
             .arg(&unfinished)
             // an older debootstrap does not know the name of a newer release
             .args([&host_mirror()?, "sid"]);
         shell::read(&mut command).with_context(|| format!("installing Debian {codename}"))?;
         fs::rename(&unfinished, &release.root)
             .with_context(|| format!("making {}", release.root.display()))
+    }
+
+    /// Whether its machines run podman.
+    pub(crate) fn has_podman(&self) -> bool {
+        *self == Self::named(WITH_PODMAN)
     }
 
     /// The path on the host of a file or directory of the release: `/usr`.

@@ -100,7 +100,7 @@ pub(crate) fn ensure_packaging() -> Result<()> {
     ensure_installed(&PACKAGING)
 }
 
-/// Installs missing packages of the other Debian releases that `cargo xtask test --all` uses.
+/// Installs missing packages of the tools that make machines of other Debian releases.
 ///
 /// # Errors
 /// As [`ensure`].

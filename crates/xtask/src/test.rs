@@ -166,9 +166,10 @@ const SYSTEMD_STORIES: &str = "activation:: jobs:: readiness:: systemd_versions:
 fn prepare_labs(all: bool) -> Result<()> {
     deps::ensure_applications()?;
     deps::ensure_browser()?;
+    deps::ensure_releases()?;
+    integration::create_podman_release()?;
     if all {
         deps::ensure_container_engine()?;
-        deps::ensure_releases()?;
         previous_release::build()?;
     }
     Ok(())

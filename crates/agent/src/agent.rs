@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
+use crate::containers::Containers;
 use crate::counters::Counters;
 use crate::credentials::CredentialSource;
 use crate::fence::Fence;
@@ -37,6 +38,7 @@ pub struct Agent<S> {
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
     /// `None` if the machine keeps no contents.
     pub(crate) contents: Option<Arc<dyn ContentSource>>,
+    pub(crate) containers: Arc<Containers>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
     pub(crate) in_unit_path: bool,
     pub(crate) own_units: OwnUnitGuard<S>,
@@ -98,7 +100,11 @@ impl<S: Systemd> Agent<S> {
             fence.clone(),
         ));
         let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
+        let podman = files.directories.podman.clone();
+        let has_resolver = files.directories.resolv_conf.is_some();
+        let containers = Box::pin(Containers::new(podman, credentials.clone(), has_resolver)).await;
         Ok(Arc::new(Agent {
+            containers: Arc::new(containers),
             registry,
             systemd,
             files,
@@ -135,6 +141,11 @@ impl<S: Systemd> Agent<S> {
     /// Returns the addresses that the units of this machine need, and whether the machine has them.
     pub fn addresses(&self) -> BTreeMap<IpAddr, bool> {
         self.addresses.states()
+    }
+
+    /// Returns the podman of this machine.
+    pub fn containers(&self) -> &Arc<Containers> {
+        &self.containers
     }
 
     /// Returns what the agent has done so far.

@@ -61,6 +61,7 @@ impl FileBatch {
             files,
             running: &self.running,
             own_units: &agent.own_units,
+            containers: &agent.containers,
             credentials: agent.credentials.as_deref(),
         };
         self.must_reload |= writer.write(&self.writes, &mut results).await;

@@ -24,6 +24,7 @@
 mod addresses;
 mod agent;
 mod blocking;
+mod containers;
 mod counters;
 mod credentials;
 mod driver;
@@ -50,6 +51,7 @@ mod templates;
 mod unit_files;
 
 pub use agent::{Agent, AgentError};
+pub use containers::Containers;
 pub use counters::Counters;
 pub use credentials::{CredentialResult, CredentialSource};
 pub use fetch::{ContentSource, FetchResult};

@@ -41,6 +41,7 @@ impl<S: Systemd> Agent<S> {
             Box::pin(last_schedule),
             Box::pin(self.run_writer.run(&machine, self.systemd())),
             self.revision_file.keep_saved(&self.registry, memberships),
+            Box::pin(self.follow_podman()),
             self.own_units.release_names()
         );
         Ok(())

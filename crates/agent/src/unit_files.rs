@@ -13,6 +13,7 @@ mod health;
 mod history;
 mod launch_marks;
 mod names;
+mod quadlets;
 mod receipts;
 #[cfg(test)]
 mod tests;
@@ -24,10 +25,11 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use fleet::spec::UnitNames;
 use machine::{FileState, Found, Phase, Version};
+use podman::Podman;
 use unitfile::{Hash, UnitFile, UnitName};
 
 pub use addresses::own_program;
@@ -35,6 +37,7 @@ pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
 pub use history::UnitHistory;
+use quadlets::read_stored_text;
 pub(crate) use trees::Reservation;
 use trees::Trees;
 
@@ -56,6 +59,8 @@ pub struct Directories {
     pub addresses: PathBuf,
     /// The files that travel with units (`Files=`).
     pub files: PathBuf,
+    /// The generator of podman, and the directories for its commands.
+    pub podman: Podman,
     /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
     pub resolv_conf: Option<PathBuf>,
 }
@@ -71,6 +76,7 @@ impl Directories {
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
             files: root.join("files"),
+            podman: Podman::in_directory(root),
             resolv_conf: Some(root.join("resolv.conf")),
         }
     }
@@ -86,6 +92,7 @@ impl Default for Directories {
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
             files: fleet::files::DIRECTORY.into(),
+            podman: Podman::default(),
             resolv_conf: None,
         }
     }
@@ -99,6 +106,8 @@ pub(crate) struct UnitFiles {
     lasting_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
     pub(crate) trees: Trees,
+    /// Held while a unit file is replaced or removed: an upgrade of podman does that beside the batches.
+    unit_file_lock: Mutex<()>,
 }
 
 /// The name under which a file is written before it is renamed. systemd ignores it.
@@ -119,6 +128,7 @@ impl UnitFiles {
             credentials: _,
             addresses: _,
             files: _,
+            podman: _,
             resolv_conf: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
@@ -134,6 +144,7 @@ impl UnitFiles {
             lasting_drop_ins,
             history: UnitHistory::default(),
             trees: Trees::new(&directories),
+            unit_file_lock: Mutex::default(),
             directories,
         };
         files.restore_receipts()?;
@@ -161,7 +172,7 @@ impl UnitFiles {
         let names = receipts::names_in(&self.directories.receipts).unwrap_or_default();
         let units = names.iter().filter(|name| !name.is_template());
         let unedited = units.filter_map(|name| {
-            let file = UnitFile::from_canonical(&fs::read_to_string(self.path(name)).ok()?).ok()?;
+            let file = UnitFile::from_canonical(&read_stored_text(&self.path(name)).ok()?).ok()?;
             (Some(file.hash()) == receipts::read_hash(&self.receipt_path(name))).then_some(file)
         });
         unedited.collect()
@@ -179,6 +190,12 @@ impl UnitFiles {
     ///
     /// The file of a fenced unit never exists without the drop-in that prevents its start.
     pub(crate) fn write(&self, version: &Version) -> Result<bool, FileError> {
+        self.write_as(version, &version.file.to_string())
+    }
+
+    /// Like [`write`](Self::write), with the text that systemd is to read.
+    pub(crate) fn write_as(&self, version: &Version, text: &str) -> Result<bool, FileError> {
+        let _lock = self.lock_unit_files();
         let Version { hash, file, spec } = version;
         let (name, hash) = (&spec.names.record, *hash);
         let path = self.path(name);
@@ -194,7 +211,7 @@ impl UnitFiles {
         let mut must_reload = is_fenced && self.write_fence(name, file)?;
         must_reload |= self.write_addresses(name, &spec.requirements)?;
         must_reload |= self.install_tree(version)?;
-        replace_file(&path, &file.to_string())?;
+        replace_file(&path, text)?;
         if !is_fenced {
             self.remove_fence(name)?;
         }
@@ -210,6 +227,7 @@ impl UnitFiles {
         if !self.is_managed(name) {
             return Ok(());
         }
+        let _lock = self.lock_unit_files();
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
@@ -247,7 +265,7 @@ impl UnitFiles {
     /// unit. Otherwise an edited file is written again.
     fn check_file(&self, name: &UnitName, hash: Hash, phase: Phase) -> FileState {
         let path = self.path(name);
-        let text = fs::read_to_string(&path).ok();
+        let text = read_stored_text(&path).ok();
         let file = text.as_deref().and_then(|text| {
             let edited = |_| UnitFile::parse(text.as_bytes());
             UnitFile::from_canonical(text).or_else(edited).ok()

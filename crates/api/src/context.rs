@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::UnitHistory;
+use agent::{Containers, UnitHistory};
 use contents::Contents;
 use fencing::FenceAgent;
 use fleet::{MachineId, v1};
@@ -62,6 +62,8 @@ pub struct Api {
     pub(super) fence_agent: Option<Arc<FenceAgent>>,
     /// This machine's ID and systemd's programs. `None` if the API only serves the records.
     this_machine: Option<(MachineId, Tools)>,
+    /// The podman of this machine.
+    pub(super) containers: Option<Arc<Containers>>,
     /// Which units of the cluster this machine has and had.
     pub(super) unit_history: UnitHistory,
     /// What is wrong with an external etcd.
@@ -99,6 +101,7 @@ impl Api {
             reports: Reports::default(),
             fence_agent: None,
             this_machine: None,
+            containers: None,
             unit_history: UnitHistory::default(),
             etcd_problems: watch::Sender::default().subscribe(),
             request_metrics: Arc::default(),
@@ -140,6 +143,12 @@ impl Api {
     pub fn with_tools(mut self, machine: MachineId, tools: Tools, history: UnitHistory) -> Self {
         self.this_machine = Some((machine, tools));
         self.unit_history = history;
+        self
+    }
+
+    /// Sets what answers requests about Quadlets.
+    pub fn with_containers(mut self, containers: Arc<Containers>) -> Self {
+        self.containers = Some(containers);
         self
     }
 

@@ -108,6 +108,10 @@ fn v2() -> Vec<Route> {
         /// what systemd says about unit files:
         /// `{"problems":[{"path":"web.service","line":12,"message":"..."}]}`
         POST "/check" Viewer => check::post;
+        /// what podman's generator rejects: `{"units":[{"path":"web.service","text":"..."}]}`; 409 if no machine has podman
+        POST "/quadlets/check" Viewer => v2::quadlets::check;
+        /// pulls the image of a Quadlet: `{"unit":"web.service","text":"..."}`; repeat it with the answer's `machineID` while that has `progress`, until it has `image` or `error`
+        POST "/quadlets/image" Operator => v2::quadlets::image;
         /// units that machines run and the records do not have
         GET "/orphans" Viewer => orphans::list;
 

@@ -16,6 +16,7 @@ pub(super) mod names;
 pub(super) mod orders;
 pub(super) mod orphans;
 pub(super) mod overrides;
+pub(super) mod quadlets;
 pub(super) mod rebalance;
 pub(super) mod reboot;
 pub(super) mod revision;

@@ -30,6 +30,7 @@ mod json_lines;
 mod orders;
 mod page;
 mod put_units;
+mod quadlets;
 mod reboot;
 mod reconnect;
 mod response;

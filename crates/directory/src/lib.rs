@@ -6,6 +6,7 @@
 //! | `unit_directory` | the files as systemd reads them: unit files with their drop-ins |
 //! | `variables` | replaces `{{name}}` in the files |
 //! | `enabling_links` | what links in `.wants/` mean |
+//! | `quadlets` | turns Quadlets into the unit files of their services |
 //! | `error` | what can be wrong with a file |
 //! | `desired` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
@@ -32,6 +33,7 @@ mod enabling_links;
 mod error;
 mod instances;
 mod plan;
+mod quadlets;
 mod refusal;
 mod request_files;
 mod separated;
@@ -49,6 +51,9 @@ pub use enabling_links::resolve_enabling_links;
 pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
 pub use plan::Plan;
+pub use quadlets::{
+    Found, PresentUnit, QuadletReport, Surroundings, is_quadlet_source, translate_quadlets,
+};
 pub use refusal::Refusal;
 pub use source_file::{CREDENTIALS, FileKind, SourceFile};
 pub use unit_directory::UnitDirectory;

@@ -8,7 +8,11 @@ use unitfile::UnitName;
 use crate::{FileKind, Refusal, SourceFile, UnitDirectory};
 
 impl From<SourceFile> for DirectoryFile {
-    fn from(file: SourceFile) -> Self {
+    fn from(mut file: SourceFile) -> Self {
+        // a Quadlet has become its service
+        if let FileKind::Unit(name) = &file.kind {
+            file.path.set_file_name(name.as_str());
+        }
         let (text, base64) = match (file.kind, String::from_utf8(file.content)) {
             (FileKind::Other, _) => (None, None),
             (_, Ok(text)) if !text.contains('\0') => (Some(text), None),

@@ -84,6 +84,11 @@ pub enum FenceError {
     /// The unit is not a service. Only for services does systemd report that all processes ended.
     #[error("Fence= is only supported for .service units")]
     NotAService,
+    /// The unit is another Quadlet than a container. Its containers are outside of its control group.
+    #[error(
+        "of the Quadlets, only a .container can have Fence=: other containers may outlive the unit"
+    )]
+    NotAContainer,
     /// The unit may take arbitrarily long to stop.
     #[error("Fence= requires a finite TimeoutStopSec=")]
     UnboundedStop,
@@ -103,6 +108,7 @@ pub fn max_stop_time(name: &UnitName, file: &UnitFile) -> Result<Duration, Fence
     if name.suffix() != "service" {
         return Err(FenceError::NotAService);
     }
+    crate::quadlet::check_fence(file)?;
     let last_value = |option| file.values("Service", option).last();
     if matches!(last_value("KillMode"), Some("process" | "none")) {
         return Err(FenceError::ProcessesMaySurvive("KillMode=process or none"));

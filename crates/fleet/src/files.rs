@@ -66,7 +66,7 @@ pub fn only_files_differ(old: &UnitFile, new: &UnitFile) -> bool {
 }
 
 /// Splits a line at the white space outside of quotes, and removes the quotes.
-fn words(line: &str) -> Vec<String> {
+pub fn words(line: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut quote = None;
     for c in line.chars() {

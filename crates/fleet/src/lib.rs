@@ -11,6 +11,7 @@
 //! | [`credentials`] | the cluster's credentials that a unit file names |
 //! | [`content`] | the contents of the files of units, named by their SHA-256 |
 //! | [`files`] | the files that travel with a unit (`Files=`), and their manifest |
+//! | [`quadlet`] | the names of Podman's Quadlets, and the versions of podman |
 //! | [`limits`] | the greatest sizes and numbers that are allowed |
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
@@ -56,6 +57,7 @@ pub mod names;
 pub mod order;
 mod pending_reason;
 pub mod protocol;
+pub mod quadlet;
 mod record_change;
 pub mod refusal;
 mod remedy;

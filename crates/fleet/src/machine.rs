@@ -13,6 +13,7 @@ use unitfile::UnitName;
 
 use crate::address::Networks;
 use crate::encoding::{epoch, is_default, millis, optional_millis, seconds};
+use crate::quadlet::PodmanVersion;
 use crate::{Protocols, Resources, UnknownFields};
 
 /// The ID of a machine: the content of its `/etc/machine-id`. Cheap to clone.
@@ -145,6 +146,9 @@ pub struct Machine {
     /// carrier for some seconds. These units move.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unusable_addresses: BTreeSet<IpAddr>,
+    /// The version of its podman; none if it has no podman, and in earlier releases.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub podman: Option<PodmanVersion>,
     /// Whether other members may end the lease early if the machine answers none of their probes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub early_expiry: bool,
@@ -175,6 +179,7 @@ impl Machine {
             disconnected_networks: Networks::new(),
             own_addresses: BTreeSet::new(),
             unusable_addresses: BTreeSet::new(),
+            podman: None,
             early_expiry: false,
             witness: false,
         }

@@ -14,6 +14,8 @@ mod explain;
 mod labels;
 mod zone;
 
+use std::net::Ipv4Addr;
+
 pub use explain::explain;
 pub use zone::{Records, Target, Zone};
 
@@ -25,6 +27,9 @@ pub const MEMBER: &str = "member";
 
 /// How many seconds clients may keep an answer, including one that has no records.
 pub const TTL_SECONDS: u32 = 1;
+
+/// The address on each machine at which the names are served.
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 153);
 
 /// The socket at which services that use names send all their DNS queries.
 pub const RESOLVER_SOCKET: &str = "fleet-resolver.socket";

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
-//! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; reboots |
+//! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -96,6 +96,9 @@ pub const HEALTH_CHECKS: u32 = 3;
 
 /// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.
 pub const FILES: u32 = 3;
+
+/// The protocol that has added Quadlets. Earlier releases would give their sources to systemd.
+pub const QUADLETS: u32 = 3;
 
 /// The protocol that has added reboots. An earlier leader would not carry them out.
 pub const REBOOTS: u32 = 3;

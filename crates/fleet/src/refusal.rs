@@ -6,6 +6,7 @@ use unitfile::UnitName;
 
 use crate::Resources;
 use crate::address::UnitAddress;
+use crate::quadlet::PodmanVersion;
 
 /// The version of fleetd, which is that of all crates.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -37,6 +38,8 @@ pub enum Refusal {
     InsufficientResources(Resources),
     /// The machine runs a release of fleetd that does not know this option.
     UnsupportedOption(&'static str),
+    /// The unit needs this version of podman, and the machine has that one or none.
+    NoPodman(PodmanVersion, Option<PodmanVersion>),
     /// The machine has no interface for an address of the unit (`Address=`).
     NoInterface(UnitAddress),
     /// This interface would get an address of the unit, but is down or has no carrier.
@@ -91,6 +94,7 @@ impl Refusal {
                 | Refusal::ConstraintUnmet(_)
                 | Refusal::OwnUnit(..)
                 | Refusal::NoInterface(_)
+                | Refusal::NoPodman(..)
         )
     }
 
@@ -127,6 +131,13 @@ impl Refusal {
                 format!(
                     "{} a release that does not know {option}=",
                     verb("runs", "run")
+                )
+            }
+            Refusal::NoPodman(_, None) => format!("{} no podman", verb("has", "have")),
+            Refusal::NoPodman(required, Some(present)) => {
+                format!(
+                    "{} podman {present}, and not {required} or later",
+                    verb("has", "have")
                 )
             }
             Refusal::NoInterface(UnitAddress {

@@ -22,6 +22,9 @@ impl Refusal {
                 "stop units on this machine that reserve as much".to_owned()
             }
             Refusal::UnsupportedOption(_) => "upgrade fleetd on this machine".to_owned(),
+            Refusal::NoPodman(required, _) => {
+                format!("install podman {required} or later on this machine")
+            }
             Refusal::NoInterface(address) => format!("connect this machine to {address}"),
             Refusal::NoCarrier(interface) => {
                 format!("connect {interface} of this machine, or set it up")
@@ -66,6 +69,7 @@ impl Refusal {
             | Refusal::UnitFilesUnwritable
             | Refusal::NoInterface(_)
             | Refusal::NoCarrier(_)
+            | Refusal::NoPodman(..)
             | Refusal::UnsupportedOption(_)
             | Refusal::IncompatibleRelease(_) => 4,
             Refusal::MachineIdMismatch(_)

@@ -11,6 +11,7 @@ mod instances;
 mod option_names;
 mod parse;
 mod port;
+mod quadlet;
 mod references;
 mod section;
 mod selector;
@@ -25,6 +26,7 @@ use std::fmt;
 use crate::Resources;
 use crate::address::UnitAddress;
 use crate::content::Digest;
+use crate::quadlet::PodmanVersion;
 
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
@@ -34,6 +36,7 @@ pub use option_names::{
     ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE,
     has_placement,
 };
+pub use option_names::{IMAGE_VERSION, PODMAN_VERSION, QUADLET, QUADLET_USES, RESOLVE_NAMES};
 pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
@@ -100,6 +103,10 @@ pub struct Requirements {
     pub job_wait: Option<u64>,
     /// `FilesVersion=`: the manifest of the unit's [files](crate::files).
     pub files: Option<Digest>,
+    /// Whether the unit is a [Quadlet](crate::quadlet).
+    pub is_quadlet: bool,
+    /// The earliest version of podman that can run the unit, if it needs podman.
+    pub podman: Option<PodmanVersion>,
     /// Whether the unit is a [job](crate::Kind::Job).
     pub is_job: bool,
     /// Whether systemd may skip the unit: it has `Condition...=`, `Assert...=` or `ExecCondition=`.
@@ -112,7 +119,7 @@ impl Requirements {
     /// Whether a machine must fetch more than the unit file before it can run the unit. The previous
     /// copy keeps running meanwhile.
     pub fn needs_fetch(&self) -> bool {
-        self.files.is_some()
+        self.files.is_some() || self.is_quadlet
     }
 }
 

@@ -18,6 +18,7 @@ mod machine;
 mod member_report;
 mod order;
 mod overrides;
+mod quadlet;
 mod reboot;
 mod resolution;
 mod rollout;
@@ -50,6 +51,7 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};
 pub use reboot::{Reboot, RebootRequest};
 pub use resolution::{NamedUnit, Resolution};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};

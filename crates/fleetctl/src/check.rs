@@ -5,6 +5,7 @@
 //! | `requirements` | what the cluster would refuse |
 //! | `addresses` | addresses that two units have, or that belong to a machine |
 //! | `files` | the files that `Files=` names, and the paths that lead to them |
+//! | `engines` | fenced services whose containers are outside of the unit |
 //! | `instances` | the instances as which systemd checks templates |
 //! | `batches` | splits many files into several requests |
 //! | `names` | misspelt sections, and options in the wrong section |
@@ -14,6 +15,7 @@
 
 mod addresses;
 mod batches;
+mod engines;
 mod files;
 mod instances;
 mod names;
@@ -44,6 +46,15 @@ impl Check {
         self.problems.iter().any(|problem| problem.error)
     }
 
+    /// Adds problems whose paths are below a directory.
+    pub(crate) fn add(&mut self, directory: &Path, problems: Vec<FileProblem>) {
+        self.problems
+            .extend(problems.into_iter().map(|problem| FileProblem {
+                path: directory.join(&problem.path).display().to_string(),
+                ..problem
+            }));
+    }
+
     /// The problems, one per line.
     pub(crate) fn to_text(&self) -> String {
         let lines = self.problems.iter().map(format_problem);
@@ -67,6 +78,7 @@ pub(crate) async fn check(
 ) -> Check {
     let mut problems = requirements::problems(files);
     problems.extend(files.iter().flat_map(names::problems));
+    problems.extend(engines::problems(files));
     problems.extend(addresses::problems(client, files).await);
     problems.extend(files::problems(client, files, named).await);
     let (paths, mut request) = request(files);
@@ -108,7 +120,7 @@ fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
         };
         request.files.push(CheckedFile {
             path: path.clone(),
-            text: text.into_owned(),
+            text: crate::quadlets::for_systemd(text.into_owned()),
         });
         paths.insert(path, file.path.display().to_string());
     }

@@ -23,6 +23,7 @@ mod orphans;
 mod output;
 mod overrides;
 mod planned_changes;
+mod quadlets;
 mod remote;
 mod resolve;
 mod server_selection;

@@ -18,6 +18,7 @@ use crate::credentials::CredentialVersions;
 use crate::files::LocalTrees;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
+use crate::quadlets::LocalQuadlets;
 use crate::unit_argument::UnitArgument;
 
 /// A unit with what to do about its unit file.
@@ -56,7 +57,14 @@ pub(crate) async fn resolve(
     replace_up_to: Option<DesiredState>,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     let mut trees = LocalTrees::default();
-    let (units, watch) = find_units(client, arguments, replace_up_to, &mut trees).await?;
+    let mut quadlets = LocalQuadlets::default();
+    let (mut units, watch) =
+        find_units(client, arguments, replace_up_to, &mut trees, &mut quadlets).await?;
+    let submitted = units.iter_mut().filter_map(|unit| match &mut unit.file {
+        FileAction::Submit(file) => Some((&unit.name, file)),
+        FileAction::Keep | FileAction::CannotReplace => None,
+    });
+    quadlets.prepare(client, submitted.collect()).await?;
     let submitted = units.iter().filter_map(|unit| match &unit.file {
         FileAction::Submit(file) => Some(file),
         FileAction::Keep | FileAction::CannotReplace => None,
@@ -74,6 +82,7 @@ pub(crate) async fn find_units(
     arguments: &[UnitArgument],
     replace_up_to: Option<DesiredState>,
     trees: &mut LocalTrees,
+    quadlets: &mut LocalQuadlets,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     arguments.iter().try_for_each(refuse_directory)?;
     let names: Vec<UnitName> = arguments.iter().map(parse_name).collect::<Result<_, _>>()?;
@@ -87,6 +96,7 @@ pub(crate) async fn find_units(
         templates: HashMap::new(),
         credentials: CredentialVersions::new(client),
         trees,
+        quadlets,
     };
     let mut units = Vec::with_capacity(names.len());
     for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
@@ -109,6 +119,7 @@ struct Resolver<'a> {
     templates: HashMap<UnitName, Option<UnitFile>>,
     credentials: CredentialVersions<'a>,
     trees: &'a mut LocalTrees,
+    quadlets: &'a mut LocalQuadlets,
 }
 
 impl Resolver<'_> {
@@ -238,7 +249,15 @@ impl Resolver<'_> {
         path: &Path,
     ) -> anyhow::Result<Option<UnitFile>> {
         let failed = || format!("failed getting Unit({}) from file", argument.text);
-        let Some(file) = read_file(path).with_context(failed)? else {
+        let file = match read_file(path).with_context(failed)? {
+            None => self
+                .quadlets
+                .unit_file(self.client, path)
+                .await
+                .with_context(failed)?,
+            file => file,
+        };
+        let Some(file) = file else {
             return Ok(None);
         };
         let pinned = self.trees.pin_beside(&parse_name(argument)?, file, path);

@@ -7,7 +7,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use directory::{CREDENTIALS, DirectoryError, FileKind, SourceFile, resolve_enabling_links};
+use directory::{
+    CREDENTIALS, DirectoryError, FileKind, SourceFile, is_quadlet_source, resolve_enabling_links,
+};
 use fleet::credentials::used_credentials;
 use fleet::limits::CREDENTIAL;
 use unitfile::UnitName;
@@ -81,6 +83,19 @@ pub(crate) fn read_source_files(
             file.content = local_file::read_found(&path, max_bytes).map_err(read_error(&path))?;
             file.link_target = link_target(&path, &canonical_root);
             substitution.apply_to(file);
+        } else if is_quadlet_source(file) {
+            let path = root.join(&file.path);
+            // a large file with such a name is something else, such as the image of a disk
+            if fs::metadata(&path)
+                .is_ok_and(|it| it.is_file() && it.len() <= MAX_SOURCE_BYTES as u64)
+            {
+                file.content =
+                    local_file::read(&path, MAX_SOURCE_BYTES).map_err(read_error(&path))?;
+                substitution.apply_to(file);
+            } else {
+                // an empty file would be a volume or a network
+                file.content = vec![0];
+            }
         }
         Ok(())
     };
@@ -120,6 +135,7 @@ fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
             _ => {
                 let used = file.parse().map(|it| used_credentials(&it));
                 named.extend(used.into_iter().flatten().map(|it| it.name));
+                named.extend(crate::quadlets::named_credentials(file));
             }
         }
     }

@@ -5,6 +5,7 @@ mod former_names;
 use std::path::PathBuf;
 
 use client::{Client, ClientError};
+use fleet::quadlet::QuadletKind;
 use fleet::{glob, v1};
 use unitfile::{UnitName, UnitType};
 
@@ -57,6 +58,17 @@ impl UnitArgument {
     /// Whether the argument names the unit or is a pattern that matches it.
     pub(crate) fn matches(&self, unit: &str) -> bool {
         self.name == unit || glob::matches(&self.name, unit)
+    }
+
+    /// The argument for another unit, whose file would be in the same directory.
+    pub(crate) fn for_sibling(&self, name: &str) -> UnitArgument {
+        UnitArgument::new(&self.sibling(name).to_string_lossy())
+    }
+
+    /// Whether the argument is the name of a Quadlet.
+    fn is_quadlet(&self) -> bool {
+        let suffix = self.text.rsplit_once('.').map(|(_, suffix)| suffix);
+        suffix.and_then(QuadletKind::from_suffix).is_some()
     }
 
     /// The path of another file in the directory of the unit file.
@@ -147,10 +159,12 @@ pub(crate) fn instances_argument(unit: &str) -> Option<String> {
 }
 
 /// Appends `.service` to a name without a type. No unit file can be a scope, but its name is
-/// complete.
+/// complete. A Quadlet stands for its service.
 fn with_suffix(text: &str) -> String {
-    let suffix = text.rsplit_once('.').map_or("", |(_, suffix)| suffix);
-    if suffix == "scope" || UnitType::from_suffix(suffix).is_some() {
+    let (stem, suffix) = text.rsplit_once('.').unwrap_or((text, ""));
+    if let Some(kind) = QuadletKind::from_suffix(suffix) {
+        kind.service_of(stem)
+    } else if suffix == "scope" || UnitType::from_suffix(suffix).is_some() {
         text.to_owned()
     } else {
         format!("{text}{SERVICE}")

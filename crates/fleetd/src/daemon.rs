@@ -350,6 +350,7 @@ impl<S: Systemd> Daemon<S> {
         .with_brake_percent(config.brake_percent)
         .with_cluster(cluster.map(|parts| parts.cluster.clone()))
         .with_tools(machine_id, tools, self.agent.unit_history())
+        .with_containers(self.agent.containers().clone())
         .with_leadership(move || engine.borrow().leader_since_time.is_some())
         .with_metrics(move |page| metrics.write(page))
     }
@@ -422,6 +423,7 @@ impl<S: Systemd> Daemon<S> {
             may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
             registration: self.registration.subscribe(),
             own_units: self.agent.own_units(),
+            podman: self.agent.containers().version(),
             membership,
         };
         self.components

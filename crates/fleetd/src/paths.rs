@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
+use podman::Podman;
 
 use crate::config::Config;
 
@@ -30,6 +31,8 @@ pub struct Paths {
     pub addresses: PathBuf,
     /// The files that travel with units (`Files=`).
     pub files: PathBuf,
+    /// The podman for Quadlets. A user has none.
+    pub podman: Podman,
     /// The files of the name servers. A user has none: they need port 53 and mounts.
     pub names: Option<PathBuf>,
 }
@@ -55,6 +58,7 @@ impl Paths {
                 credentials: "/run/fleet/credentials".into(),
                 addresses: "/run/fleet/addresses".into(),
                 files: fleet::files::DIRECTORY.into(),
+                podman: Podman::default(),
                 names: Some("/run/fleet/names".into()),
             });
         }
@@ -89,6 +93,7 @@ impl Paths {
             credentials: runtime_dir.join("fleet/credentials"),
             addresses: runtime_dir.join("fleet/addresses"),
             files: state_home.join("fleet/files"),
+            podman: Podman::in_directory(&state_home.join("fleet")),
             names: None,
         })
     }

@@ -222,6 +222,7 @@ impl Process {
                 credentials: self.paths.credentials.clone(),
                 addresses: self.paths.addresses.clone(),
                 files: self.paths.files.clone(),
+                podman: self.paths.podman.clone(),
                 resolv_conf,
             },
             content_dir: Some(config.content_dir.clone()),

@@ -59,6 +59,8 @@ pub enum UnitEvent {
     Restarts(u32),
     /// The unit file of the version that was to be prepared.
     Prepared(Result<Arc<UnitFile>, Failure>),
+    /// How far the fetch of this version is, in a line for people.
+    Fetching(Hash, String),
     /// The machine has all that this version needs, or could not get it.
     Fetched(Hash, Result<(), Failure>),
     /// It is down and has this status, or could not be stopped.

@@ -81,7 +81,9 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.attempt.succeed();
             });
         }
+        UnitEvent::Fetching(hash, progress) => unit.fetch_progress = Some((hash, progress)),
         UnitEvent::Fetched(hash, fetched) => {
+            unit.fetch_progress = None;
             // otherwise the intent has changed meanwhile
             if unit.attempt.operation == Some(Operation::Fetch(hash)) {
                 unit.is_fetched = fetched.is_ok();

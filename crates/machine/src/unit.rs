@@ -44,6 +44,8 @@ pub(crate) struct Unit {
     pub(crate) next_version: Option<Arc<Version>>,
     /// Whether the machine has all that the next version needs.
     pub(crate) is_fetched: bool,
+    /// How far the fetch of a version is.
+    pub(crate) fetch_progress: Option<(unitfile::Hash, String)>,
     /// Why the `[Install]` links could not be created.
     pub(crate) install_problem: Option<String>,
     pub(crate) phase: Phase,

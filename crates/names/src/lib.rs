@@ -31,7 +31,7 @@ mod server;
 mod stream;
 mod units;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 pub use files::NameFiles;
 pub use forward::forward;
@@ -41,7 +41,7 @@ pub use reply::{Query, Role, Transport};
 pub use server::serve;
 pub use units::NameUnits;
 
-const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 153));
+const LOOPBACK: IpAddr = IpAddr::V4(fleet::names::ADDRESS);
 
 /// Where every machine answers for the zone.
 pub const SERVER_ADDRESS: SocketAddr = SocketAddr::new(LOOPBACK, 7453);

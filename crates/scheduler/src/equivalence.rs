@@ -1,6 +1,7 @@
 //! Units that no machine can tell apart: if one of them fits nowhere, neither do the others.
 
 use fleet::Resources;
+use fleet::quadlet::PodmanVersion;
 use smallvec::SmallVec;
 
 use crate::snapshot::{PatternKey, SelectorKey, Snapshot, UnitKey};
@@ -13,6 +14,7 @@ pub(crate) struct EquivalenceClass {
     matched_by: SmallVec<[PatternKey; 2]>,
     max_per_machine: Option<(PatternKey, u32)>,
     reservation: Resources,
+    podman: Option<PodmanVersion>,
     has_files: bool,
 }
 
@@ -41,6 +43,7 @@ impl EquivalenceClass {
             matched_by: spec.matched_by.clone(),
             max_per_machine: spec.siblings.zip(requirements.max_per_machine),
             reservation: requirements.reservation,
+            podman: requirements.podman,
             has_files: requirements.files.is_some(),
         })
     }

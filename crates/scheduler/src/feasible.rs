@@ -8,7 +8,7 @@
 //!    and whether the machine can install the unit
 //!    ([`check_installation`](View::check_installation))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
-//!    network for the addresses of this one, and the unit has not failed there lately
+//!    network for the addresses of this one and the podman that it needs, and the unit has not failed there lately
 //! 3. [`check_peers`](View::check_peers): `MachineOf=`
 //! 4. [`check_conflicts`](View::check_conflicts): `Conflicts=` and `Replaces=`
 //! 5. [`check_capacity`](View::check_capacity): `MaxPerMachine=` and reservations
@@ -17,7 +17,7 @@
 //! Placed units must keep fulfilling rules 1, 3 and 4. The others apply to new placements only. Rule 6
 //! does not keep a unit from having a machine: it yields if no machine fulfils it.
 
-use fleet::requirements::{ADDRESS, FILES, Peer};
+use fleet::requirements::{ADDRESS, FILES, Peer, QUADLET};
 use fleet::{FailedAttempt, MachineId, Refusal, Requirements, Resources, protocol};
 
 use crate::placements::Placements;
@@ -140,6 +140,7 @@ impl<'a> View<'a> {
         if let Some(release) = member.and_then(|member| member.incompatible_release.as_ref()) {
             return Err(Refusal::IncompatibleRelease(release.clone()));
         }
+        check_podman(requirements, member)?;
         check_addresses(requirements, member)?;
         if self.snapshot.unresponsive_machines.contains(&machine.id) {
             return Err(Refusal::MachineUnresponsive);
@@ -341,6 +342,19 @@ pub(crate) fn check_addresses(
     let disconnected = &member.disconnected_networks;
     let mut addresses = requirements.addresses.iter();
     addresses.try_for_each(|address| address.interface_in(networks, disconnected).map(drop))
+}
+
+/// A Quadlet needs a podman that understands it.
+fn check_podman(requirements: &Requirements, member: Option<&Member>) -> Result<(), Refusal> {
+    match requirements.podman.zip(member) {
+        Some((_, member)) if !member.protocols.include(protocol::QUADLETS) => {
+            Err(Refusal::UnsupportedOption(QUADLET))
+        }
+        Some((required, member)) if member.podman < Some(required) => {
+            Err(Refusal::NoPodman(required, member.podman))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn has_common(some: &[PatternKey], others: &[PatternKey]) -> bool {

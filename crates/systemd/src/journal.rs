@@ -89,6 +89,8 @@ struct Entry {
     /// The option whose process has exited, such as `ExecStartPre`. Programs may give it any value.
     #[serde(rename = "COMMAND", default)]
     command: serde_json::Value,
+    #[serde(rename = "PODMAN_EVENT", default)]
+    podman_event: serde_json::Value,
 }
 
 impl Entry {
@@ -99,6 +101,15 @@ impl Entry {
 
     fn command(&self) -> &str {
         self.command.as_str().unwrap_or_default()
+    }
+
+    /// Whether podman says this about every container: an event, a warning of its monitor, or its ID.
+    fn is_podman_routine(&self) -> bool {
+        let text = self.text();
+        let is_id = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        !self.podman_event.is_null()
+            || is_id
+            || (text.starts_with("conmon ") && text.contains(" <nwarn>: "))
     }
 
     /// Whether systemd wrote the message, also on behalf of a process that it could not start.
@@ -145,7 +156,7 @@ async fn read_entries(
         .args(["--quiet", "--no-pager", "--reverse"])
         .args([
             "--output=json",
-            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,_SOURCE_REALTIME_TIMESTAMP",
+            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,PODMAN_EVENT,_SOURCE_REALTIME_TIMESTAMP",
         ])
         .args(["--lines", MAX_ENTRIES]);
     let output = read_output(command.args(period), limit).await?;
@@ -153,6 +164,7 @@ async fn read_entries(
     Some(
         lines
             .filter_map(|line| serde_json::from_slice(line).ok())
+            .filter(|entry: &Entry| !entry.is_podman_routine())
             .collect(),
     )
 }

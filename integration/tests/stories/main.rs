@@ -47,6 +47,7 @@ mod packages;
 mod placement;
 mod power_fencing;
 mod provisioning;
+mod quadlets;
 mod readiness;
 mod reboots;
 mod recovery;

@@ -28,7 +28,7 @@ impl Drop for Fetch {
 }
 
 impl<S: Systemd> Driver<S> {
-    pub(super) fn start_fetch(&mut self, unit: UnitName, version: &Version) {
+    pub(super) fn start_fetch(&mut self, unit: UnitName, version: &Arc<Version>) {
         let files = version.spec.requirements.files.map(|manifest| FileFetch {
             unit: unit.clone(),
             manifest,
@@ -38,13 +38,19 @@ impl<S: Systemd> Driver<S> {
         });
         let reservation = files.as_ref().map(|it| Arc::clone(&it.reservation));
         let (name, hash, results) = (unit.clone(), version.hash, self.result_sender());
+        let (containers, version) = (Arc::clone(&self.agent.containers), Arc::clone(version));
         let task = self.tasks.spawn(async move {
+            let report = |event| drop(results.send(TaskResult::of_units([(name.clone(), event)])));
+            let progress = |line| report(UnitEvent::Fetching(hash, line));
             let fetched = match files {
                 Some(files) => files.run().await,
                 None => Ok(()),
             };
-            let event = UnitEvent::Fetched(hash, fetched);
-            drop(results.send(TaskResult::of_units([(name, event)])));
+            let fetched = match fetched {
+                Ok(()) => Box::pin(containers.fetch(&version, &progress)).await,
+                failed => failed,
+            };
+            report(UnitEvent::Fetched(hash, fetched));
         });
         let fetch = Fetch {
             version: hash,

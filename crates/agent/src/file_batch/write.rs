@@ -9,6 +9,7 @@ use unitfile::UnitName;
 
 use super::results::Results;
 use crate::blocking::run_blocking;
+use crate::containers::Containers;
 use crate::credentials::{CredentialSource, read_credentials};
 use crate::failure::systemd_failure;
 use crate::own_units::OwnUnitGuard;
@@ -20,6 +21,7 @@ pub(super) struct FileWriter<'a, S> {
     /// The units that stay started.
     pub(super) running: &'a BTreeMap<UnitName, bool>,
     pub(super) own_units: &'a OwnUnitGuard<S>,
+    pub(super) containers: &'a Containers,
     pub(super) credentials: Option<&'a dyn CredentialSource>,
 }
 
@@ -29,6 +31,7 @@ impl<S: Systemd> FileWriter<'_, S> {
         let name = |version: &Arc<Version>| version.spec.names.record.clone();
         self.refuse_own_units(versions.iter().map(name), results)
             .await;
+        let generated = Box::pin(self.generate_services(versions, results)).await;
         let mut accepted = versions.to_vec();
         accepted.retain(|version| results.continues(&version.spec.names.record));
         if accepted.is_empty() {
@@ -42,8 +45,14 @@ impl<S: Systemd> FileWriter<'_, S> {
             let write = |version: &Arc<Version>| {
                 let credentials = credentials.get(&version.hash).unwrap_or(&none);
                 let credentials = credentials.as_ref().map_err(Failure::clone)?;
-                let keeps_running = running.contains_key(&version.spec.names.record);
-                write_file(&files, version, credentials, keeps_running)
+                let name = &version.spec.names.record;
+                write_file(
+                    &files,
+                    version,
+                    credentials,
+                    generated.get(name),
+                    running.contains_key(name),
+                )
             };
             Vec::from_iter(accepted.iter().map(write))
         });
@@ -66,6 +75,23 @@ impl<S: Systemd> FileWriter<'_, S> {
             }
         }
         must_reload
+    }
+
+    /// Returns the unit files of the Quadlets among the versions.
+    async fn generate_services(
+        &self,
+        versions: &[Arc<Version>],
+        results: &mut Results,
+    ) -> BTreeMap<UnitName, String> {
+        let mut generated = BTreeMap::new();
+        for version in versions {
+            let name = &version.spec.names.record;
+            match self.containers.generate(version).await {
+                Ok(text) => generated.extend(text.map(|text| (name.clone(), text))),
+                Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
+            }
+        }
+        generated
     }
 
     /// Refuses units with names that belong to this machine, such as those of its packages.
@@ -94,6 +120,7 @@ fn write_file(
     files: &UnitFiles,
     version: &Version,
     credentials: &Credentials,
+    generated: Option<&String>,
     keeps_running: bool,
 ) -> Result<bool, Failure> {
     let name = &version.spec.names.record;
@@ -104,6 +131,9 @@ fn write_file(
     }
     let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
     must_reload |= files.write_credentials(name, credentials)?;
-    must_reload |= files.write(version)?;
+    must_reload |= match generated {
+        Some(text) => files.write_as(version, text)?,
+        None => files.write(version)?,
+    };
     Ok(files.write_names(version, credentials)? || must_reload)
 }

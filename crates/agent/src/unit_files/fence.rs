@@ -169,6 +169,7 @@ impl UnitFiles {
             .as_secs();
         let kill_mode = match file.values("Service", "KillMode").last() {
             Some("mixed") => "mixed",
+            None if fleet::quadlet::QuadletName::of(file).is_some() => "mixed",
             _ => "control-group",
         };
         format!(

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use fleet::names::{RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET, are_mentioned_in};
+use fleet::requirements::{RESOLVE_NAMES, SECTION};
 use machine::Version;
 use unitfile::{UnitName, UnitType, expand_specifiers};
 
@@ -37,12 +38,15 @@ impl UnitFiles {
             return self.remove_names(name);
         };
         let resolv_conf = escape_specifiers(resolv_conf);
-        let drop_in = format!(
+        let mut drop_in = format!(
             "# written by fleetd: the unit mentions the cluster's DNS names\n\
              [Unit]\nWants={RESOLVER_SOCKET}\n\
-             After={RESOLVER_SOCKET} {RESOLVER_SERVICE} {RESOLVED_LINK_SERVICE}\n\
-             [Service]\nBindReadOnlyPaths=-{resolv_conf}:/etc/resolv.conf\n"
+             After={RESOLVER_SOCKET} {RESOLVER_SERVICE} {RESOLVED_LINK_SERVICE}\n"
         );
+        // podman writes the resolv.conf of a container
+        if !version.spec.requirements.is_quadlet {
+            drop_in += &format!("[Service]\nBindReadOnlyPaths=-{resolv_conf}:/etc/resolv.conf\n");
+        }
         let directory = self.lasting_drop_in_directory(name);
         create_directory(&directory, 0o755)?;
         write_if_changed(&directory.join(DROP_IN), &drop_in)
@@ -59,6 +63,9 @@ impl UnitFiles {
 /// Any of the files that travel with a service may have them, and it has a mount namespace anyway.
 fn uses_names(version: &Version, credentials: &Credentials) -> bool {
     let Version { file, spec, .. } = version;
+    if spec.requirements.is_quadlet {
+        return file.is_enabled(SECTION, RESOLVE_NAMES);
+    }
     let name = &spec.names.systemd;
     // the resolver listens on the machine's loopback interface
     let has_own_network = file.is_enabled("Service", "PrivateNetwork")

@@ -88,7 +88,7 @@ impl UnitFiles {
         if !path.symlink_metadata().is_ok_and(|file| file.is_file()) {
             return None;
         }
-        let found = Hash::of(&fs::read_to_string(&path).ok()?);
+        let found = Hash::of(&super::read_stored_text(&path).ok()?);
         let written = read_hash(&self.copy_path(name));
         let is_ours = written == Some(found) || self.marked_phase(name).is_launched();
         is_ours.then(|| written.unwrap_or(found))

@@ -18,12 +18,13 @@ impl UnitFiles {
         let keeps_running = self.marked_phase(name).is_launched();
         self.trees.link(name, manifest, keeps_running)?;
         let root = escape_specifiers(&self.directories.files);
-        let options = if name.is_template() {
+        let options = if name.is_template() && !version.spec.requirements.is_quadlet {
             // The instances that systemd creates have no link. One that the cluster has replaces this
             // drop-in with its own.
             let tree = escape_specifiers(&self.trees.tree(manifest).path);
             format!("TemporaryFileSystem={root}:ro\nBindReadOnlyPaths={tree}:{root}/%N\n")
-        } else if shares_mounts(version) {
+        } else if shares_mounts(version) || version.spec.requirements.is_quadlet {
+            // the commands of podman must see each other's mounts
             String::new()
         } else {
             // not the link itself: the unit must see when it is switched

@@ -11,7 +11,8 @@ use systemd::JournalQuery;
 
 /// The fields that tell which unit an entry is about. journald sets those that begin with `_`; of the
 /// others, journalctl trusts those that systemd or root has set.
-const FIELDS: [&str; 8] = [
+const FIELDS: [&str; 9] = [
+    "PODMAN_EVENT",
     "_PID",
     "_UID",
     "_SYSTEMD_UNIT",
@@ -51,6 +52,9 @@ struct Origin {
     object: Value,
     #[serde(rename = "COREDUMP_UNIT")]
     core_dump: Value,
+    /// podman logs each step of a container, between the lines of its program.
+    #[serde(rename = "PODMAN_EVENT")]
+    podman_event: Value,
 }
 
 impl AccessFilter {
@@ -69,11 +73,14 @@ impl AccessFilter {
         }
     }
 
-    /// Returns the entry as the client may read it. `None` if it belongs to a unit of the machine.
+    /// Returns the entry as the client may read it. `None` if it belongs to a unit of the machine, or
+    /// is an event of podman.
     pub(super) fn apply(&self, line: Bytes) -> Option<Bytes> {
         let origin: Origin = serde_json::from_slice(&line).ok()?;
         let time = Duration::from_micros(origin.time.parse().ok()?);
-        if !origin.units().any(|unit| self.history.covers(unit, time)) {
+        if !origin.podman_event.is_null()
+            || !origin.units().any(|unit| self.history.covers(unit, time))
+        {
             return None;
         }
         if self.added_fields.is_empty() {

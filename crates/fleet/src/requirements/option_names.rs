@@ -55,8 +55,19 @@ pub const FILES_VERSION: &str = "FilesVersion";
 /// Written by fleetctl; see [`credentials`](crate::credentials).
 pub const CREDENTIAL_VERSION: &str = "CredentialVersion";
 
+/// The earliest version of podman that the unit's machine must have.
+pub const PODMAN_VERSION: &str = "PodmanVersion";
+/// Whether a container resolves the cluster's names.
+pub const RESOLVE_NAMES: &str = "ResolveNames";
+/// Written by fleetctl; see [`quadlet`](crate::quadlet).
+pub const QUADLET: &str = "Quadlet";
+/// Written by fleetctl: another Quadlet that the source names.
+pub const QUADLET_USES: &str = "QuadletUses";
+/// Written by fleetctl: the image of a Quadlet with its digest.
+pub const IMAGE_VERSION: &str = "ImageVersion";
+
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 42] = [
+pub const ALL: [&str; 47] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -99,6 +110,11 @@ pub const ALL: [&str; 42] = [
     CREDENTIAL_VERSION,
     FILES,
     FILES_VERSION,
+    PODMAN_VERSION,
+    RESOLVE_NAMES,
+    QUADLET,
+    QUADLET_USES,
+    IMAGE_VERSION,
 ];
 
 /// The first option of a unit file that is not among them.
@@ -118,7 +134,7 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 16] = [
+const WITHOUT_PLACEMENT: [&str; 21] = [
     PORT,
     STOP_DELAY,
     HEALTH_CHECK,
@@ -135,6 +151,11 @@ const WITHOUT_PLACEMENT: [&str; 16] = [
     CREDENTIAL_VERSION,
     FILES,
     FILES_VERSION,
+    PODMAN_VERSION,
+    RESOLVE_NAMES,
+    QUADLET,
+    QUADLET_USES,
+    IMAGE_VERSION,
 ];
 
 /// Whether a unit file says where the unit runs, or how many copies of it.
@@ -144,7 +165,17 @@ pub fn has_placement(file: &UnitFile) -> bool {
 }
 
 /// The options that take effect when a unit starts.
-const READ_AT_START: [&str; 5] = [FENCE, ADDRESS, CREDENTIAL_VERSION, FILES, FILES_VERSION];
+const READ_AT_START: [&str; 9] = [
+    FENCE,
+    ADDRESS,
+    CREDENTIAL_VERSION,
+    FILES,
+    FILES_VERSION,
+    RESOLVE_NAMES,
+    QUADLET,
+    QUADLET_USES,
+    IMAGE_VERSION,
+];
 
 /// Whether the change of an option takes effect while the unit keeps running: only the scheduler, a
 /// rollout or the agent reads it.

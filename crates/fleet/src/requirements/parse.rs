@@ -22,6 +22,7 @@ use crate::Resources;
 use crate::address::UnitAddress;
 use crate::files::files_version;
 use crate::kind::is_job;
+use crate::quadlet::QuadletName;
 use crate::resources::{parse_cpu, parse_memory};
 use crate::time_span::parse_time_span;
 
@@ -79,6 +80,8 @@ impl Requirements {
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
             job_wait: seconds(section, WAIT_FOR_JOB),
             files: files_version(section.file),
+            is_quadlet: QuadletName::of(section.file).is_some(),
+            podman: super::quadlet::podman_version(section.file),
             is_job: is_job(section.file),
             has_conditions: has_conditions(section.file),
             templates: templates(section),

@@ -54,6 +54,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     check_patterns(&requirements)?;
     check_booleans(&section)?;
     instances::check(unit, file)?;
+    super::quadlet::check(unit, file)?;
     super::files::check(unit, file)?;
     // The values of a template may contain specifiers, which only its instances expand.
     if section.unit.is_some() {
@@ -279,7 +280,7 @@ fn check_booleans(section: &Section<'_>) -> Result<(), RequirementsError> {
     let expected = "yes or no";
     // fleet 1.0 reads this one as a list.
     check_values(section.items(&[GLOBAL]), GLOBAL, is_valid, expected)?;
-    for option in [STICKY, FENCE] {
+    for option in [STICKY, FENCE, option_names::RESOLVE_NAMES] {
         check_values(section.values(option), option, is_valid, expected)?;
     }
     Ok(())

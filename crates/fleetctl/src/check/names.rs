@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use directory::{FileKind, SourceFile};
-use fleet::requirements::{OPTIONS, SECTION};
+use fleet::quadlet::QuadletName;
+use fleet::requirements::{OPTIONS, QUADLET, SECTION};
 use fleet::v2::FileProblem;
 use unitfile::{SourceOption, UnitType, parse_source};
 
@@ -25,6 +26,12 @@ pub(super) fn problems(file: &SourceFile) -> Vec<FileProblem> {
     sections.extend(UnitType::from_suffix(suffix).map(own_section));
     // a syntax error is reported elsewhere
     let options = parse_source(&file.content).unwrap_or_default();
+    let source = options
+        .iter()
+        .rfind(|it| it.option.section == SECTION && it.option.name == QUADLET);
+    if let Some(quadlet) = source.and_then(|it| QuadletName::parse(&it.option.value)) {
+        sections.extend([quadlet.kind.section(), QUADLET].map(str::to_owned));
+    }
     let mut seen = BTreeSet::new();
     let mut problems = Vec::new();
     for line in &options {

@@ -13,6 +13,7 @@ use super::exit_code;
 use crate::args::Blocking;
 use crate::check::check;
 use crate::files::DirectoryFiles;
+use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
 use crate::variables::VariableOptions;
 use crate::{deployment, output};
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     /// Remove units that an earlier apply created and the directory does not have any more
     #[arg(long)]
     prune: bool,
+    /// Look for newer images behind the tags of Quadlets
+    #[arg(long)]
+    pull: bool,
     /// Name under which the cluster remembers the units [default: name of the directory]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     set: Option<String>,
@@ -60,6 +64,8 @@ such as web@.service.d. The files in credentials/ are set as with \"fleetctl cre
 files are left out. Of a template with Instances=3 in its [X-Fleet]
 section, the instances 1 to 3 are started, and others with a number removed. A service that has a
 timer, socket or path unit is loaded beside it, and not started.
+
+Podman's Quadlets (web.container) are units too. A tag keeps its image until --pull.
 
 The files are checked first, as with \"fleetctl check\". Warnings are printed; an error keeps
 everything as it is.
@@ -114,7 +120,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     })
 }
 
-/// Reads and checks the files, and prints their problems. `None` if one of them is an error.
+/// Reads and checks the files, and pins the images of Quadlets. Prints the problems, and returns `None` if
+/// one of them is an error.
 async fn checked_files(
     client: &Client,
     options: &Options,
@@ -123,13 +130,21 @@ async fn checked_files(
     let mut files = read_source_files(path, &options.variables)
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
+    let mut quadlets = Quadlets::translate(client, path, &mut files).await;
     let named = DirectoryFiles::pin(path, &mut files);
-    let check = check(client, path, &files, &named).await;
+    let mut check = check(client, path, &files, &named).await;
+    check.add(path, quadlets.problems(client, &files).await);
     output::eprint(&check.to_text());
     if check.has_errors() {
         return None;
     }
     check.warn_if_unchecked();
+    let pulls = Pulls::new(options.pull, options.dry_run);
+    let pinned = quadlets.pin_images(client, &mut files, pulls).await;
+    pinned
+        .inspect_err(|error| output::eprint(&format!("{error:#}")))
+        .ok()?;
+    quadlets.print_notes();
     Some((files, named))
 }
 

@@ -39,6 +39,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let file = unit_file(&unit)
         .with_context(|| format!("The cluster's store has a malformed unit file for {name}"))?;
     let file = without_files_version(&file);
-    output::print_file(&without_credential_versions(&file).to_string());
+    let file = without_credential_versions(&file);
+    output::print_file(&quadlet::as_source(&file).unwrap_or_else(|| file.to_string()));
     Ok(ExitCode::SUCCESS)
 }

@@ -7,12 +7,13 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Args;
 use client::Client;
-use directory::{FileKind, SourceFile};
+use directory::{FileKind, SourceFile, is_quadlet_source};
 
 use super::exit_code;
 use crate::check::check;
 use crate::files::DirectoryFiles;
 use crate::output;
+use crate::quadlets::{Quadlets, read_siblings};
 use crate::source_files::{read_named_files, read_source_files};
 use crate::variables::VariableOptions;
 
@@ -47,8 +48,16 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut is_clean = true;
     let mut unchecked = None;
     for (directory, mut files) in read_paths(options)? {
+        let mut quadlets = Quadlets::translate(client, directory, &mut files).await;
+        if !options.paths.iter().any(|path| path == directory) {
+            // single Quadlets were read with those beside them
+            let is_named = |path: &Path| options.paths.contains(&directory.join(path));
+            files.retain(|file| is_named(&file.path));
+            quadlets.keep_problems(is_named);
+        }
         let named = DirectoryFiles::pin(directory, &mut files);
-        let result = check(client, directory, &files, &named).await;
+        let mut result = check(client, directory, &files, &named).await;
+        result.add(directory, quadlets.problems(client, &files).await);
         output::print(&result.to_text());
         is_clean &= result.problems.is_empty();
         if result.unchecked.is_some() {
@@ -74,13 +83,18 @@ fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFil
         }
     }
     for (directory, paths) in named {
-        let files = read_named_files(directory, &paths, variables)?;
+        let mut files = read_named_files(directory, &paths, variables)?;
         if let Some(file) = files
             .iter()
-            .find(|it| !matches!(it.kind, FileKind::Unit(_)))
+            .find(|it| !matches!(it.kind, FileKind::Unit(_)) && !is_quadlet_source(it))
         {
             let path = directory.join(&file.path);
             bail!("{}: not the name of a unit file", path.display());
+        }
+        if files.iter().any(is_quadlet_source) {
+            let mut siblings = read_siblings(directory);
+            siblings.retain(|sibling| files.iter().all(|file| file.path != sibling.path));
+            files.extend(siblings);
         }
         directories.entry(directory).or_insert(files);
     }

@@ -30,6 +30,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, |_| true).await?;
+    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
     let names = arguments
         .iter()
         .filter(|argument| argument.has_valid_name())

@@ -11,6 +11,7 @@ use fleet::v2::{MachineUnitState, UnitStatus};
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};
 use crate::output;
+use crate::quadlets::{with_members, with_needed};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
 use crate::unit_changes::{UnitChange, apply_changes};
@@ -73,6 +74,7 @@ pub(crate) async fn run(
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
+    let arguments = with_members(client, with_needed(client, arguments).await, true).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, watch) = resolve(client, &arguments, replace_up_to)
         .await

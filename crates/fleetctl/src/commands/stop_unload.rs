@@ -62,6 +62,7 @@ pub(crate) async fn run(
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
+    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
         return Ok(report_orphans(client, &arguments).await);

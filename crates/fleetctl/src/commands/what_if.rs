@@ -182,7 +182,14 @@ async fn find_file(
     if let Some(unit) = client.unit(&argument.name).await? {
         return unit_file(&unit).with_context(|| format!("Unit {}", unit.name));
     }
-    let (mut resolved, _) = find_units(client, std::slice::from_ref(argument), None, trees).await?;
+    let (mut resolved, _) = find_units(
+        client,
+        std::slice::from_ref(argument),
+        None,
+        trees,
+        &mut Default::default(),
+    )
+    .await?;
     match resolved.pop().map(|unit| unit.file) {
         Some(FileAction::Submit(file)) => Ok(file),
         _ => bail!("Unit {} does not exist.", argument.name),

@@ -120,15 +120,22 @@ pub(crate) fn named_by_units(
     let drop_ins: Vec<PathBuf> = drop_ins.flat_map(|path| list(&path)).collect();
     let read = |path: PathBuf| {
         let mut file = SourceFile::new(path).ok()?;
-        if !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
+        let is_quadlet = directory::is_quadlet_source(&file);
+        if !is_quadlet && !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
             return None;
         }
         file.content = local_file::read_found(&root.join(&file.path), MAX_SOURCE_BYTES).ok()?;
-        if !unitfile::decode_lossy(&file.content).contains(FILES) {
+        if !is_quadlet && !unitfile::decode_lossy(&file.content).contains(FILES) {
             return None;
         }
         substitution.apply_to(&mut file);
-        Some(named_paths(&file.parse().ok()?))
+        Some(
+            [
+                named_paths(&file.parse().ok()?),
+                crate::quadlets::mounted_paths(&file),
+            ]
+            .concat(),
+        )
     };
     let named = paths.into_iter().chain(drop_ins).filter_map(read).flatten();
     named.map(|path| directory.join(path)).collect()
@@ -137,7 +144,9 @@ pub(crate) fn named_by_units(
 /// Whether a path has the name of a directory with drop-ins.
 pub(crate) fn is_drop_in_directory(path: &Path) -> bool {
     let file = SourceFile::new(path.join(DROP_IN));
-    file.is_ok_and(|file| matches!(file.kind, FileKind::DropIn { .. }))
+    file.is_ok_and(|file| {
+        matches!(file.kind, FileKind::DropIn { .. }) || directory::is_quadlet_source(&file)
+    })
 }
 
 /// The units with a file or drop-ins of their own, each with the directory of its unit file.

@@ -2,7 +2,7 @@
 //!
 //! fleet 1.0 appends `.service` to every name whose type it does not know: `db.target` is
 //! `db.target.service`, and `web@a.target` an instance of `web@.service`. Such a name keeps this
-//! meaning where the service exists and the target does not.
+//! meaning where the service exists and the target does not. So does the name of a Quadlet.
 
 use client::Client;
 use unitfile::UnitName;
@@ -16,6 +16,12 @@ impl UnitArgument {
     /// The service that the argument stood for before fleetctl knew the type in its name. `None` if
     /// the meaning has not changed.
     pub(super) fn former(&self) -> Option<UnitArgument> {
+        if self.is_quadlet() {
+            return Some(UnitArgument {
+                text: self.text.clone(),
+                ..UnitArgument::new(&format!("{}{SERVICE}", self.text))
+            });
+        }
         let is_new = NEW_SUFFIXES
             .iter()
             .any(|suffix| self.name.ends_with(suffix));
@@ -88,7 +94,17 @@ async fn prefer_existing(client: &Client, argument: UnitArgument) -> UnitArgumen
     let Some(former) = argument.former().filter(|_| !argument.is_pattern()) else {
         return argument;
     };
-    let is_former = !argument.is_in_cluster(client).await
-        && (former.is_in_cluster(client).await || (!argument.has_file() && former.has_file()));
-    if is_former { former } else { argument }
+    if argument.is_in_cluster(client).await {
+        return argument;
+    }
+    if former.is_in_cluster(client).await || (!argument.has_file() && former.has_file()) {
+        return former;
+    }
+    match crate::quadlets::find_service(client, argument.text.as_ref()).await {
+        Some(service) => UnitArgument {
+            text: argument.text.clone(),
+            ..argument.for_sibling(service.as_str())
+        },
+        None => argument,
+    }
 }

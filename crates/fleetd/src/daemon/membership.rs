@@ -70,6 +70,8 @@ pub(crate) struct MembershipKeeper {
     pub(crate) registration: watch::Receiver<Registration>,
     /// The units that the agent refuses because of their names.
     pub(crate) own_units: watch::Receiver<OwnUnits>,
+    /// The version of podman.
+    pub(crate) podman: watch::Receiver<Option<String>>,
     pub(crate) membership: watch::Sender<Option<Membership>>,
 }
 
@@ -103,6 +105,7 @@ impl MembershipKeeper {
                     );
                 }
                 Ok(()) = self.registration.changed() => still_valid = Some(membership.clone()),
+                Ok(()) = self.podman.changed() => still_valid = Some(membership.clone()),
                 Ok(()) = self.own_units.changed() => still_valid = Some(membership.clone()),
             }
         }
@@ -114,6 +117,10 @@ impl MembershipKeeper {
         loop {
             let mut registration = self.registration.borrow_and_update().clone();
             registration.machine.own_units = self.own_units.borrow_and_update().clone();
+            let podman = self.podman.borrow_and_update().clone();
+            registration.machine.podman = podman
+                .as_deref()
+                .and_then(fleet::quadlet::PodmanVersion::parse);
             let joined = self
                 .registry
                 .join(&registration.machine, registration.ttl)

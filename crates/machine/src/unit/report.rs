@@ -73,7 +73,9 @@ impl Unit {
             ending: self.launch.ending.clone(),
             restarts: self.launch.restarts,
             start_request: self.order.start_request.unwrap_or_default(),
-            wait: other_wait.map(Wait::to_string).unwrap_or_default(),
+            wait: other_wait
+                .map(|wait| self.describe(wait))
+                .unwrap_or_default(),
             order: self.orders.result(),
             health: self.reported_health(),
             will_not_elapse: false,
@@ -121,13 +123,22 @@ impl Unit {
             || (self.seen.is_starting() && self.seen.state() != Some(ActiveState::Active))
     }
 
+    fn describe(&self, wait: &Wait) -> String {
+        match (wait, &self.fetch_progress) {
+            (Wait::Fetching, Some((hash, progress))) if self.order.intent.hash() == Some(*hash) => {
+                progress.clone()
+            }
+            _ => wait.to_string(),
+        }
+    }
+
     fn problem(&self) -> Option<String> {
         let failure = self.attempt.failure.as_ref().map(|it| &it.problem);
         let problem = failure
             .or(self.restart_backoff.problem())
             .or(self.launch.problem.as_ref())
             .or(self.install_problem.as_ref());
-        let wait = self.start_wait().map(Wait::to_string);
+        let wait = self.start_wait().map(|wait| self.describe(wait));
         wait.or_else(|| problem.cloned())
     }
 }

@@ -47,6 +47,7 @@ pub(crate) struct Member {
     /// None if the machine's release does not know `Address=`.
     pub(crate) networks: Option<Networks>,
     pub(crate) disconnected_networks: Networks,
+    pub(crate) podman: Option<fleet::quadlet::PodmanVersion>,
     /// Addresses of its units for which the machine has lost the interface or its carrier.
     pub(crate) unusable_addresses: BTreeSet<IpAddr>,
 }

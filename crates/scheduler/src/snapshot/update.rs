@@ -47,6 +47,7 @@ impl Snapshot {
             protocols: machine.protocols,
             incompatible_release: (!machine.protocols.overlap(Protocols::SUPPORTED))
                 .then(|| machine.version.clone()),
+            podman: machine.podman,
             networks: machine.networks.clone(),
             disconnected_networks: machine.disconnected_networks.clone(),
             unusable_addresses: machine.unusable_addresses.clone(),

@@ -42,6 +42,11 @@ impl TestCluster {
         self.lines.push(line.to_owned());
         match words.as_slice() {
             ["machine", id, metadata @ ..] => self.machine(id, metadata),
+            ["podman", id, version] => {
+                let mut machine = self.cluster.machines[*id].clone();
+                machine.podman = fleet::quadlet::PodmanVersion::parse(version);
+                self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+            }
             ["own-unit", id, name] => self.own_unit(id, name),
             ["network", id, interface, network] => self.network(id, interface, network),
             ["disconnect", id, interface] => self.disconnect(id, interface),

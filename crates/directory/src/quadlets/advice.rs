@@ -1,0 +1,171 @@
+//! What podman's generator accepts, but would not work on the cluster as its author expects.
+
+use std::collections::BTreeMap;
+
+use quadlet::{Quadlet, QuadletKind, Used};
+
+use super::{Member, Surroundings};
+
+/// Texts in a Quadlet, each with what to do about it.
+const TEXTS: [(&str, &str); 6] = [
+    (
+        "AutoUpdate=",
+        "AutoUpdate= has no effect: a version of a unit has one image; \"fleetctl apply --pull\" rolls \
+         out newer ones",
+    ),
+    (
+        "Pull=always",
+        "a version of a unit has one image, which is pulled once; \"fleetctl apply --pull\" rolls out \
+         newer ones",
+    ),
+    (
+        "Pull=newer",
+        "a version of a unit has one image, which is pulled once; \"fleetctl apply --pull\" rolls out \
+         newer ones",
+    ),
+    (
+        "%h/",
+        "%h is /root on the unit's machine, where podman runs as root; put files beside the Quadlet \
+         and name them as ./NAME, and keep data in a .volume",
+    ),
+    (
+        "/etc/containers/systemd/",
+        "files in /etc/containers/systemd do not travel with the unit; put them beside the Quadlet, \
+         and name them as ./NAME",
+    ),
+    (
+        "Network=pasta",
+        "pasta works only for a user's podman, and the unit runs as root; remove the line",
+    ),
+];
+
+pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
+    let mut names = BTreeMap::new();
+    let networks = members
+        .iter()
+        .filter(|it| it.quadlet.kind() == QuadletKind::Network);
+    let networks = Vec::from_iter(networks.map(|it| it.quadlet.podman_name()));
+    for member in members {
+        let options = member.quadlet.file.read_options().iter();
+        let lines = Vec::from_iter(options.map(|it| format!("{}={}", it.name, it.value)));
+        for (text, message) in TEXTS {
+            if lines
+                .iter()
+                .any(|line| line.contains(text) && !line.ends_with('='))
+            {
+                member.warn(text, message);
+            }
+        }
+        check_user(member);
+        check_ports(member);
+        check_variables(member);
+        check_networks(member, &networks);
+        check_name(member, &mut names);
+        let present = around.present.get(&member.service);
+        if let Some(present) = present.and_then(|it| Quadlet::of(&it.file)) {
+            check_change(member, &present);
+        }
+    }
+}
+
+fn check_user(member: &mut Member) {
+    let user = member.quadlet.file.values("Service", "User").last();
+    if let Some(user) = user.filter(|user| !["", "0", "root"].contains(user)) {
+        let message =
+            "podman does not work with User= in [Service]; set User= or UserNS=auto in [Container]";
+        member.warn(format!("User={user}"), message);
+    }
+}
+
+fn check_ports(member: &mut Member) {
+    let quadlet = member.quadlet.clone();
+    for value in quadlet.values("PublishPort") {
+        let port = value.rsplit(':').next().unwrap_or(value);
+        if !port.starts_with(|c: char| c.is_ascii_digit() || "%$".contains(c)) {
+            let message = format!("invalid PublishPort={value}: expected [[ADDRESS:]PORT:]PORT");
+            member.refuse(format!("PublishPort={value}"), message);
+        }
+    }
+}
+
+/// A user's systemd has the variables of `environment.d`; that of the machine has none.
+fn check_variables(member: &mut Member) {
+    let file = member.quadlet.file.clone();
+    let mut service = file.section("Service");
+    if service.any(|it| ["EnvironmentFile", "PassEnvironment"].contains(&&*it.name)) {
+        return;
+    }
+    let defined = Vec::from_iter(file.values("Service", "Environment")).join(" ");
+    let options = file.section(member.quadlet.kind().section());
+    let texts = Vec::from_iter(options.map(|it| it.value.replace("$$", "")));
+    let names = texts.iter().flat_map(|text| text.split("${").skip(1));
+    for (name, _) in names.filter_map(|rest| rest.split_once('}')) {
+        if !name.starts_with("FLEET_") && !defined.contains(&format!("{name}=")) {
+            let message = format!(
+                "systemd replaces ${{{name}}} with nothing; set it with Environment= in [Service], or \
+                 write $${{{name}}} to leave it to the container"
+            );
+            member.warn(format!("${{{name}}}"), message);
+        }
+    }
+}
+
+fn check_networks(member: &mut Member, created: &[String]) {
+    let quadlet = member.quadlet.clone();
+    for name in quadlet.named_networks() {
+        if !name.contains([':', '%', '$']) && !created.iter().any(|it| it == name) {
+            let message = format!(
+                "the network {name} must exist on the unit's machine; add {name}.network to the \
+                 directory, and name that file"
+            );
+            member.warn(format!("Network={name}"), message);
+        }
+    }
+}
+
+/// A container replaces another one with its name.
+fn check_name(member: &mut Member, names: &mut BTreeMap<(QuadletKind, String), String>) {
+    let (kind, file) = (member.quadlet.kind(), member.quadlet.name.to_string());
+    if !matches!(kind, QuadletKind::Container | QuadletKind::Pod) {
+        return;
+    }
+    let pattern = member.quadlet.podman_name();
+    if member.service.instance().is_some() {
+        if !["%i", "%I", "%n", "%N"]
+            .iter()
+            .any(|it| pattern.contains(it))
+        {
+            let message = "instances on one machine would replace each other; add %i to the name";
+            member.warn("ContainerName=", message);
+        }
+        return;
+    }
+    let name = Used::new(&member.quadlet, &member.service).podman_name;
+    if let Some(first) = names.insert((kind, name.clone()), file) {
+        let message = format!("{first} has the name {name} in podman, too; rename one of them");
+        member.refuse(format!("Name={pattern}"), message);
+    }
+}
+
+/// podman creates a volume or a network only if it has none of that name.
+fn check_change(member: &mut Member, present: &Quadlet) {
+    let (quadlet, kind) = (&member.quadlet, member.quadlet.kind());
+    let options = |it: &Quadlet| Vec::from_iter(it.file.section(kind.section()).cloned());
+    let is_kept = matches!(kind, QuadletKind::Volume | QuadletKind::Network);
+    if !is_kept || options(quadlet) == options(present) {
+        return;
+    }
+    let (name, old_name, kind) = (quadlet.podman_name(), present.podman_name(), kind.suffix());
+    let message = if name == old_name {
+        format!(
+            "podman does not change the existing {kind} {name}; to create it anew, stop its \
+             containers, run \"podman {kind} rm {name}\" on their machine, and restart {}",
+            member.service
+        )
+    } else if quadlet.kind() == QuadletKind::Volume {
+        format!("the containers get the new volume {name}; their data stays in {old_name}")
+    } else {
+        return;
+    };
+    member.warn("", message);
+}

@@ -1,0 +1,56 @@
+//! The images that fleetd has pulled. Each has a file, whose time is that of the latest pull.
+//!
+//! fleetd gives an image only the name with its digest, and removes only that name. podman keeps an
+//! image that has another name, or that a container uses.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quadlet::is_digest_reference;
+
+use crate::Podman;
+use crate::transient::podman;
+
+impl Podman {
+    /// Whether the machine has an image.
+    pub async fn has_image(&self, reference: &str) -> bool {
+        podman(&["image", "exists", reference]).await.is_ok()
+    }
+
+    /// The images that fleetd has pulled at least `age` ago.
+    pub fn pulled_images(&self, age: Duration) -> Vec<String> {
+        let entries = fs::read_dir(self.list()).into_iter().flatten().flatten();
+        let old = entries.filter(|entry| {
+            let time = entry.metadata().and_then(|file| file.modified());
+            time.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))
+        });
+        let names = old.map(|entry| entry.file_name().to_string_lossy().replace('+', "/"));
+        names.filter(|name| is_digest_reference(name)).collect()
+    }
+
+    /// Removes an image that fleetd has pulled.
+    ///
+    /// # Errors
+    /// A container uses it, or podman fails.
+    pub async fn remove_image(&self, reference: &str) -> io::Result<()> {
+        podman(&["rmi", "--ignore", reference]).await?;
+        fs::remove_file(self.entry(reference))
+    }
+
+    /// Notes an image before it is pulled.
+    pub(crate) fn remember(&self, reference: &str) -> io::Result<()> {
+        fs::create_dir_all(self.list())?;
+        fs::write(self.entry(reference), "\n")
+    }
+
+    fn list(&self) -> PathBuf {
+        self.state_directory.join("pulled")
+    }
+
+    /// No name of an image has a `+`.
+    fn entry(&self, reference: &str) -> PathBuf {
+        self.list().join(reference.replace('/', "+"))
+    }
+}

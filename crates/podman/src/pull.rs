@@ -1,0 +1,250 @@
+//! Pulls images.
+//!
+//! Without a terminal, podman prints no sizes. It keeps the layers in a temporary directory while they
+//! arrive, so the progress is the size of that directory.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use quadlet::{Image, is_digest_reference};
+use tempfile::NamedTempFile;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep};
+
+use crate::Podman;
+use crate::transient::{self, podman};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A pull is abandoned if nothing arrives for this long, which includes the time to unpack the layers.
+const STALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+
+/// The pull of one image.
+pub struct Pull<'a> {
+    podman: &'a Podman,
+    image: &'a Image,
+    login: Option<NamedTempFile>,
+    /// Gets a line such as `pulling IMAGE: 120 MiB` whenever it changes.
+    progress: &'a (dyn Fn(String) + Send + Sync),
+}
+
+/// What podman says about a complete pull.
+struct Pulled {
+    id: String,
+    /// The whole name, which podman may have found for a short one.
+    name: String,
+}
+
+impl Podman {
+    /// Prepares a pull. `login` is the content of a containers-auth.json(5).
+    ///
+    /// # Errors
+    /// The login cannot be written.
+    pub fn pull<'a>(
+        &'a self,
+        image: &'a Image,
+        login: Option<&[u8]>,
+        progress: &'a (dyn Fn(String) + Send + Sync),
+    ) -> io::Result<Pull<'a>> {
+        let login = login.map(|content| {
+            let mut file = NamedTempFile::with_prefix_in("login-", &self.runtime_directory)?;
+            file.write_all(content).map(|()| file)
+        });
+        Ok(Pull {
+            podman: self,
+            image,
+            login: login.transpose()?,
+            progress,
+        })
+    }
+
+    /// Removes the layers of pulls that an earlier fleetd has not completed.
+    pub fn remove_downloads(&self) {
+        let _ = fs::remove_dir_all(self.downloads());
+    }
+
+    fn downloads(&self) -> PathBuf {
+        self.state_directory.join("downloads")
+    }
+}
+
+impl Pull<'_> {
+    /// Pulls the image. Dropping the future ends the pull.
+    ///
+    /// # Errors
+    /// podman's message.
+    pub async fn fetch(&self) -> io::Result<()> {
+        self.run(&self.image.reference).await.map(drop)
+    }
+
+    /// Pulls what the image's tag stands for now, and returns its name with the digest. That is `known`
+    /// if the image is the same.
+    ///
+    /// # Errors
+    /// podman's message.
+    pub async fn resolve(&self, known: Option<&str>) -> io::Result<String> {
+        let had_tag = self.podman.has_image(&self.image.reference).await;
+        let Pulled { id, name } = self.run(&self.image.reference).await?;
+        let mut error = io::Error::other("podman does not know the digest of the image");
+        for reference in self.references(&id, repository(&name), known).await? {
+            // the image keeps this name when the tag moves on
+            match self.run(&reference).await {
+                Ok(pulled) if pulled.id == id => {
+                    if !had_tag && let Err(error) = podman(&["untag", &id, &name]).await {
+                        tracing::debug!(%error, name, "cannot remove the tag of an image");
+                    }
+                    return Ok(reference);
+                }
+                Ok(_) => {}
+                Err(cause) => error = cause,
+            }
+        }
+        Err(error)
+    }
+
+    /// The digests under which the machine has seen an image, the best first. That of a list of images
+    /// also serves machines with other processors; podman does not say which one that is.
+    async fn references(
+        &self,
+        id: &str,
+        repository: &str,
+        known: Option<&str>,
+    ) -> io::Result<Vec<String>> {
+        let format = "--format={{.Digest}}{{range .RepoDigests}} {{.}}{{end}}";
+        let digests = podman(&["image", "inspect", format, id]).await?;
+        let mut references = Vec::new();
+        for digest in digests
+            .split_whitespace()
+            .filter_map(|it| it.rsplit('@').next())
+        {
+            let reference = format!("{repository}@{digest}");
+            if is_digest_reference(&reference) && !references.contains(&reference) {
+                references.push(reference);
+            }
+        }
+        let mut ranked = Vec::new();
+        for reference in &references {
+            let is_known = Some(reference.as_str()) == known;
+            let is_list = references.len() > 1 && !is_known && self.is_list(reference).await;
+            ranked.push((!is_known, !is_list, reference.clone()));
+        }
+        ranked.sort_by_key(|&(is_new, is_single, _)| (is_new, is_single));
+        Ok(ranked
+            .into_iter()
+            .map(|(.., reference)| reference)
+            .collect())
+    }
+
+    async fn is_list(&self, reference: &str) -> bool {
+        let mut options = self.options();
+        options.retain(|it| it.starts_with("--authfile") || it.starts_with("--tls-verify"));
+        let mut arguments = vec!["manifest", "inspect"];
+        arguments.extend(options.iter().map(String::as_str).chain([reference]));
+        let manifest = podman(&arguments).await;
+        manifest.is_ok_and(|manifest| manifest.contains("\"platform\""))
+    }
+
+    fn options(&self) -> Vec<String> {
+        let login = self
+            .login
+            .iter()
+            .map(|it| format!("--authfile={}", it.path().display()));
+        login.chain(self.image.options.iter().cloned()).collect()
+    }
+
+    async fn run(&self, reference: &str) -> io::Result<Pulled> {
+        if is_digest_reference(reference) {
+            self.podman.remember(reference)?;
+        }
+        fs::create_dir_all(self.podman.downloads())?;
+        let layers = tempfile::tempdir_in(self.podman.downloads())?;
+        let suffix = layers
+            .path()
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy();
+        let mut service = Service(Some(format!("fleet-pull{suffix}.service")));
+        let environment = self.image.environment.iter();
+        let mut properties =
+            Vec::from_iter(environment.map(|it| format!("--property=Environment={it}")));
+        properties.push(format!("--setenv=TMPDIR={}", layers.path().display()));
+        properties.extend(service.0.iter().map(|name| format!("--unit={name}")));
+        let options = self.options();
+        let mut line = vec!["podman", "pull"];
+        line.extend(options.iter().map(String::as_str).chain([reference]));
+        let mut command = transient::command(&format!("Pull {reference}"), &properties, &line);
+        let output = tokio::select! {
+            output = command.output() => output?,
+            error = self.watch(layers.path()) => return Err(error),
+        };
+        service.0 = None;
+        let messages = String::from_utf8_lossy(&output.stderr);
+        if !output.status.success() {
+            return Err(transient::error_in(&messages));
+        }
+        let mut names = messages
+            .lines()
+            .filter_map(|it| it.strip_prefix("Trying to pull "));
+        Ok(Pulled {
+            id: String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+            name: names
+                .next_back()
+                .unwrap_or(reference)
+                .trim_end_matches('.')
+                .to_owned(),
+        })
+    }
+
+    /// Reports the progress until it has stopped.
+    async fn watch(&self, layers: &Path) -> io::Error {
+        let name = self.image.reference.split('@').next().unwrap_or_default();
+        (self.progress)(format!("pulling {name}"));
+        let (mut received, mut changed_at) = (0, Instant::now());
+        while changed_at.elapsed() < STALL_TIMEOUT {
+            sleep(PROGRESS_INTERVAL).await;
+            let size = size_of(layers);
+            if size > received {
+                (received, changed_at) = (size, Instant::now());
+                (self.progress)(format!("pulling {name}: {} MiB", size >> 20));
+            }
+        }
+        io::Error::other("the registry has stopped sending")
+    }
+}
+
+/// The name of an image without its tag.
+fn repository(name: &str) -> &str {
+    match name.rsplit_once(':') {
+        Some((repository, tag)) if !tag.contains('/') => repository,
+        _ => name,
+    }
+}
+
+fn size_of(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let sizes = entries.map(|entry| match entry.metadata() {
+        Ok(file) if file.is_dir() => size_of(&entry.path()),
+        file => file.map_or(0, |file| file.len()),
+    });
+    sizes.sum()
+}
+
+/// Stops a transient service when it is dropped. The end of systemd-run alone would leave it running.
+struct Service(Option<String>);
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        if let Some(name) = &self.0
+            && tokio::runtime::Handle::try_current().is_ok()
+        {
+            let mut stop = Command::new("systemctl");
+            stop.args(["stop", "--no-block", name])
+                .stderr(Stdio::null());
+            // without the stop, the pull ends at its next message
+            let _ = stop.spawn();
+        }
+    }
+}

@@ -2,6 +2,7 @@
 
 mod address;
 mod apply;
+mod containers;
 mod cpu;
 mod detect;
 mod files;
@@ -49,6 +50,8 @@ enum Benchmark {
     Start(start::Options),
     /// Time and memory to apply directories of 1,000 and 10,000 files, changed and unchanged
     Apply(apply::Options),
+    /// Time without an answer while a container gets a large image, compared with systemctl restart
+    Containers(containers::Options),
     /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
     Files(files::Options),
     /// Time to plan a cluster, without real machines
@@ -81,6 +84,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match &options.benchmark {
         Benchmark::Plan(plan_options) => plan::run(plan_options),
         Benchmark::Scale(scale_options) => scale::run(scale_options),
+        Benchmark::Containers(own_options) => {
+            deps::ensure()?;
+            deps::ensure_releases()?;
+            containers::run(
+                &boot_in(Lab::unique("bench")?.with_podman()?, options)?,
+                own_options,
+            )
+        }
         Benchmark::Store => store::run(),
         Benchmark::Detect(detect_options) => detect::run(&boot_cluster(options)?, detect_options),
         Benchmark::Address(address_options) => {
@@ -118,6 +129,10 @@ fn programs() -> Result<Fleet> {
 /// Boots three machines.
 fn boot_cluster(options: &Options) -> Result<Cluster> {
     deps::ensure()?;
+    boot_in(Lab::unique("bench")?, options)
+}
+
+fn boot_in(lab: Lab, options: &Options) -> Result<Cluster> {
     let fleet = options.conf.iter().fold(programs()?, Fleet::conf);
     let backing = if options.etcd {
         Backing::Etcd
@@ -126,7 +141,7 @@ fn boot_cluster(options: &Options) -> Result<Cluster> {
     };
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     println!("Booting three machines with {backing} on {cores} cores");
-    Cluster::boot(Lab::unique("bench")?, 3, backing, &fleet)
+    Cluster::boot(lab, 3, backing, &fleet)
 }
 
 fn median(mut times: Vec<Duration>) -> Duration {

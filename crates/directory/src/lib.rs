@@ -17,6 +17,7 @@
 //! | `describe` | the deployment as the API returns it, with the reason for each change |
 //! | `diff` | the differences between two deployments |
 //! | `unused_files` | files without effect, and files that were meant to become units |
+//! | `scale` | changes their number without a deployment |
 //! | `separated` | units that name one another and may run on different machines |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!
@@ -36,6 +37,7 @@ mod plan;
 mod quadlets;
 mod refusal;
 mod request_files;
+mod scale;
 mod separated;
 mod source_file;
 mod unit_directory;
@@ -55,6 +57,7 @@ pub use quadlets::{
     Found, PresentUnit, QuadletReport, Surroundings, is_quadlet_source, translate_quadlets,
 };
 pub use refusal::Refusal;
+pub use scale::{ScaleError, Scaling, scale};
 pub use source_file::{CREDENTIALS, FileKind, SourceFile};
 pub use unit_directory::UnitDirectory;
 pub use variables::{AssignmentError, Placeholder, Variables, placeholders};

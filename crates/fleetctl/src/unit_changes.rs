@@ -318,7 +318,11 @@ pub(crate) async fn send_changes(
         by_set.entry(&change.set).or_default().push(change);
     }
     let mut sent = Sent::default();
-    for (set, changes) in by_set {
+    for (set, mut changes) in by_set {
+        if rollout && changes.len() > BATCH_SIZE {
+            // the first request must begin the rollout that the units of the later ones join
+            changes.sort_by_key(|it| !it.before.states.iter().any(|it| it.active_state().is_up()));
+        }
         let request = PutUnits {
             units: changes.iter().map(|change| change.request(goal)).collect(),
             set: set.to_owned(),

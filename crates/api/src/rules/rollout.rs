@@ -117,7 +117,16 @@ pub(crate) fn split_updates<'a>(
             let rollout = stored.and_then(|stored| stored.rollout.as_ref());
             is_update(&requests[*index], change, snapshot, rollout)
         });
-    let services: BTreeSet<UnitName> = updated.iter().map(|(index, _)| service(*index)).collect();
+    let mut services: BTreeSet<UnitName> =
+        updated.iter().map(|(index, _)| service(*index)).collect();
+    // a large service comes in several requests, and a later one may have only units that are down
+    let unfinished = rollouts.iter().filter(|(_, stored)| {
+        stored
+            .rollout
+            .as_ref()
+            .is_some_and(Rollout::is_active_update)
+    });
+    services.extend(unfinished.map(|(service, _)| service.clone()));
     let files = changes.iter().filter_map(|(index, change)| match change {
         UnitChange::PutFile(_, file, _) => Some((&requests[*index].name, file)),
         UnitChange::SetState(..) => None,

@@ -110,3 +110,92 @@ fn a_program_travels_with_its_unit() -> Result<()> {
         wait_for_configuration(cluster, "6")
     })
 }
+
+mod long {
+    use std::process::Command;
+
+    use integration::Machine;
+
+    use super::*;
+    use crate::support::{cluster, fleet, stderr_of};
+
+    /// What fleetd and fleetctl may take, whatever the size of a file.
+    const MAX_KIBIBYTES: u64 = 256 << 10;
+
+    fn shell(machine: &Machine, script: &str) -> Result<String> {
+        machine.read(["sh", "-ec", &format!("cd /root/units; {script}")])
+    }
+
+    #[test]
+    fn large_and_many_files_fit_into_little_memory_and_outlive_a_power_cut() -> Result<()> {
+        run_story("files-large-s", 1, Backing::EmbeddedStore, |cluster| {
+            let m1 = cluster.machine("m1")?;
+            write_application(cluster)?;
+            cluster.write_unit("app/web.toml", "1")?;
+            let create = "cd app/static; truncate -s 1G large; seq 50000 | split -l 1 -a 4";
+            shell(m1, create)?;
+            let apply = "fleetctl apply app >&2 & \
+                         while peak=$(grep VmHWM /proc/$!/status); do last=$peak; sleep 0.1; done; \
+                         wait $!; echo $last; grep VmHWM /proc/$(pidof -s fleetd)/status";
+            let peaks = shell(m1, apply)?;
+            let numbers = Vec::from_iter(peaks.split_whitespace().flat_map(str::parse::<u64>));
+            let is_small = numbers.iter().all(|peak| *peak < MAX_KIBIBYTES);
+            ensure!(numbers.len() == 2 && is_small, "{peaks}");
+
+            // the size and the time stay, as after a power failure
+            let damage = "cd /opt/fleet/web; touch -r web.toml /tmp/time; \
+                          printf x > web.toml; touch -r /tmp/time web.toml";
+            shell(m1, damage)?;
+            m1.kill()?;
+            m1.boot()?;
+            wait_for_configuration(cluster, "1")?;
+            shell(m1, "diff -r app/static /opt/fleet/web/static").map(drop)
+        })
+    }
+
+    #[test]
+    fn a_reloaded_unit_sees_new_files_and_keeps_those_of_its_start() -> Result<()> {
+        run_story("files-reload-s", 1, Backing::EmbeddedStore, |cluster| {
+            let m1 = cluster.machine("m1")?;
+            let web = "[Service]\nExecStart=/bin/sh -c 'cd /opt/fleet/%N && exec sleep infinity'\n\
+                       ExecReload=/bin/cp /opt/fleet/%N/web.toml /run/reloaded\n\
+                       [X-Fleet]\nFiles=web.toml\nUpdateMode=reload\nUpdateSettleSec=0\n";
+            cluster.write_unit("app/web.service", web)?;
+            cluster.write_unit("app/web.toml", "1")?;
+            cluster.fleetctl("apply app")?;
+            let process = format!("/proc/{}", m1.main_pid("web.service")?);
+            let read = |path: &str| m1.read(["cat", &format!("{process}/{path}")]);
+            wait_for_text(&["1"], || read("cwd/web.toml"))?;
+            for text in ["2", "3", "4"] {
+                cluster.write_unit("app/web.toml", text)?;
+                cluster.fleetctl("apply app")?;
+                ensure!(m1.read(["cat", "/run/reloaded"])? == text);
+                ensure!(read("root/opt/fleet/web/web.toml")? == text);
+            }
+            wait_for_text(&["3"], || {
+                shell(m1, "ls -d /opt/fleet/.versions/*/ | wc -l")
+            })?;
+            ensure!(read("cwd/web.toml")? == "1");
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn files_are_imported_from_another_cluster() -> Result<()> {
+        run_story("files-from-s", 1, Backing::EmbeddedStore, |source| {
+            write_application(source)?;
+            deploy(source, "1")?;
+            let destination = cluster("files-to", 1, Backing::EmbeddedStore)?;
+            let socket = |cluster: &Cluster| {
+                let root = cluster.machine("m1")?.root();
+                anyhow::Ok(format!("unix://{}/run/fleet.sock", root.display()))
+            };
+            let imported = Command::new(fleet()?.programs().join("fleetctl"))
+                .args(["--endpoint", &socket(&destination)?])
+                .args(["import", "--from", &socket(source)?])
+                .output()?;
+            ensure!(imported.status.success(), "{}", stderr_of(&imported));
+            wait_for_configuration(&destination, "1")
+        })
+    }
+}

@@ -55,7 +55,7 @@ pub use http::HttpError;
 pub use journal::{JournalItem, JournalStream};
 pub use journal_entry::JournalEntry;
 pub use orders::OrdersUnsupported;
-pub use put_units::put_error;
+pub use put_units::{BATCH_SIZE, put_error};
 pub use rollouts::RolloutWatch;
 pub use servers::HandshakeTimeout;
 pub use sets::DeploymentWatch;

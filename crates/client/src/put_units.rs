@@ -12,7 +12,7 @@ use crate::v1::unit_path;
 use crate::{Client, ClientError};
 
 /// Number of units per request of API v2.
-const BATCH_SIZE: usize = 500;
+pub const BATCH_SIZE: usize = 500;
 /// Maximum size of the units in a request as JSON. The rest is left for what surrounds them.
 const MAX_BATCH_BYTES: usize = REQUEST_BODY.max - (64 << 10);
 /// Time that each unit of a batch adds to the limit for the response.

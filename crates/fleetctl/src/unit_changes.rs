@@ -6,7 +6,9 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use client::{CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options};
+use client::{
+    BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options,
+};
 use fleet::requirements::UpdatePolicy;
 use fleet::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
 use fleet::v2::{PutResult, PutUnits, UnitStatus};

@@ -25,6 +25,8 @@ pub(super) struct Returns {
     leading_since: Option<Duration>,
     /// The machines that have registered again, and got their first schedule from this leader.
     restarted: BTreeSet<MachineId>,
+    /// Whether this leader has seen the cluster start.
+    has_seen_start: bool,
 }
 
 impl Returns {
@@ -34,6 +36,7 @@ impl Returns {
         changes: &ChangeSet,
         now: Duration,
     ) -> Option<MaintenanceStep> {
+        let is_first_plan = self.leading_since.is_none();
         let leading_since = *self.leading_since.get_or_insert(now);
         let mut step = MaintenanceStep::default();
         for machine in changed_machines(cluster, changes) {
@@ -47,10 +50,11 @@ impl Returns {
                 remember(&mut step, cluster, machine, now);
             }
         }
+        self.has_seen_start |= self.have_most_restarted(cluster, is_first_plan);
         if !step.displaced.is_empty() {
             return Some(step);
         }
-        let is_starting = now < leading_since + MEMORY && self.have_all_restarted(cluster);
+        let is_starting = now < leading_since + MEMORY && self.has_seen_start;
         cluster.displaced.iter().find_map(|(machine, record)| {
             let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
             let has_expired = now >= record.since.max(leading_since) + MEMORY && !is_rebooting;
@@ -66,10 +70,12 @@ impl Returns {
         })
     }
 
-    /// This includes the leader, so no machine was there to lead before.
-    fn have_all_restarted(&self, cluster: &Cluster) -> bool {
-        let mut machines = cluster.machines.keys();
-        !self.restarted.is_empty() && machines.all(|machine| self.restarted.contains(machine))
+    /// Whether most machines have restarted while there was no leader. The others may have, too: the
+    /// last ones to shut down cannot leave, and continue with their registrations.
+    fn have_most_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
+        let leader = cluster.leader.as_ref();
+        let had_no_leader = is_first_plan || leader.is_some_and(|it| self.restarted.contains(it));
+        had_no_leader && self.restarted.len() * 2 > cluster.machines.len()
     }
 }
 
@@ -110,7 +116,10 @@ pub(super) fn remember(
     machine: &MachineId,
     now: Duration,
 ) {
-    let is_known = |unit: &UnitName| cluster.displaced.values().any(|it| it.units.contains(unit));
+    let is_known = |unit: &UnitName| {
+        let mut records = cluster.displaced.values();
+        cluster.move_requests.contains_key(unit) || records.any(|it| it.units.contains(unit))
+    };
     let assigned = cluster.schedule.get(machine).into_iter().flatten();
     let units = assigned.map(|(unit, _)| unit);
     let mut new = units

@@ -62,6 +62,11 @@ strip "$files/usr/bin/fleetd" "$files/usr/bin/fleetctl"
 gzip -9n "$files"/usr/share/man/man1/*
 cp "$here/deb/copyright" "$doc/copyright"
 
+# The manual. In a package, the files of unitfiles are beside it, and links into the source become text.
+cp -R "$here/../README.md" "$here/../CHANGELOG.md" "$here/../docs" "$doc/"
+find "$doc" -name '*.md' -exec sed -E -i -e 's#unitfiles/##g' \
+    -e 's#\[([^]]*)\]\((\.\./)*(crates/|CONTRIBUTING|Vagrantfile)[^)]*\)#\1#g' {} +
+
 # Replaces @variable@ in a file of this directory.
 fill() {
     sed "s|@version@|$version|; s|@architecture@|$debian|; s|@maintainer@|$maintainer|
@@ -93,7 +98,6 @@ build_deb() {
     date=$(date --utc --rfc-email --date="@$SOURCE_DATE_EPOCH")
     printf 'flotilla (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
         "$version" "$maintainer" "$date" | gzip -9n >"$root/usr/share/doc/flotilla/changelog.gz"
-    cp "$here/../CHANGELOG.md" "$root/usr/share/doc/flotilla/"
     size=$(du -sk "$root" | cut -f 1)
     glibc=$(objdump -T "$root"/usr/bin/* | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | cut -d _ -f 2)
     # the linker of "cargo xtask package" includes this library

@@ -10,15 +10,14 @@ mod earlier_release;
 mod git;
 mod table;
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use client::{Client, ClientError};
 use directory::Refusal;
-use fleet::deployment::{Action, CredentialAction, Phase};
+use fleet::deployment::{CredentialAction, Phase};
 use fleet::text::shell_word;
-use fleet::v2::{ApplyRequest, Deployment, DeploymentUnit, Plan, UnitSummary};
+use fleet::v2::{ApplyRequest, Deployment, Plan};
 
 use crate::args::Blocking;
 use crate::format::MachineAddresses;
@@ -141,7 +140,7 @@ pub(crate) async fn follow(
         _ => format!("{title} {state}"),
     });
     warn_of_overrides(client, deployment).await;
-    Ok(succeeded && others_have_survived(client, deployment).await?)
+    Ok(succeeded)
 }
 
 fn title(deployment: &Deployment) -> String {
@@ -207,26 +206,4 @@ async fn report_credentials(client: &Client, deployment: &Deployment, succeeded:
 async fn warn_of_overrides(client: &Client, deployment: &Deployment) {
     let changed = deployment.units.iter().map(|unit| unit.name.as_str());
     overrides::warn(client, &changed.collect()).await;
-}
-
-/// Whether the units of the set that stay as they are have survived the changes: they restart with
-/// the units that they depend on. Failures are reported.
-async fn others_have_survived(client: &Client, deployment: &Deployment) -> anyhow::Result<bool> {
-    let is_new = |unit: &DeploymentUnit| unit.action == Action::Add;
-    if deployment.unchanged == 0 || deployment.units.iter().all(is_new) {
-        return Ok(true);
-    }
-    let units = client.unit_summaries().await;
-    let units = units.context("Error retrieving list of units")?;
-    let planned: BTreeSet<&String> = deployment.units.iter().map(|unit| &unit.name).collect();
-    let has_failed = |unit: &&UnitSummary| {
-        unit.set == deployment.set && unit.down && unit.failed && !planned.contains(&unit.name)
-    };
-    let failed: Vec<&UnitSummary> = units.iter().filter(has_failed).collect();
-    for UnitSummary { name, .. } in &failed {
-        output::eprint(&format!(
-            "Unit {name} has failed during the update; see \"fleetctl why {name}\""
-        ));
-    }
-    Ok(failed.is_empty())
 }

@@ -2,18 +2,18 @@
 //! earlier release. The plan comes from the same code as that of a deployment; fleetctl makes the
 //! changes itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Context;
 use client::{Client, ClientError, unit_file};
 use directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
 use fleet::deployment::{Action, CredentialAction, DeployedUnit, Origin};
-use fleet::v2::{self, ApplyRequest, UnitSummary};
+use fleet::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
 use fleet::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
 use unitfile::{Hash, UnitName};
 
-use super::{credentials, others_have_survived, print_plan, warn_of_overrides};
+use super::{credentials, print_plan, warn_of_overrides};
 use crate::args::Blocking;
 use crate::output;
 use crate::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
@@ -205,4 +205,26 @@ async fn delete_credential(client: &Client, name: &str) -> anyhow::Result<()> {
         Err(error) => return Err(error).context(format!("Unable to delete {name}")),
     }
     Ok(())
+}
+
+/// Whether the units of the set that stay as they are have survived the changes: they restart with
+/// the units that they depend on. Failures are reported.
+async fn others_have_survived(client: &Client, deployment: &Deployment) -> anyhow::Result<bool> {
+    let is_new = |unit: &DeploymentUnit| unit.action == Action::Add;
+    if deployment.unchanged == 0 || deployment.units.iter().all(is_new) {
+        return Ok(true);
+    }
+    let units = client.unit_summaries().await;
+    let units = units.context("Error retrieving list of units")?;
+    let planned: BTreeSet<&String> = deployment.units.iter().map(|unit| &unit.name).collect();
+    let has_failed = |unit: &&UnitSummary| {
+        unit.set == deployment.set && unit.down && unit.failed && !planned.contains(&unit.name)
+    };
+    let failed: Vec<&UnitSummary> = units.iter().filter(has_failed).collect();
+    for UnitSummary { name, .. } in &failed {
+        output::eprint(&format!(
+            "Unit {name} has failed during the update; see \"fleetctl why {name}\""
+        ));
+    }
+    Ok(failed.is_empty())
 }

@@ -199,8 +199,13 @@ impl<'a> Report<'a> {
             }
             self.failures.push(failure.clone());
             let RolloutFailure { unit, reason, .. } = failure;
-            let planned = self.units.get(unit.as_str()).map(|(unit, _)| *unit);
-            if planned.is_some_and(is_update) {
+            let Some(&(planned, progress)) = self.units.get(unit.as_str()) else {
+                output::eprint(&format!(
+                    "Unit {unit} has failed during the update; see \"fleetctl why {unit}\""
+                ));
+                continue;
+            };
+            if is_update(planned) && progress != Progress::Failed {
                 let machines = self.client.machines().await.unwrap_or_default();
                 let line = super::rollout::failed(
                     &service_of(unit),
@@ -221,10 +226,7 @@ impl<'a> Report<'a> {
                 _ => FailureCause::Failed(reason.clone()),
             };
             let unit = unit.clone();
-            failure::report(
-                planned.map_or(Goal::Started, goal),
-                &[Failure { unit, cause }],
-            );
+            failure::report(goal(planned), &[Failure { unit, cause }]);
         }
     }
 

@@ -62,3 +62,28 @@ fn only_what_must_restart_does_and_the_first_failure_ends_it() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn new_files_are_reloaded_and_broken_ones_withdrawn() -> Result<()> {
+    run_story("reload-files-s", 1, Backing::EmbeddedStore, |cluster| {
+        let m1 = cluster.machine("m1")?;
+        let unit = "[Service]\nExecStart=/bin/sleep infinity\n\
+                    ExecReload=/bin/grep -q good /opt/fleet/%N/proxy.conf\n\
+                    ExecReload=/bin/cp /opt/fleet/%N/proxy.conf /run/proxy.read\n\
+                    [X-Fleet]\nFiles=proxy.conf\nUpdateMode=reload\nUpdateSettleSec=0\n";
+        cluster.write_unit("app/proxy.service", unit)?;
+        cluster.write_unit("app/proxy.conf", "good 1\n")?;
+        cluster.fleetctl("apply app")?;
+        let pid = m1.main_pid("proxy.service")?;
+
+        cluster.write_unit("app/proxy.conf", "good 2\n")?;
+        cluster.fleetctl("apply app")?;
+        m1.read(["grep", "good 2", "/run/proxy.read"])?;
+
+        cluster.write_unit("app/proxy.conf", "broken\n")?;
+        ensure_failed_with(&cluster.try_fleetctl("apply app")?, "reload failed")?;
+        m1.read(["grep", "good 2", "/opt/fleet/proxy/proxy.conf"])?;
+        ensure!(m1.main_pid("proxy.service")? == pid, "restarted");
+        Ok(())
+    })
+}

@@ -17,6 +17,15 @@ const SERVICE: &str = "web@.service";
 
 /// Requests a version of all instances. Returns the codes of the results.
 async fn release(machine: &TestMachine, command: &str, fleet_option: (&str, &str)) -> Vec<u16> {
+    release_to(machine, &UNITS, command, fleet_option).await
+}
+
+async fn release_to(
+    machine: &TestMachine,
+    units: &[&str],
+    command: &str,
+    fleet_option: (&str, &str),
+) -> Vec<u16> {
     let option = |section: &str, name: &str, value: &str| v1::UnitOption {
         section: section.to_owned(),
         name: name.to_owned(),
@@ -32,7 +41,7 @@ async fn release(machine: &TestMachine, command: &str, fleet_option: (&str, &str
         ..v1::Unit::default()
     };
     let request = PutUnits {
-        units: UNITS.iter().map(unit).collect(),
+        units: units.iter().map(unit).collect(),
         rollout: true,
         ..PutUnits::default()
     };
@@ -328,4 +337,19 @@ async fn hint_for_the_scheduler_stops_no_unit() {
         })
         .await;
     assert_eq!(stops([&a, &b]), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_request_with_only_a_failed_unit_joins_the_rollout() {
+    let (mut cluster, a, b) = running_service().await;
+    let machine = if a.runs(UNITS[2]) { &a } else { &b };
+    let unit = unitfile::UnitName::parse(UNITS[2]).unwrap();
+    machine.systemd.crash(&unit);
+    cluster
+        .wait_until("a unit has failed", |records| !all_run(records))
+        .await;
+    for units in [&UNITS[..2], &UNITS[2..]] {
+        let codes = release_to(&a, units, "/bin/sleep 2d", ("UpdateSettleSec", "600")).await;
+        assert_eq!(codes, vec![202; units.len()]);
+    }
 }

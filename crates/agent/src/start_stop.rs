@@ -99,10 +99,6 @@ impl<S: Systemd> StartStop<'_, S> {
         let names = &stop.version.spec.names;
         let stop_failed = |error| systemd_failure("stop", &error);
         let result = queued.map_err(stop_failed)?.result().await;
-        if stop.version.spec.requirements.is_quadlet {
-            // podman exits with 137 if it had to kill the program; the status below shows what remains
-            let _ = self.systemd.reset_failed(&names.systemd).await;
-        }
         let status = self
             .systemd
             .status(std::slice::from_ref(&names.systemd))

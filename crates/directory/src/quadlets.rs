@@ -67,6 +67,8 @@ struct Member {
     path: PathBuf,
     /// The source, followed by its drop-ins.
     text: String,
+    /// The number of lines of the source.
+    own_lines: usize,
     /// The options of `text`, and those of the drop-ins of its service.
     quadlet: Quadlet,
     service: UnitName,
@@ -112,7 +114,10 @@ impl Member {
             });
             FileProblem {
                 path: self.path.display().to_string(),
-                line: line.map_or(0, |line| line.line),
+                line: line
+                    .map(|it| it.line)
+                    .filter(|it| *it <= self.own_lines)
+                    .unwrap_or(0),
                 error: problem.is_error,
                 message: problem.message.clone(),
             }

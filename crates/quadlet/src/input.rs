@@ -19,6 +19,11 @@ use crate::{DATA_DIRECTORY, DEPENDENCIES, Mount, MountSource, Quadlet, QuadletKi
 /// network has no DNS server, and so cannot reach one on the machine's loopback interface.
 const NAMES_NETWORK: &str = "fleet-names";
 
+/// SIGKILL is a failure unless it comes from podman's stop. systemd sets the variable for a stop command
+/// only if the program has ended before it.
+const FAIL_IF_KILLED: &str =
+    "/bin/sh -c 'test \"$$EXIT_STATUS\" != 137 || ! echo error: the container was killed'";
+
 /// The files for one run of the generator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GeneratorInput {
@@ -261,8 +266,9 @@ impl Source<'_> {
         self.replace("ContainerName", [quadlet.podman_name()]);
         self.serve_secrets();
         if !quadlet.is_job() {
-            // podman exits with 128 + SIGTERM if the program ends of that signal
-            self.add_to("Service", "SuccessExitStatus", "143");
+            // podman exits with 128 + the signal that has ended the program
+            self.add_to("Service", "SuccessExitStatus", "137 143");
+            self.add_to("Service", "ExecStop", FAIL_IF_KILLED);
         }
         let requirements = Requirements::from_unit_file(unit, &quadlet.file);
         if requirements.fence {

@@ -9,9 +9,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use systemd::JournalQuery;
 
-/// The fields that tell which unit an entry is about. journald sets those that begin with `_`; of the
+/// The fields that tell where an entry comes from. journald sets those that begin with `_`; of the
 /// others, journalctl trusts those that systemd or root has set.
-const FIELDS: [&str; 9] = [
+const FIELDS: [&str; 11] = [
+    "PRIORITY",
+    "SYSLOG_IDENTIFIER",
     "PODMAN_EVENT",
     "_PID",
     "_UID",
@@ -55,6 +57,10 @@ struct Origin {
     /// podman logs each step of a container, between the lines of its program.
     #[serde(rename = "PODMAN_EVENT")]
     podman_event: Value,
+    #[serde(rename = "SYSLOG_IDENTIFIER")]
+    identifier: Value,
+    #[serde(rename = "PRIORITY")]
+    priority: Value,
 }
 
 impl AccessFilter {
@@ -78,8 +84,7 @@ impl AccessFilter {
     pub(super) fn apply(&self, line: Bytes) -> Option<Bytes> {
         let origin: Origin = serde_json::from_slice(&line).ok()?;
         let time = Duration::from_micros(origin.time.parse().ok()?);
-        if !origin.podman_event.is_null()
-            || !origin.units().any(|unit| self.history.covers(unit, time))
+        if origin.is_podman_routine() || !origin.units().any(|unit| self.history.covers(unit, time))
         {
             return None;
         }
@@ -95,6 +100,11 @@ impl AccessFilter {
 }
 
 impl Origin {
+    /// Whether the entry is an event of podman, or a note of the program that monitors a container.
+    fn is_podman_routine(&self) -> bool {
+        !self.podman_event.is_null() || (self.identifier == "conmon" && self.priority == "6")
+    }
+
     fn units(&self) -> impl Iterator<Item = &str> {
         let is_systemd = self.pid == "1" || !self.by_user_systemd.is_null();
         let systemd = [&self.by_systemd, &self.by_user_systemd];

@@ -29,6 +29,10 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
         let paths = Vec::from_iter(paths.iter().flat_map(|it| expand(member, it, around)));
         let named = named_paths(&member.quadlet.file);
         for path in paths.iter().filter(|path| !named.contains(path)) {
+            if (around.look)(&beside(member, path)) == Found::Missing {
+                member.refuse(path, format!("{path} is not beside the Quadlet"));
+                continue;
+            }
             let quote = if path.contains([' ', '\'']) { "\"" } else { "" };
             member
                 .implied

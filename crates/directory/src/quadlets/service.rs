@@ -38,6 +38,10 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
                 health_check(member);
                 stop_timeout(member);
             }
+            // the members wait for their pod, which has no program that could crash
+            QuadletKind::Pod if !member.quadlet.has_fleet_option("UpdateSettleSec") => {
+                member.implied.add_fleet("UpdateSettleSec", 1);
+            }
             QuadletKind::Pod | QuadletKind::Kube => {}
             // these prepare a machine, and do so again on the next one
             _ => {

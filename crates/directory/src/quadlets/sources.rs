@@ -193,6 +193,7 @@ impl<'a> Reader<'a> {
         let texts = Vec::from_iter(files.iter().map(|file| decode_lossy(&file.content)));
         Some(Member {
             path: source.path.with_file_name(name.to_string()),
+            own_lines: decode_lossy(&source.content).lines().count(),
             text: texts.join("\n\n"),
             quadlet: Quadlet { name, file },
             service,

@@ -3,7 +3,7 @@
 use client::{Client, ClientError};
 use directory::SourceFile;
 use fleet::v2::{CheckedFile, FileProblem, QuadletCheckRequest};
-use quadlet::QuadletName;
+use quadlet::Quadlet;
 use unitfile::{UnitFile, parse_source};
 
 use super::quadlet_of;
@@ -73,10 +73,10 @@ pub(crate) fn for_systemd(text: String) -> String {
     let file = text
         .contains(fleet::requirements::QUADLET)
         .then(|| UnitFile::parse(text.as_bytes()).ok());
-    let Some(name) = file.flatten().as_ref().and_then(QuadletName::of) else {
+    let Some(quadlet) = file.flatten().as_ref().and_then(Quadlet::of) else {
         return text;
     };
-    let own = [name.kind.section(), "Quadlet"].map(|section| format!("[{section}]"));
+    let own = [quadlet.kind().section(), "Quadlet"].map(|section| format!("[{section}]"));
     let lines = text.lines().map(|line| {
         if own.iter().any(|it| it == line.trim()) {
             "[X-Podman]"
@@ -84,5 +84,10 @@ pub(crate) fn for_systemd(text: String) -> String {
             line
         }
     });
-    Vec::from_iter(lines).join("\n") + "\n[Service]\nExecStart=podman\n"
+    let mut text = Vec::from_iter(lines).join("\n");
+    // as in `Requires=db.container`
+    for used in quadlet.uses() {
+        text = text.replace(&used.name.to_string(), used.service.as_str());
+    }
+    text + "\n[Service]\nExecStart=podman\n"
 }

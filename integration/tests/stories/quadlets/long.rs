@@ -185,7 +185,7 @@ fn machines_follow_their_podman_and_remove_unused_images() -> Result<()> {
 
         // podman has to kill the program
         cluster.fleetctl("stop api.container")?;
-        ensure!(machine.property("api.service", "ActiveState")? == "inactive");
+        ensure!(machine.property("api.service", "Result")? == "success");
 
         push(cluster, &registry, "web:2", &web_server("v2"))?;
         cluster.write_unit(
@@ -203,7 +203,9 @@ fn machines_follow_their_podman_and_remove_unused_images() -> Result<()> {
         let count = "echo images: $(podman images -q 10.99.0.1:5000/web | wc -l)";
         wait_for_text(&["images: 1"], || machine.read(["sh", "-c", count]))?;
         drop(registry);
-        cluster.fleetctl("start api.container").map(drop)
+        cluster.fleetctl("start api.container")?;
+        machine.read(["podman", "kill", "systemd-api"])?;
+        wait_for_state(cluster, "api.service", "failed")
     })
 }
 

@@ -154,9 +154,7 @@ impl fmt::Display for EvictionReason {
         match self {
             EvictionReason::NotDesired => f.write_str("no longer desired on this machine"),
             EvictionReason::MachineLost => f.write_str("machine lost"),
-            EvictionReason::Refused(Refusal::MoveRequested) => {
-                f.write_str("move requested by an operator")
-            }
+            EvictionReason::Refused(Refusal::MoveRequested) => f.write_str("move requested"),
             EvictionReason::Refused(Refusal::FailedRepeatedly(1)) => f.write_str("unit failed"),
             EvictionReason::Refused(Refusal::FailedRepeatedly(failures)) => {
                 write!(f, "unit failed {failures} times in a row")

@@ -62,10 +62,11 @@ The cluster keeps the last 2,000 events, also of deleted units and forgotten mac
 Fields: time, kind, unit, machine, reason
 Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, machine-leaving,
 machine-returned, machine-forgotten, machine-unstable, machine-stable, mass-failure,
-mass-failure-over, drained, leader-elected, rollout-started, rollout-finished, rollout-failed,
-rollout-restored, deployment-started, deployment-finished, deployment-failed, started, exited,
-stopped, restarted, unhealthy, ready, skipped, failed, pending, address-added, address-lost,
-adopted, machine-fenced, fence-failed, requested, cordoned, draining, uncordoned
+mass-failure-over, drained, returning, reboot-started, reboot-finished, reboot-failed,
+leader-elected, rollout-started, rollout-finished, rollout-failed, rollout-restored,
+deployment-started, deployment-finished, deployment-failed, started, exited, stopped, restarted,
+unhealthy, ready, skipped, failed, pending, address-added, address-lost, adopted, machine-fenced,
+fence-failed, requested, cordoned, draining, uncordoned
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

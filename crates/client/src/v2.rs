@@ -46,9 +46,8 @@ impl Client {
     /// # Errors
     /// If the request fails, or the machine cannot check unit files.
     pub async fn check(&self, request: &CheckRequest) -> Result<CheckResult, ClientError> {
-        let path = "/fleet/v2/check";
-        let body = serde_json::to_vec(request).unwrap_or_default();
-        decode(path, &self.send(Method::POST, path, Some(body)).await?)
+        self.exchange(Method::POST, "/fleet/v2/check", request)
+            .await
     }
 
     /// Plans a rebalance with at most `max_moves` moves.

@@ -45,7 +45,7 @@ async fn unit_runs_after_an_update_of_the_unit_that_it_requires() {
     machine.wait_until_running("queue-helper.service").await;
     machine.systemd.clear_calls();
 
-    let new_version = format!("{SLEEP}# new\n[X-Fleet]\nMachineMetadata=a=b\n");
+    let new_version = format!("{SLEEP}# new\n[Service]\nEnvironment=VERSION=2\n");
     machine.launch(&[("queue.service", &new_version)]).await;
     machine
         .wait_for("queue-helper.service", |state| {
@@ -132,7 +132,7 @@ async fn units_that_depend_on_each_other_are_replaced_together() {
     machine.wait_until_running("queue-helper.service").await;
     machine.systemd.clear_calls();
 
-    let new_version = |text: &str| format!("{text}[X-Fleet]\nMachineMetadata=a=b\n");
+    let new_version = |text: &str| format!("{text}[Service]\nEnvironment=VERSION=2\n");
     let (queue, helper) = (new_version(slow), new_version(HELPER));
     let units = [
         ("queue.service", &*queue),

@@ -1,4 +1,4 @@
-//! Remembers the units of machines that go down, and returns them after a start of the whole cluster.
+//! Remembers the units of machines that shut down, and returns them after a start of the whole cluster.
 //!
 //! Machines that shut down one after the other hand all units to the last one. Machines that boot one
 //! after the other get the units of those that are late. In both cases the units would stay there.
@@ -46,7 +46,9 @@ impl Returns {
             // the scheduler writes `lost/` when it has seen the departure, a machine if there is no leader
             let is_news =
                 !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
-            if is_news && !is_present(cluster, machine) && step.displaced.len() < MAX_WRITES {
+            let is_late = self.has_seen_start && now < leading_since + MEMORY;
+            let is_down = !is_present(cluster, machine) && (is_late || has_left(cluster, machine));
+            if is_news && is_down && step.displaced.len() < MAX_WRITES {
                 remember(&mut step, cluster, machine, now);
             }
         }
@@ -100,13 +102,22 @@ fn is_present(cluster: &Cluster, machine: &MachineId) -> bool {
     cluster.machines.get(machine).is_some_and(|it| !it.leaving)
 }
 
-/// Whether a machine was a member before, and has no schedule for its new registration yet.
+/// Whether a machine shuts down cleanly, or has done so. A lost one may only be cut off, and the end of
+/// such an outage must move no unit.
+fn has_left(cluster: &Cluster, machine: &MachineId) -> bool {
+    cluster.machines.get(machine).is_some_and(|it| it.leaving)
+        || cluster
+            .lost_machines
+            .get(machine)
+            .is_some_and(|it| it.announced)
+}
+
+/// Whether a machine is back after a clean shutdown, and has no schedule yet.
 fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
     let generation = cluster.machines.get(machine).map(|it| it.generation);
-    let is_known =
-        || cluster.lost_machines.contains_key(machine) || cluster.displaced.contains_key(machine);
-    let scheduled = cluster.scheduled_generations.get(machine).copied();
-    is_present(cluster, machine) && scheduled != generation && (scheduled.is_some() || is_known())
+    let is_new = cluster.scheduled_generations.get(machine).copied() != generation;
+    let was_down = has_left(cluster, machine) || cluster.displaced.contains_key(machine);
+    is_present(cluster, machine) && is_new && was_down
 }
 
 /// Notes the units of a machine. A unit that has come from another machine belongs to that one.
@@ -150,7 +161,9 @@ fn next_return(
     record: &Displaced,
     now: Duration,
 ) -> Option<MaintenanceStep> {
-    if !is_present(cluster, machine) {
+    // whether a unit may leave a lost machine is for the scheduler to decide
+    let mut targets = record.units.iter().filter_map(|it| cluster.targets.get(it));
+    if !is_present(cluster, machine) || targets.any(|it| !cluster.machines.contains_key(it)) {
         return None;
     }
     let is_away =

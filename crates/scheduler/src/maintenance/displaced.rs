@@ -52,7 +52,7 @@ impl Returns {
                 remember(&mut step, cluster, machine, now);
             }
         }
-        self.has_seen_start |= self.have_most_restarted(cluster, is_first_plan);
+        self.has_seen_start |= self.have_half_restarted(cluster, is_first_plan);
         if !step.displaced.is_empty() {
             return Some(step);
         }
@@ -72,12 +72,12 @@ impl Returns {
         })
     }
 
-    /// Whether most machines have restarted while there was no leader. The others may have, too: the
+    /// Whether half of the machines have restarted while there was no leader. The others may have, too: the
     /// last ones to shut down cannot leave, and continue with their registrations.
-    fn have_most_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
+    fn have_half_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
         let leader = cluster.leader.as_ref();
         let had_no_leader = is_first_plan || leader.is_some_and(|it| self.restarted.contains(it));
-        had_no_leader && self.restarted.len() * 2 > cluster.machines.len()
+        had_no_leader && self.restarted.len() * 2 >= cluster.machines.len().max(1)
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use fleet::maintenance::MaintenanceStep;
 use fleet::rollout::RolloutStep;
 use fleet::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
 use registry::{Leadership, Membership, Mirror, Registry};
@@ -85,7 +86,9 @@ impl Leader<'_> {
                 return Err(EndReason::Deposed);
             }
             if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
-                Box::pin(self.begin_epoch(epoch)).await?;
+                if !self.abandon_maintenance().await? {
+                    Box::pin(self.begin_epoch(epoch)).await?;
+                }
                 continue;
             }
             if self.advance_maintenance().await? {
@@ -209,7 +212,21 @@ impl Leader<'_> {
         let (cluster, context) = (self.mirror.cluster(), self.plan_context());
         let can_lose_machine = &*self.options.can_lose_machine;
         let planner = &mut self.maintenance_planner;
-        let Some(step) = planner.plan(cluster, &self.changes, &context, can_lose_machine) else {
+        let step = planner.plan(cluster, &self.changes, &context, can_lose_machine);
+        self.write_maintenance(step).await
+    }
+
+    async fn abandon_maintenance(&mut self) -> Result<bool, EndReason> {
+        let (cluster, context) = (self.mirror.cluster(), self.plan_context());
+        let step = self.maintenance_planner.abandon(cluster, &context);
+        self.write_maintenance(step).await
+    }
+
+    async fn write_maintenance(
+        &mut self,
+        step: Option<MaintenanceStep>,
+    ) -> Result<bool, EndReason> {
+        let Some(step) = step else {
             return Ok(false);
         };
         match self.leadership.advance_maintenance(&step).await {

@@ -40,4 +40,11 @@ impl MaintenancePlanner {
         let step = self.returns.plan(cluster, changes, context.now);
         step.or_else(|| reboot::plan(cluster, context, can_lose_machine))
     }
+
+    /// Ends the maintenance that restored records describe: a restore must reboot no machine and move no
+    /// unit. Afterwards there may be a further step.
+    pub fn abandon(&mut self, cluster: &Cluster, context: &PlanContext) -> Option<MaintenanceStep> {
+        self.returns = Returns::default();
+        displaced::forget(cluster).or_else(|| reboot::abandon(cluster, context))
+    }
 }

@@ -81,6 +81,15 @@ impl Returns {
     }
 }
 
+/// Deletes some of the records; none if there are none.
+pub(super) fn forget(cluster: &Cluster) -> Option<MaintenanceStep> {
+    let machines = cluster.displaced.keys().take(MAX_WRITES);
+    (!cluster.displaced.is_empty()).then(|| MaintenanceStep {
+        displaced: machines.map(|machine| (machine.clone(), None)).collect(),
+        ..MaintenanceStep::default()
+    })
+}
+
 fn changed_machines<'a>(cluster: &'a Cluster, changes: &'a ChangeSet) -> BTreeSet<&'a MachineId> {
     match changes {
         ChangeSet::All => cluster

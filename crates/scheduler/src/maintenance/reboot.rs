@@ -36,24 +36,36 @@ pub(super) fn plan(
     context: &PlanContext,
     can_lose_machine: &dyn Fn() -> bool,
 ) -> Option<MaintenanceStep> {
-    let stored = cluster.reboot.as_ref()?;
-    let first_step = || Turn {
-        since: context.now,
-        ..Turn::default()
-    };
-    let planning = Planning {
-        cluster,
-        context,
-        machine: stored.machine()?,
-        reboot: stored.clone(),
-        turn: stored.turn.clone().unwrap_or_else(first_step),
-        step: MaintenanceStep::default(),
-    };
-    let step = planning.advance(can_lose_machine);
-    (step.reboot.as_ref() != Some(stored)).then_some(step)
+    let step = Planning::new(cluster, context)?.advance(can_lose_machine);
+    (step.reboot != cluster.reboot).then_some(step)
 }
 
-impl Planning<'_> {
+/// Ends a reboot that restored records show as in progress.
+pub(super) fn abandon(cluster: &Cluster, context: &PlanContext) -> Option<MaintenanceStep> {
+    let mut planning = Planning::new(cluster, context)?;
+    planning.fail("the cluster's records were restored".to_owned());
+    planning.step.reboot = Some(planning.reboot);
+    Some(planning.step)
+}
+
+impl<'a> Planning<'a> {
+    /// None if no reboot is in progress.
+    fn new(cluster: &'a Cluster, context: &'a PlanContext) -> Option<Self> {
+        let stored = cluster.reboot.as_ref()?;
+        let first_step = || Turn {
+            since: context.now,
+            ..Turn::default()
+        };
+        Some(Planning {
+            cluster,
+            context,
+            machine: stored.machine()?,
+            reboot: stored.clone(),
+            turn: stored.turn.clone().unwrap_or_else(first_step),
+            step: MaintenanceStep::default(),
+        })
+    }
+
     fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> MaintenanceStep {
         let (outcome, limit) = match (&self.reboot.cancelled_by, self.turn.step) {
             (Some(user), _) => (Err(Obstacle::Failure(format!("cancelled by {user}"))), None),

@@ -5,6 +5,7 @@
 //! - `reboot MACHINE...` requests a reboot, and `cancel` its end,
 //! - `broken UNIT MACHINE` makes a unit fail there, and `no-spare` keeps the store from losing a machine,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
+//! - `restore` tells the planner that the records come from a backup,
 //! - `where` prints the units of each machine.
 
 use std::collections::BTreeSet;
@@ -57,6 +58,14 @@ impl TestMaintenance {
                 ..self.test.cluster.reboot.clone().unwrap()
             }),
             ["broken", unit, machine] => drop(self.broken.insert((unit.into(), machine.into()))),
+            ["restore"] => {
+                let mut output = String::new();
+                while let Some(step) = self.planner.abandon(&self.test.cluster, &self.test.context)
+                {
+                    output += &self.commit(step);
+                }
+                return output;
+            }
             ["no-spare"] => self.lacks_spare = true,
             ["run"] => return self.run(),
             ["where"] => return self.placements(),

@@ -26,6 +26,7 @@ use crate::{Api, json, worker};
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
     let kinds = [
         RecordKind::Files,
+        RecordKind::Machines,
         RecordKind::Sets,
         RecordKind::States,
         RecordKind::Targets,
@@ -45,7 +46,10 @@ fn sets(cluster: &Cluster) -> Vec<Set> {
         if let Some(name) = &unit.set {
             let set = sets.entry(name).or_default();
             set.units += usize::from(!unit.name.is_template());
-            set.down += usize::from(is_down(cluster, unit));
+            let machine = cluster.targets.get(&unit.name);
+            let waits_for_machine = unit.desired == fleet::DesiredState::Launched
+                && machine.is_some_and(|it| !cluster.machines.contains_key(it));
+            set.down += usize::from(waits_for_machine || is_down(cluster, unit));
         }
     }
     let named = |(name, set): (&str, Set)| Set {

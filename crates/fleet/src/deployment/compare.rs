@@ -29,6 +29,7 @@ pub(super) fn compare(
         hashes,
         files,
         inherited: latest.map(unfinished_units).unwrap_or_default(),
+        has_undone: succeeded.is_some_and(|it| it.undoes.is_some()),
         succeeded: succeeded.and_then(|it| cluster.deployment_content(it)),
         activated: activated_units(cluster, request),
         errors: Vec::from_iter(check_set(cluster, request)),
@@ -67,6 +68,8 @@ struct Comparison<'a> {
     inherited: BTreeMap<&'a UnitName, &'a DeployedUnit>,
     /// The last deployment that has succeeded.
     succeeded: Option<Content>,
+    /// Whether that one was an undo, which leaves the jobs that it returns to loaded.
+    has_undone: bool,
     /// The units that an existing timer, socket or path unit starts.
     activated: BTreeSet<UnitName>,
     errors: Vec<PlanError>,
@@ -204,6 +207,9 @@ impl Comparison<'_> {
             return match unit.desired {
                 _ if is_launched && kind.is_job() => Action::Run,
                 _ if self.stays_running(unit, desired, kind) => self.update(unit, planned.hash),
+                DesiredState::Launched if kind.is_job() && self.request.undoes.is_some() => {
+                    Action::Load
+                }
                 DesiredState::Launched => Action::Restart,
                 _ if is_launched => Action::Start,
                 state if state == desired => Action::Change,
@@ -249,8 +255,9 @@ impl Comparison<'_> {
         let earlier = self.succeeded.as_ref();
         let earlier = earlier.and_then(|content| content.unit(job.name.as_str()));
         *kind == Kind::Job { remains: false }
-            && earlier
-                .is_some_and(|it| it.is_present() && (it.hash, it.state) == (job.hash, job.state))
+            && earlier.is_some_and(|it| {
+                it.is_present() && it.hash == job.hash && (it.state == job.state || self.has_undone)
+            })
     }
 
     fn before(&self, unit: &Unit) -> Option<Before> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use unitfile::{UnitFile, UnitName};
 
 use super::{CredentialAction, DeployedCredential, Deployment, Phase, SetRecord};
-use crate::{Cluster, DesiredState};
+use crate::{Cluster, DesiredState, Kind};
 
 /// The desired state of a set.
 #[derive(Debug, Clone, Default)]
@@ -104,9 +104,19 @@ impl Request {
         let mut units = BTreeMap::new();
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
+            // as in a withdrawal: an old migration must not run on the new schema
+            let is_old_job = Kind::of(&unit.name, &stored.file) == Kind::Job { remains: false }
+                && cluster.units.get(&unit.name).is_some_and(|it| {
+                    it.hash != unit.hash && it.requirements.as_ref().is_none_or(|it| !it.global)
+                });
+            let state = if is_old_job {
+                unit.state.min(DesiredState::Loaded)
+            } else {
+                unit.state
+            };
             let desired = DesiredUnit {
                 file: Arc::clone(&stored.file),
-                state: (!unit.outside).then_some(unit.state),
+                state: (!unit.outside).then_some(state),
             };
             units.insert(unit.name.clone(), desired);
         }

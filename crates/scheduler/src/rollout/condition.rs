@@ -1,7 +1,10 @@
 //! What the records say about a target at this moment.
 
+use fleet::address::UnitAddress;
 use fleet::rollout::{TargetId, TargetUpdate};
-use fleet::{Activity, Cluster, DesiredState, Ending, Kind, MachineId, Order, UnitState, Verb};
+use fleet::{
+    Activity, Cluster, DesiredState, Ending, Kind, MachineId, Order, Refusal, UnitState, Verb,
+};
 use unitfile::{Hash, UnitName};
 
 /// What the records say about a target.
@@ -38,6 +41,11 @@ impl Condition {
         };
         if !cluster.machines.contains_key(machine) {
             return Condition::Absent(Some(machine.clone()));
+        }
+        let is_update = target.current == target.to && target.from != target.to;
+        if let Some(address) = address_without_network(cluster, id).filter(|_| is_update) {
+            let reason = format!("no machine has an interface in {address} (Address=)");
+            return Condition::Failed(machine.clone(), reason);
         }
         let Some(state) = state_of(cluster, id) else {
             return Condition::InProgress;
@@ -131,6 +139,20 @@ impl Condition {
             }
         }
     }
+}
+
+/// Returns an address of a target that no machine can have. The unit keeps its machine for a new
+/// version, and with `MoveOrder=start-first` it even runs there.
+fn address_without_network<'a>(cluster: &'a Cluster, id: &TargetId) -> Option<&'a UnitAddress> {
+    let requirements = cluster.units.get(&id.unit)?.requirements.as_ref()?;
+    requirements.addresses.iter().find(|address| {
+        cluster.machines.values().all(|machine| {
+            machine.networks.as_ref().is_some_and(|networks| {
+                let interface = address.interface_in(networks, &machine.disconnected_networks);
+                matches!(interface, Err(Refusal::NoInterface(_)))
+            })
+        })
+    })
 }
 
 /// Whether no machine runs a target, nor is to run it.

@@ -57,10 +57,12 @@ impl Returns {
             return Some(step);
         }
         let is_starting = now < leading_since + MEMORY && self.has_seen_start;
+        let may_be_starting = is_starting || self.has_leader_restarted(cluster);
         cluster.displaced.iter().find_map(|(machine, record)| {
             let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
-            let has_expired = now >= record.since.max(leading_since) + MEMORY && !is_rebooting;
-            if has_expired {
+            let has_expired = now.abs_diff(record.since.max(leading_since)) >= MEMORY;
+            let is_back_alone = is_present(cluster, machine) && !record.returns && !may_be_starting;
+            if (has_expired || is_back_alone) && !is_rebooting {
                 Some(rewrite(machine, None))
             } else if record.returns {
                 next_return(cluster, machine, record, now)
@@ -75,9 +77,13 @@ impl Returns {
     /// Whether half of the machines have restarted while there was no leader. The others may have, too: the
     /// last ones to shut down cannot leave, and continue with their registrations.
     fn have_half_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
-        let leader = cluster.leader.as_ref();
-        let had_no_leader = is_first_plan || leader.is_some_and(|it| self.restarted.contains(it));
+        let had_no_leader = is_first_plan || self.has_leader_restarted(cluster);
         had_no_leader && self.restarted.len() * 2 >= cluster.machines.len().max(1)
+    }
+
+    fn has_leader_restarted(&self, cluster: &Cluster) -> bool {
+        let leader = cluster.leader.as_ref();
+        leader.is_some_and(|it| self.restarted.contains(it))
     }
 }
 

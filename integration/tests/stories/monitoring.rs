@@ -109,7 +109,7 @@ fn deploy(cluster: &Cluster) -> Result<()> {
     let m1 = cluster.machine("m1")?;
     cluster.fleetctl("cordon m2 m3")?;
     m1.write_file("/root/receiver.py", RECEIVER)?;
-    let shop = "[Service]\nExecStart=/usr/bin/python3 /root/receiver.py\n[X-Fleet]\nPort=metrics:808%i\nPort=80\n";
+    let shop = "[Service]\nExecStart=/usr/bin/python3 /root/receiver.py\n[X-Fleet]\nPort=metrics:808%i\nPort=80\nHealthCheck=tcp://localhost:808%i\n";
     cluster.start("shop@1.service", shop)?;
     let endpoint =
         cluster.fleetctl("list-endpoints shop@ --port metrics --no-legend --fields=endpoint")?;

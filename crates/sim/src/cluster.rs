@@ -382,10 +382,13 @@ impl SimCluster {
     }
 }
 
+/// The beginning of the name of the directory with the machines' disks. The rest is random.
+pub(crate) const DISKS_PREFIX: &str = "flotilla-sim-";
+
 /// Creates the directory for the machines' disks, in memory if possible.
 fn create_disks() -> std::io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
-    builder.prefix("flotilla-sim-");
+    builder.prefix(DISKS_PREFIX);
     builder
         .tempdir_in("/dev/shm")
         .or_else(|_| builder.tempdir())

@@ -57,6 +57,15 @@ pub fn spawn(sim: &Path, options: &Options, on_line: impl FnMut(&str)) -> Result
     read_output(child, on_line).with_context(|| format!("simulating seed {}", options.seed))
 }
 
+/// Removes the random part from the paths of the disks, so that two runs of a seed print the same.
+fn without_random_names(line: &str) -> String {
+    let mut parts = line.split(crate::cluster::DISKS_PREFIX);
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| {
+        text + "disks" + part.trim_start_matches(|c: char| c.is_ascii_alphanumeric())
+    })
+}
+
 /// Passes all lines but the last to `on_line`, and parses the last.
 fn read_output(mut child: Child, mut on_line: impl FnMut(&str)) -> Result<Outcome> {
     let output = child.stdout.take().context("the process has no output")?;
@@ -64,7 +73,7 @@ fn read_output(mut child: Child, mut on_line: impl FnMut(&str)) -> Result<Outcom
     for line in BufReader::new(output).lines() {
         let previous_line = std::mem::replace(&mut last_line, line?);
         if !previous_line.is_empty() {
-            on_line(&previous_line);
+            on_line(&without_random_names(&previous_line));
         }
     }
     let status = child.wait()?;

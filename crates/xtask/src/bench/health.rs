@@ -46,7 +46,8 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     for (kind, text) in [("without", plain), ("with", checked)] {
         println!("Starting {} units {kind} a check", options.units);
         cluster.write_unit("web@.service", &text)?;
-        cluster.fleetctl(&format!("start --replace web@.service {}", names.join(" ")))?;
+        cluster.fleetctl("submit --replace web@.service")?;
+        cluster.fleetctl(&format!("start {}", names.join(" ")))?;
         let percent = measure(machine, Duration::from_secs(options.seconds))?;
         println!("  fleetd: {percent:.2} % of a core");
         percents.push(percent);

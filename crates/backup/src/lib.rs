@@ -1,0 +1,1 @@
+//! The file of a backup: its entries, and its encryption with age.

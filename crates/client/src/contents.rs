@@ -11,7 +11,7 @@ use fleet::content::Digest;
 use fleet::v2::ManifestCopies;
 use tokio::time::{Instant, sleep};
 
-pub use self::upload::{LocalContent, UploadProgress};
+pub use self::upload::{ContentSource, UploadProgress};
 use crate::{Client, ClientError, HttpError};
 
 /// How much longer than other requests a step of a transfer may take.

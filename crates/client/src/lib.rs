@@ -47,7 +47,7 @@ mod v2;
 
 pub use client::{Client, ClientOptions};
 pub use connector::{Connector, Direct, Stream};
-pub use contents::{LocalContent, TransferError, UploadProgress};
+pub use contents::{ContentSource, TransferError, UploadProgress};
 pub use endpoint::{Address, DEFAULT_ENDPOINT, Endpoint, EndpointError};
 pub use error::ClientError;
 pub use events::EventStream;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-const PACKAGES: [&str; 13] = [
+const PACKAGES: [&str; 14] = [
     // the build
     "gcc",
     "libc6-dev",
@@ -19,6 +19,7 @@ const PACKAGES: [&str; 13] = [
     "openssh-client",
     "openssh-server",
     "curl",
+    "age",
     "python3-venv",
 ];
 

@@ -34,20 +34,37 @@ pub enum UploadProgress {
     },
 }
 
-/// Where the bytes of a content are.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LocalContent {
-    /// The file.
-    pub path: PathBuf,
-    /// Where in the file the content begins.
-    pub start: u64,
+/// The local files from which an upload reads contents.
+pub trait ContentSource {
+    /// The file that has a content.
+    fn path(&self, content: &Digest) -> Option<PathBuf>;
+
+    /// Fills `part` with the bytes of a content, from `offset` on.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is too short.
+    fn read(&mut self, content: &Digest, offset: u64, part: &mut [u8]) -> io::Result<()>;
 }
 
-struct Uploader<'a, Locate, Progress> {
+/// Each content is a file of its own.
+struct WholeFiles<PathOf>(PathOf);
+
+impl<PathOf: Fn(&Digest) -> Option<PathBuf>> ContentSource for WholeFiles<PathOf> {
+    fn path(&self, content: &Digest) -> Option<PathBuf> {
+        self.0(content)
+    }
+
+    fn read(&mut self, content: &Digest, offset: u64, part: &mut [u8]) -> io::Result<()> {
+        let path = self.path(content).ok_or(io::ErrorKind::NotFound)?;
+        File::open(path)?.read_exact_at(part, offset)
+    }
+}
+
+struct Uploader<'a, Source, Progress> {
     client: &'a Client,
     manifest: &'a [u8],
     content: Content,
-    locate: Locate,
+    source: Source,
     progress: Progress,
     retry: Retry,
     sent: u64,
@@ -67,25 +84,25 @@ impl Client {
         path_of: impl Fn(&Digest) -> Option<PathBuf>,
         progress: impl FnMut(UploadProgress),
     ) -> Result<(), TransferError> {
-        let locate = |digest: &Digest| path_of(digest).map(|path| LocalContent { path, start: 0 });
-        self.upload_contents(manifest, locate, progress).await
+        self.upload_contents(manifest, WholeFiles(path_of), progress)
+            .await
     }
 
-    /// As [`upload_files`](Self::upload_files), for contents that are parts of files.
+    /// As [`upload_files`](Self::upload_files), for contents that are not files of their own.
     ///
     /// # Errors
     /// As [`upload_files`](Self::upload_files).
     pub async fn upload_contents(
         &self,
         manifest: &[u8],
-        locate: impl Fn(&Digest) -> Option<LocalContent>,
+        source: impl ContentSource,
         progress: impl FnMut(UploadProgress),
     ) -> Result<(), TransferError> {
         let mut uploader = Uploader {
             client: self,
             manifest,
             content: Content::of(manifest),
-            locate,
+            source,
             progress,
             retry: Retry::default(),
             sent: 0,
@@ -101,9 +118,9 @@ impl Client {
     }
 }
 
-impl<Locate, Progress> Uploader<'_, Locate, Progress>
+impl<Source, Progress> Uploader<'_, Source, Progress>
 where
-    Locate: Fn(&Digest) -> Option<LocalContent>,
+    Source: ContentSource,
     Progress: FnMut(UploadProgress),
 {
     /// Asks the server what it needs, and does that. Returns whether the upload is complete.
@@ -176,13 +193,18 @@ where
         Ok(())
     }
 
-    fn read(&self, content: Content, offset: u64, part: &mut [u8]) -> Result<(), TransferError> {
+    fn read(
+        &mut self,
+        content: Content,
+        offset: u64,
+        part: &mut [u8],
+    ) -> Result<(), TransferError> {
         if content == self.content {
             part.copy_from_slice(&self.manifest[offset as usize..][..part.len()]);
             return Ok(());
         }
-        let LocalContent { path, start } = self.locate(content)?;
-        match File::open(&path).and_then(|file| file.read_exact_at(part, start + offset)) {
+        let path = self.locate(content)?;
+        match self.source.read(&content.digest, offset, part) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 Err(TransferError::Changed(path))
@@ -191,7 +213,7 @@ where
         }
     }
 
-    fn verify(&self, content: Content) -> Result<(), TransferError> {
+    fn verify(&mut self, content: Content) -> Result<(), TransferError> {
         let mut hasher = Hasher::default();
         for (_, offset) in parts_of(&MissingContent::new(content, 0)) {
             let mut part = vec![0; content.part_length(offset)];
@@ -199,13 +221,15 @@ where
             hasher.update(&part);
         }
         if hasher.finish() != content.digest {
-            return Err(TransferError::Changed(self.locate(content)?.path));
+            return Err(TransferError::Changed(self.locate(content)?));
         }
         Ok(())
     }
 
-    fn locate(&self, content: Content) -> Result<LocalContent, TransferError> {
-        (self.locate)(&content.digest).ok_or(TransferError::Unknown(content.digest))
+    fn locate(&self, content: Content) -> Result<PathBuf, TransferError> {
+        self.source
+            .path(&content.digest)
+            .ok_or(TransferError::Unknown(content.digest))
     }
 }
 

@@ -1,11 +1,11 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod backup;
-mod backup_file;
 mod fleet_conf;
 mod init;
 mod installation;
 mod join;
+mod key_file;
 mod new_records;
 mod probe;
 mod recover;

@@ -15,9 +15,8 @@ pub(super) fn setting(setting: &Setting) -> Option<String> {
                 .to_owned(),
         );
     }
-    let line = setting
-        .replaced_line
-        .filter(|_| setting.option == "metadata")?;
+    let is_list = ["metadata", "backup_recipients"].contains(&setting.option.as_str());
+    let line = setting.replaced_line.filter(|_| is_list)?;
     Some(format!(
         "this line replaces line {line}; write all items on one line, separated by commas"
     ))

@@ -150,7 +150,8 @@ impl Loader {
             }
             self.set(origin(setting.line), &setting.option, &setting.value);
         }
-        for (line, option) in file.options_in_sections {
+        for (line, option, value) in file.options_in_sections {
+            self.refuse_ignored_key(&origin(line), &option, &value);
             self.warn(format!(
                 "{}: ignoring option {option} below a [section]: move it above the first section",
                 origin(line)
@@ -195,6 +196,7 @@ impl Loader {
                 "Config option {option} is no longer supported - ignoring"
             ));
         } else {
+            self.refuse_ignored_key(&origin, option, value);
             let suggestion = match similar_option(option) {
                 Some(name) => format!(": did you mean {name}?"),
                 None => String::new(),
@@ -205,11 +207,20 @@ impl Loader {
         }
     }
 
+    /// Refuses a public key in an option that has no effect: the backups would stay unencrypted.
+    fn refuse_ignored_key(&mut self, origin: &Origin, option: &str, value: &str) {
+        if backup::contains_public_key(value) {
+            let problem = "backups would not be encrypted: a public key belongs in \
+                 backup_recipients, above any [section]";
+            self.refuse(origin.clone(), option, value, problem.into());
+        }
+    }
+
     fn refuse(&mut self, origin: Origin, option: &str, value: &str, problem: String) {
         let value = match value.split_once(char::is_whitespace) {
             // the arguments may contain a password
             Some((program, _)) if option == "fence_command" => format!("{program} ..."),
-            _ => value.to_owned(),
+            _ => backup::printable(value),
         };
         self.invalid_values.push(InvalidValue {
             origin,

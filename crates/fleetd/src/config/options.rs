@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backup::Recipient;
+
 use super::parse;
 
 /// An option of fleet.conf.
@@ -108,6 +110,10 @@ options! {
     /// Maximum size of the data in the embedded store, in bytes. Above it, the store refuses
     /// writes.
     store_quota_bytes: usize = quota("1073741824"), RESTART;
+
+    /// Public keys of age (age1...), separated by commas. The automatic backups of this machine,
+    /// including those that exist, are encrypted to them. Empty for no encryption.
+    backup_recipients: Vec<Recipient> = recipients(""), RESTART;
 
     /// Directory for this machine's copies of the files of units (Files=).
     content_dir: PathBuf = directory("/var/lib/fleet/contents"), RESTART;

@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backup::Recipient;
+
 /// The units of Go's durations, in nanoseconds.
 const UNITS: [(&str, f64); 8] = [
     ("ns", 1.0),
@@ -135,6 +137,14 @@ fn list(text: &str) -> Vec<String> {
         })
         .map(str::to_owned)
         .collect()
+}
+
+/// Public keys of age, separated by commas or spaces.
+pub(super) fn recipients(text: &str) -> Result<Vec<Recipient>, String> {
+    let keys = text.split([',', ' ', '\t']).filter(|key| !key.is_empty());
+    let parse =
+        |(number, key): (usize, &str)| key.parse().map_err(|it| format!("key {number}: {it}"));
+    (1..).zip(keys).map(parse).collect()
 }
 
 /// A list of [`url`]s.

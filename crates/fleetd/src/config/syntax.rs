@@ -11,8 +11,8 @@ pub(super) struct ConfFile {
     /// The options before the first section, by line. If an option is repeated, the last line
     /// counts.
     pub(super) settings: Vec<Setting>,
-    /// The line and name of each option in a section. They have no effect.
-    pub(super) options_in_sections: Vec<(usize, String)>,
+    /// The line, name and value of each option in a section. They have no effect.
+    pub(super) options_in_sections: Vec<(usize, String, String)>,
 }
 
 /// An option and its value.
@@ -56,7 +56,7 @@ pub(super) fn parse(text: &str) -> Result<ConfFile, SyntaxError> {
         for (option, value) in options {
             let value = check_option(&option, value).map_err(|it| SyntaxError::new(line, it))?;
             if in_section {
-                file.options_in_sections.push((line, option));
+                file.options_in_sections.push((line, option, value));
                 continue;
             }
             let earlier = file.settings.iter().position(|it| it.option == option);

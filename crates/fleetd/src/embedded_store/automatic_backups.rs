@@ -2,6 +2,9 @@
 //!
 //! The clock of a machine may be wrong, and be corrected at any time. So the pauses between backups
 //! are measured without it, and a backup that is dated in the future counts as the oldest.
+//!
+//! With `backup_recipients`, the directory may be copied anywhere at any time, so it never receives
+//! plaintext.
 
 #[cfg(test)]
 mod tests;
@@ -9,14 +12,18 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use backup::{Output, Recipient};
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
 use store::Store;
 use tokio::time::sleep;
+
+use crate::config::Config;
 
 /// The interval between two backups.
 const INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
@@ -28,15 +35,112 @@ const KEEP: usize = 5;
 const KEEP_DAYS: usize = 7;
 /// The name of a complete backup: when it was made.
 const NAME: &str = "%Y-%m-%dT%H%M%SZ.backup";
+/// Follows the name of an encrypted backup.
+const ENCRYPTED: &str = ".age";
 /// The name of a backup that is being written.
 const INCOMPLETE_NAME: &str = "incomplete.new";
 
-/// Backs up a store to `directory`, whenever the last backup is old enough.
-pub(super) async fn run(store: Store, directory: PathBuf) {
-    let mut pause = time_left(&list(&directory, Timestamp::now()), Timestamp::now());
+/// Where and how backups are written.
+pub(super) struct Target {
+    directory: PathBuf,
+    recipients: Vec<Recipient>,
+    /// Holds a backup until it is encrypted. It is beside the store, which has the same plaintext.
+    plaintext: PathBuf,
+}
+
+impl Target {
+    pub(super) fn new(config: &Config) -> Self {
+        Target {
+            directory: directory(&config.store_dir),
+            recipients: config.backup_recipients.clone(),
+            plaintext: config.store_dir.with_extension("unencrypted"),
+        }
+    }
+
+    fn incomplete(&self) -> PathBuf {
+        self.directory.join(INCOMPLETE_NAME)
+    }
+
+    fn remove_temporary_files(&self) {
+        _ = fs::remove_file(self.incomplete());
+        _ = fs::remove_file(&self.plaintext);
+    }
+
+    /// Writes the backup `path`, or its encrypted form. Returns the name of the file.
+    async fn write(&self, store: &Store, path: PathBuf) -> anyhow::Result<PathBuf> {
+        if self.recipients.is_empty() {
+            write_and_check(store, &self.incomplete()).await?;
+            self.complete(&path).await?;
+            return Ok(path);
+        }
+        write_and_check(store, &self.plaintext).await?;
+        self.encrypt(&self.plaintext, &path).await
+    }
+
+    /// Writes `source` as the encrypted form of the backup `path`, and removes `source`.
+    async fn encrypt(&self, source: &Path, path: &Path) -> anyhow::Result<PathBuf> {
+        let mut plaintext = fs::File::open(source)?;
+        let mut options = fs::OpenOptions::new();
+        let options = options.write(true).create_new(true).mode(0o600);
+        let (file, recipients) = (options.open(self.incomplete())?, self.recipients.clone());
+        let encrypt = move || {
+            let mut output = Output::new(&file, &recipients)?;
+            io::copy(&mut plaintext, &mut output)?;
+            output.finish()?;
+            file.sync_all()
+        };
+        tokio::task::spawn_blocking(encrypt).await??;
+        let path = path.with_extension(format!("backup{ENCRYPTED}"));
+        self.complete(&path).await?;
+        fs::remove_file(source)?;
+        Ok(path)
+    }
+
+    /// Gives the incomplete backup its name.
+    async fn complete(&self, path: &Path) -> io::Result<()> {
+        tokio::fs::rename(self.incomplete(), path).await?;
+        tokio::fs::File::open(&self.directory)
+            .await?
+            .sync_all()
+            .await
+    }
+
+    /// Encrypts the backups that were made before there were recipients.
+    async fn encrypt_earlier(&self) {
+        if self.recipients.is_empty() {
+            return;
+        }
+        let backups = list(&self.directory, Timestamp::now());
+        for Backup { path, .. } in backups.iter().filter(|it| !it.is_encrypted) {
+            if let Err(error) = self.encrypt(path, path).await {
+                self.remove_temporary_files();
+                tracing::error!(path = %path.display(), error = &*error, "cannot encrypt an earlier backup");
+            }
+        }
+    }
+}
+
+impl Drop for Target {
+    /// fleetd may stop during a backup.
+    fn drop(&mut self) {
+        _ = fs::remove_file(&self.plaintext);
+    }
+}
+
+async fn write_and_check(store: &Store, path: &Path) -> Result<(), store::Error> {
+    store.backup(path).await?;
+    store::check_backup(path).await
+}
+
+/// Backs up a store, whenever the last backup is old enough.
+pub(super) async fn run(store: Store, target: Target) {
+    // fleetd may have crashed during a backup
+    target.remove_temporary_files();
+    let mut pause = time_left(&list(&target.directory, Timestamp::now()), Timestamp::now());
     loop {
+        target.encrypt_earlier().await;
         sleep(pause).await;
-        pause = match back_up(&store, &directory, Timestamp::now()).await {
+        pause = match back_up(&store, &target, Timestamp::now()).await {
             Ok(path) => {
                 tracing::info!(path = %path.display(), "backed up the cluster's store");
                 INTERVAL
@@ -69,14 +173,22 @@ struct Backup {
     /// When it was made, according to the clock of that time.
     time: Timestamp,
     path: PathBuf,
+    is_encrypted: bool,
 }
 
 impl Backup {
     /// Returns `None` for a file that fleetd has not made.
     fn parse(path: PathBuf) -> Option<Backup> {
-        let time = DateTime::strptime(NAME, path.file_name()?.to_str()?).ok()?;
+        let name = path.file_name()?.to_str()?;
+        let is_encrypted = name.ends_with(ENCRYPTED);
+        let name = name.strip_suffix(ENCRYPTED).unwrap_or(name);
+        let time = DateTime::strptime(NAME, name).ok()?;
         let time = Offset::UTC.to_timestamp(time).ok()?;
-        Some(Backup { time, path })
+        Some(Backup {
+            time,
+            path,
+            is_encrypted,
+        })
     }
 
     /// Returns `None` for a backup that is dated in the future.
@@ -96,25 +208,15 @@ fn time_left(backups: &[Backup], now: Timestamp) -> Duration {
 }
 
 /// Writes a backup. Removes old ones when it is complete.
-async fn back_up(
-    store: &Store,
-    directory: &Path,
-    now: Timestamp,
-) -> Result<PathBuf, Box<dyn std::error::Error + Send + Sync>> {
+async fn back_up(store: &Store, target: &Target, now: Timestamp) -> anyhow::Result<PathBuf> {
+    let directory = &target.directory;
     fs::create_dir_all(directory)?;
     let path = directory.join(now.strftime(NAME).to_string());
-    let incomplete = directory.join(INCOMPLETE_NAME);
-    let written = async {
-        store.backup(&incomplete).await?;
-        store::check_backup(&incomplete).await
-    };
-    if let Err(error) = written.await {
-        // it may have filled the disk
-        _ = fs::remove_file(&incomplete);
-        return Err(error.into());
-    }
-    tokio::fs::rename(&incomplete, &path).await?;
-    tokio::fs::File::open(directory).await?.sync_all().await?;
+    // they may have filled the disk
+    let path = target
+        .write(store, path)
+        .await
+        .inspect_err(|_| target.remove_temporary_files())?;
     for old in surplus(&list(directory, now)) {
         if let Err(error) = fs::remove_file(&old.path) {
             tracing::warn!(path = %old.path.display(), %error, "cannot remove an old backup");

@@ -127,7 +127,7 @@ impl EmbeddedStore {
             current_revision(&store).await
         };
         let closing = CancellationToken::new();
-        let backups = automatic_backups::run(store.clone(), automatic_backups::directory(&dir));
+        let backups = automatic_backups::run(store.clone(), automatic_backups::Target::new(config));
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));

@@ -6,16 +6,16 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use backup::{Output, Recipient, Writer};
 use clap::Args;
 use client::{Client, ClientError};
 use fleet::content::{Content, Part};
 use fleet::files::Manifest;
 use fleet::resources::format_size;
 use fleet::v2::ManifestCopies;
-use identity::write_private_file;
 use tempfile::NamedTempFile;
 
-use super::backup_file::Writer;
+use super::key_file::read_keys;
 use crate::output;
 
 /// Write the cluster's store to a file
@@ -30,17 +30,26 @@ pub(crate) struct Options {
     /// Leave out the files of units
     #[arg(long)]
     no_files: bool,
+    /// Encrypt the file to this public key of age; repeatable
+    #[arg(short = 'r', long, value_name = "KEY")]
+    recipient: Vec<String>,
+    /// Encrypt the file to the public keys in this file; repeatable
+    #[arg(short = 'R', long, value_name = "FILE")]
+    recipients_file: Vec<PathBuf>,
 }
 
 const HELP: &str = "\
-The file contains the cluster's private key: whoever has it can control every machine. It also
-contains the files of all versions that the cluster keeps (Files=).
+The file contains the cluster's private key: whoever can read it can control every machine. Encrypt
+it before you copy it elsewhere. It also contains the files of all versions that the cluster keeps
+(Files=).
 
-Example:
-  fleetctl cluster backup /root/fleet-backup";
+Examples:
+  fleetctl cluster backup /root/fleet-backup
+  fleetctl cluster backup --recipient age1... fleet-backup.age";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let path = options.file.display();
+    let recipients = recipients(options)?;
     ensure!(
         options.force || !options.file.exists(),
         "{path} exists; --force replaces it"
@@ -54,29 +63,53 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         "cannot write {path}: its directory does not exist"
     );
     let (records, manifests) = read_records(client, options).await?;
+    let cannot_write = || format!("cannot write {path}");
+    // temporary files have mode 0600
+    let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
+    let file = file.with_context(cannot_write)?;
+    let stream = Output::new(BufWriter::new(file.as_file()), &recipients);
+    let mut stream = stream.with_context(cannot_write)?;
     if manifests.is_empty() {
-        write_private_file(&options.file, &records, options.force)?;
+        stream.write_all(&records).with_context(cannot_write)?;
     } else {
-        let cannot_write = || format!("cannot write {path}");
-        // temporary files have mode 0600
-        let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
-        let file = file.with_context(cannot_write)?;
-        let writer = Writer::new(BufWriter::new(file.as_file()), &records);
-        let mut writer = writer.with_context(cannot_write)?;
+        let mut writer = Writer::new(&mut stream, &records).with_context(cannot_write)?;
         let added = add_files(client, &manifests, &mut writer).await;
         output::set_status_line("");
         added?;
         writer.finish().with_context(cannot_write)?;
-        file.as_file().sync_all().with_context(cannot_write)?;
-        let persisted = if options.force {
-            file.persist(&options.file)
-        } else {
-            file.persist_noclobber(&options.file)
-        };
-        persisted.with_context(cannot_write)?;
+    }
+    stream.finish().with_context(cannot_write)?;
+    file.as_file().sync_all().with_context(cannot_write)?;
+    let persisted = if options.force {
+        file.persist(&options.file)
+    } else {
+        file.persist_noclobber(&options.file)
+    };
+    persisted
+        .map_err(|it| it.error)
+        .with_context(cannot_write)?;
+    if !recipients.is_empty() {
+        output::print(&format!("Encrypted backup written to {path}"));
+        return Ok(());
+    }
+    if options.file.extension().is_some_and(|it| it == "age") {
+        output::eprint(&format!(
+            "WARNING: {path} is not encrypted: give a public key with --recipient."
+        ));
     }
     output::print(&format!("Backup written to {path}"));
     Ok(())
+}
+
+/// The public keys of both options. clap does not parse them, because its errors repeat the value,
+/// which may be a private key.
+fn recipients(options: &Options) -> anyhow::Result<Vec<Recipient>> {
+    let mut recipients = read_keys("--recipients-file", &options.recipients_file)?;
+    for key in &options.recipient {
+        let failed = || format!("cannot use --recipient {:?}", backup::printable(key));
+        recipients.push(key.trim().parse::<Recipient>().with_context(failed)?);
+    }
+    Ok(recipients)
 }
 
 /// Returns the records, and the manifests that they name. Warns of those that no machine has.

@@ -27,13 +27,17 @@ async fn back_up_at(times: &[&str], existing: &[&str]) -> BTreeSet<String> {
         quota_bytes: 1 << 20,
         cluster: None,
     };
+    let target = Target::new(&Config {
+        store_dir: options.dir.clone(),
+        ..Config::default()
+    });
     let store = Store::open(options).await.unwrap();
     fs::create_dir(&backups).unwrap();
     for name in existing {
         fs::write(backups.join(name), "").unwrap();
     }
     for now in times {
-        let path = back_up(&store, &backups, time(now)).await.unwrap();
+        let path = back_up(&store, &target, time(now)).await.unwrap();
         store::check_backup(&path).await.unwrap();
     }
     store.close().await.unwrap();

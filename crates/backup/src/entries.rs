@@ -1,4 +1,4 @@
-//! The file of `fleetctl cluster backup`: the records, and the files of units.
+//! The plaintext of a backup: the records, and the files of units.
 //!
 //! The backup of a cluster without files is just what the store has written, as are automatic
 //! backups and those of earlier releases. Otherwise the file is a sequence of entries, each a line
@@ -17,38 +17,44 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use client::LocalContent;
 use fleet::content::{Content, Digest, Hasher, MAX_PART, Part};
+
+use crate::Identity;
+use crate::encryption::{Input, plaintext};
 
 const HEADER: &[u8] = b"fleet backup 2\n";
 const END: &str = "end\n";
+const DAMAGED: &str = "the backup is damaged or incomplete";
 
 /// Longer than any line of an entry.
 const MAX_LINE: u64 = 128;
 
 /// Writes a backup with files.
-pub(super) struct Writer<W> {
+pub struct Writer<W> {
     file: W,
     contents: HashSet<Digest>,
 }
 
 /// A backup that was found complete and undamaged.
-pub(super) struct Backup {
+pub struct Backup {
     /// What the store has written.
-    pub(super) records: Vec<u8>,
-    /// The manifests, which [`read`](Self::read) returns.
-    pub(super) manifests: Vec<Content>,
-    path: PathBuf,
+    pub records: Vec<u8>,
+    /// The manifests, which [`manifest`](Self::manifest) returns.
+    pub manifests: Vec<Content>,
+    file: BufReader<Box<dyn Input>>,
     /// Where the bytes of each content and manifest begin.
     starts: HashMap<Digest, u64>,
 }
 
 impl<W: Write> Writer<W> {
-    pub(super) fn new(mut file: W, records: &[u8]) -> io::Result<Self> {
+    /// Begins a backup with the records.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn new(mut file: W, records: &[u8]) -> io::Result<Self> {
         file.write_all(HEADER)?;
         let mut writer = Writer {
             file,
@@ -59,12 +65,15 @@ impl<W: Write> Writer<W> {
     }
 
     /// Whether a content was written completely.
-    pub(super) fn has(&self, content: &Digest) -> bool {
+    pub fn has(&self, content: &Digest) -> bool {
         self.contents.contains(content)
     }
 
     /// Adds the next part of a content.
-    pub(super) fn add_part(&mut self, part: Part<'_>) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn add_part(&mut self, part: Part<'_>) -> io::Result<()> {
         if part.offset == 0 {
             self.begin("content", part.content)?;
         }
@@ -76,11 +85,18 @@ impl<W: Write> Writer<W> {
     }
 
     /// Adds a manifest whose contents were written.
-    pub(super) fn add_manifest(&mut self, manifest: &[u8]) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn add_manifest(&mut self, manifest: &[u8]) -> io::Result<()> {
         self.add("manifest", manifest)
     }
 
-    pub(super) fn finish(mut self) -> io::Result<()> {
+    /// Writes the end.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn finish(mut self) -> io::Result<()> {
         self.file.write_all(END.as_bytes())?;
         self.file.flush()
     }
@@ -96,33 +112,40 @@ impl<W: Write> Writer<W> {
 }
 
 impl Backup {
-    /// Reads a backup, and verifies all its entries. One without files may come from a pipe.
-    pub(super) fn open(path: &Path) -> anyhow::Result<Backup> {
-        let mut file = BufReader::new(File::open(path)?);
+    /// Reads a backup, and verifies all its entries. One without files may come from a pipe. The
+    /// identities are used only if it is encrypted.
+    ///
+    /// # Errors
+    /// The file cannot be read or decrypted, or is damaged.
+    pub fn open(path: &Path, identities: &[Identity]) -> anyhow::Result<Backup> {
+        let file = File::open(path)?;
+        let is_file = file.metadata()?.is_file();
         let mut backup = Backup {
             records: Vec::new(),
             manifests: Vec::new(),
-            path: path.to_owned(),
+            file: BufReader::new(plaintext(file, identities)?),
             starts: HashMap::new(),
         };
-        let mut header = file.by_ref().take(HEADER.len() as u64);
-        header.read_to_end(&mut backup.records)?;
+        let mut header = backup.file.by_ref().take(HEADER.len() as u64);
+        header.read_to_end(&mut backup.records).context(DAMAGED)?;
         if backup.records != HEADER {
-            file.read_to_end(&mut backup.records)?;
+            backup
+                .file
+                .read_to_end(&mut backup.records)
+                .context(DAMAGED)?;
             return Ok(backup);
         }
         backup.records.clear();
-        let is_file = file.get_ref().metadata()?.is_file();
         ensure!(
             is_file,
             "a backup with files cannot be restored from a pipe"
         );
-        let entries = backup.read_entries(&mut file);
-        entries.context("the backup is damaged or incomplete")?;
+        backup.read_entries().context(DAMAGED)?;
         Ok(backup)
     }
 
-    fn read_entries(&mut self, file: &mut BufReader<File>) -> anyhow::Result<()> {
+    fn read_entries(&mut self) -> anyhow::Result<()> {
+        let file = &mut self.file;
         let mut buffer = vec![0; MAX_PART as usize];
         loop {
             let mut line = String::new();
@@ -153,18 +176,30 @@ impl Backup {
         }
     }
 
-    /// Where a content is.
-    pub(super) fn locate(&self, content: &Digest) -> Option<LocalContent> {
-        let (path, start) = (self.path.clone(), *self.starts.get(content)?);
-        Some(LocalContent { path, start })
+    /// Whether the backup has a content.
+    pub fn has(&self, content: &Digest) -> bool {
+        self.starts.contains_key(content)
+    }
+
+    /// Fills `part` with the bytes of a content, from `offset` on.
+    ///
+    /// # Errors
+    /// The backup lacks the content, or the file has changed.
+    pub fn read(&mut self, content: &Digest, offset: u64, part: &mut [u8]) -> io::Result<()> {
+        let start = self.starts.get(content).ok_or(io::ErrorKind::NotFound)?;
+        // a relative seek keeps what is already decrypted
+        let distance = (start + offset).wrapping_sub(self.file.stream_position()?);
+        self.file.seek_relative(distance.cast_signed())?;
+        self.file.read_exact(part)
     }
 
     /// Returns the bytes of one of the manifests.
-    pub(super) fn read(&self, manifest: Content) -> io::Result<Vec<u8>> {
-        let start = self.starts.get(&manifest.digest);
-        let start = start.ok_or(io::ErrorKind::NotFound)?;
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub fn manifest(&mut self, manifest: Content) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; manifest.size as usize];
-        File::open(&self.path)?.read_exact_at(&mut bytes, *start)?;
+        self.read(&manifest.digest, 0, &mut bytes)?;
         Ok(bytes)
     }
 }

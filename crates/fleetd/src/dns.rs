@@ -1,10 +1,11 @@
 //! Provides the cluster's DNS names on this machine. No failure here keeps fleetd from running units.
 
+use std::convert::Infallible;
 use std::error::Error;
 use std::path::PathBuf;
 
 use futures_util::FutureExt as _;
-use names::{NameFiles, NameUnits, follow_resolv_conf, publish_zone};
+use names::{NameFiles, NameUnits, follow_resolv_conf, publish_zone, wait_until_used};
 use registry::Registry;
 use systemd::{Bus, Systemd, Tools};
 
@@ -43,12 +44,21 @@ pub(crate) async fn provide(
         return None;
     }
     let (registry, zone_files, conf_files) = (registry.clone(), files.clone(), files.clone());
+    let serves_others = !config.dns_listen.is_empty();
     tasks.spawn_supervised("DNS zone", move || {
-        publish_zone(registry.clone(), zone_files.clone()).map(Err::<(), _>)
+        keep_zone(registry.clone(), zone_files.clone(), serves_others).map(Err::<(), _>)
     });
     tasks.spawn_supervised("resolv.conf", move || {
         let follow = follow_resolv_conf(Tools::new(Bus::System), conf_files.clone());
         follow.map(|result| result.map(|never| match never {}))
     });
     Some(files.resolv_conf())
+}
+
+/// Writes the zone from the first use of the names on. Other machines may ask at any time.
+async fn keep_zone(registry: Registry, files: NameFiles, serves_others: bool) -> Infallible {
+    if !serves_others && let Err(error) = wait_until_used(&files).await {
+        tracing::warn!(%error, "cannot find out whether the names are used: following them at once");
+    }
+    publish_zone(registry, files).await
 }

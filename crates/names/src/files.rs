@@ -37,11 +37,16 @@ impl NameFiles {
         self.directory.join("mount-point")
     }
 
+    /// systemd creates this file when a server starts, and with the resolver's socket.
+    pub(crate) fn demand(&self) -> PathBuf {
+        self.directory.join("in-use")
+    }
+
     pub(crate) fn write_zone(&self, zone: &Zone) -> io::Result<()> {
         replace(&self.zone(), &serde_json::to_vec(zone)?)
     }
 
-    /// The zone is none until fleetd has read the records after a boot.
+    /// The zone is none until fleetd has read the records for the first user of the names.
     pub(crate) fn zone_reader(&self) -> ParsedFile<Option<Zone>> {
         ParsedFile::new(self.zone(), |bytes| serde_json::from_slice(bytes).ok())
     }

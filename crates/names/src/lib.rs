@@ -14,7 +14,7 @@
 //! | module | runs in | |
 //! |---|---|---|
 //! | `units` | fleetd | installs the sockets and services |
-//! | `publish` | fleetd | writes the zone after each change of the records |
+//! | `publish` | fleetd | writes the zone after each change of the records, once the machine uses the names |
 //! | `mounts` | fleetd | keeps the resolv.conf of services in step with the machine's |
 //! | `server` | the services | receives queries over UDP and TCP |
 //! | `reply` | the services | turns a query into its reply |
@@ -36,7 +36,7 @@ use std::net::{IpAddr, SocketAddr};
 pub use files::NameFiles;
 pub use forward::forward;
 pub use mounts::follow_resolv_conf;
-pub use publish::publish_zone;
+pub use publish::{publish_zone, wait_until_used};
 pub use reply::{Query, Role, Transport};
 pub use server::serve;
 pub use units::NameUnits;

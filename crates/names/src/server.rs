@@ -32,6 +32,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a connection could not be accepted, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long a server waits at its start for the first zone, which fleetd writes only then. Clients wait
+/// for five seconds.
+const FIRST_ZONE_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_ZONE_POLL: Duration = Duration::from_millis(10);
+
 struct Server {
     role: Role,
     zone: ParsedFile<Option<Zone>>,
@@ -61,6 +66,8 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
             "no sockets: only systemd runs this command",
         ));
     }
+    // queries wait in the sockets, and fail if the cluster is out of reach
+    let _ = timeout(FIRST_ZONE_TIMEOUT, server.has_zone()).await;
     for index in 0..passed.len() {
         // an attempt with the wrong type leaves the socket in place
         if let Ok(Some(socket)) = passed.take_udp_socket(index) {
@@ -92,6 +99,12 @@ async fn notify_watchdog() {
 }
 
 impl Server {
+    async fn has_zone(&self) {
+        while self.zone.get().is_none() {
+            sleep(FIRST_ZONE_POLL).await;
+        }
+    }
+
     async fn receive(self: Arc<Self>, socket: UdpSocket) {
         let (socket, mut buffer) = (Arc::new(socket), vec![0; u16::MAX.into()]);
         while let Some(received) = self

@@ -141,9 +141,10 @@ impl NameUnits {
     fn resolv_conf_commands(&self) -> String {
         let (own, machines) = (self.files.resolver_conf(), resolv_conf::PATH);
         let target = self.files.resolv_conf();
-        let (own, target) = (own.display(), target.display());
+        let demand = self.files.demand();
+        let (own, target, demand) = (own.display(), target.display(), demand.display());
         format!(
-            "ExecStartPost=sh -c 'cat {own} >{target}'\n\
+            "ExecStartPost=sh -c ': >{demand}; cat {own} >{target}'\n\
              ExecStopPost=-sh -c 'cat {machines} >{target}'\n"
         )
     }
@@ -152,9 +153,11 @@ impl NameUnits {
     fn service(&self, description: &str, command: &str) -> String {
         let program = self.program.display().to_string().replace('%', "%%");
         let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
+        let demand = self.files.demand().display().to_string();
         format!(
             "# version {version}\n[Unit]\nDescription={description}\nStartLimitIntervalSec=0\n\
-             [Service]\nExecStart=@{program} fleet-names {command} {directory}\n\
+             [Service]\nExecStartPre=-+touch {demand}\n\
+             ExecStart=@{program} fleet-names {command} {directory}\n\
              WatchdogSec=15\nWatchdogSignal=SIGKILL\nTimeoutStopSec=5\n\
              Nice=-10\nOOMScoreAdjust=-900\nLimitNOFILE=16384\n\
              DynamicUser=yes\nCapabilityBoundingSet=\nPrivateDevices=yes\n\

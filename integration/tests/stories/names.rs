@@ -80,6 +80,10 @@ fn services_find_the_ready_instances_by_name() -> Result<()> {
     run_story("dns-s", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         start_company_server(cluster, m1)?;
+        // a machine follows the names only from the first query on
+        m1.read(["test", "!", "-e", "/run/fleet/names/zone.json"])?;
+        let query = "dig +short -p 7453 @127.0.0.153 m2.member.fleet.internal";
+        wait_for_text(&[&m2.address().to_string()], || m1.read(query.split(' ')))?;
         cluster.write_unit("web@.service", &format!("{WEB}StopDelaySec=1h\n"))?;
         cluster.write_unit("client.service", CLIENT)?;
         cluster.write_unit("plain.service", SLEEP)?;

@@ -118,23 +118,33 @@ impl Cache {
 
     /// Takes in changed items. Returns the units whose records changed.
     fn update(&mut self, cluster: &Cluster, items: &[ChangedItem]) -> BTreeSet<UnitKey> {
-        let mut units = BTreeSet::new();
+        // a global unit has an item for each machine, and some work for it concerns all machines
+        let (mut units, mut reassigned, mut reported) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for item in items {
             match item {
                 ChangedItem::File(hash) => drop(self.work.unit_files.insert(*hash)),
                 ChangedItem::Unit(name) => drop(units.insert(self.snapshot.unit_key(name))),
                 ChangedItem::Assignment(id, name) => {
-                    units.insert(self.update_assignment(cluster, id, name));
+                    let unit = self.snapshot.unit_key(name);
+                    if reassigned.insert(unit) {
+                        self.release_files_of(unit);
+                    }
+                    // an order to remove a unit is a reason to remember a lost machine
+                    self.update_departed(cluster, id);
+                    self.snapshot.update_assignment(cluster, id, name);
                 }
                 ChangedItem::Machine(id) => self.update_machine(cluster, id),
                 ChangedItem::UnitState(name, _) => {
-                    if let Some(unit) = self.snapshot.units.find(name.as_str()) {
-                        self.update_reports(cluster, unit);
-                        self.compare_placement(unit);
-                    }
+                    reported.extend(self.snapshot.units.find(name.as_str()));
                 }
             }
         }
+        for unit in reported {
+            self.update_reports(cluster, unit);
+            self.compare_placement(unit);
+        }
+        units.append(&mut reassigned);
         for &unit in &units {
             let record = cluster.units.get(&self.snapshot.units[unit].name);
             self.update_unit(cluster, unit, record);
@@ -169,14 +179,6 @@ impl Cache {
         } else {
             self.forget_machine_if_unused(machine);
         }
-    }
-
-    fn update_assignment(&mut self, cluster: &Cluster, id: &MachineId, name: &UnitName) -> UnitKey {
-        // an order to remove a unit is a reason to remember a lost machine
-        self.update_departed(cluster, id);
-        let unit = self.snapshot.unit_key(name);
-        self.release_files_of(unit);
-        self.snapshot.update_assignment(cluster, id, name)
     }
 
     fn update_unit(&mut self, cluster: &Cluster, unit: UnitKey, record: Option<&fleet::Unit>) {

@@ -68,7 +68,7 @@ impl Pass<'_> {
             .iter()
             .copied()
             .filter(|&unit| units[unit].spec.is_some())
-            .filter(|&unit| units[unit].recorded_machines().contains(machine));
+            .filter(|&unit| units[unit].belongs_on(machine));
         let mut ordered: Vec<UnitKey> = recorded.collect();
         ordered.sort_by_key(|&unit| {
             let is_copy = !units[unit].is_assigned_to(machine);

@@ -3,12 +3,12 @@
 //! A template is never placed. A machine has those that its units refer to, directly or through
 //! other templates, in the version of the template's record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::protocol::TEMPLATES;
 use fleet::requirements::TemplateReference;
 use fleet::{Assignment, Change, Cluster, DesiredState, EvictionReason, Requirements};
-use unitfile::UnitName;
+use unitfile::{Hash, UnitName};
 
 use super::units::UnitDiff;
 use crate::pass::Pass;
@@ -23,12 +23,16 @@ pub(super) struct TemplateChanges {
     pub(super) removals: Vec<Change>,
 }
 
+/// The references in versions of units, so that a global unit is not parsed for each machine.
+type ParsedReferences = BTreeMap<(UnitKey, Hash), Vec<TemplateReference>>;
+
 impl Pass<'_> {
     pub(super) fn template_changes(&self, cluster: &Cluster) -> TemplateChanges {
         let mut changes = TemplateChanges::default();
+        let mut parsed = ParsedReferences::new();
         let machines = self.machines_with_changed_references(cluster);
         for machine in self.snapshot.machines.sorted_by_id(machines) {
-            self.change_templates_on(machine, cluster, &mut changes);
+            self.change_templates_on(machine, cluster, &mut parsed, &mut changes);
         }
         changes
     }
@@ -86,10 +90,11 @@ impl Pass<'_> {
         &self,
         machine: MachineKey,
         cluster: &Cluster,
+        parsed: &mut ParsedReferences,
         changes: &mut TemplateChanges,
     ) {
         let entry = &self.snapshot.machines[machine];
-        let needed = self.needed_templates(machine, cluster);
+        let needed = self.needed_templates(machine, cluster, parsed);
         let units = &self.snapshot.units;
         let recorded = entry.recorded_units.iter().copied();
         let assigned = recorded.filter(|&unit| {
@@ -130,6 +135,7 @@ impl Pass<'_> {
         &self,
         machine: MachineKey,
         cluster: &'c Cluster,
+        parsed: &mut ParsedReferences,
     ) -> BTreeSet<&'c UnitName> {
         let member = cluster.machines.get(&self.snapshot.machines[machine].id);
         if member.is_some_and(|member| !member.protocols.include(TEMPLATES)) {
@@ -137,7 +143,7 @@ impl Pass<'_> {
         }
         let units = self.placements.units_on(machine);
         let mut references: Vec<TemplateReference> = units
-            .flat_map(|unit| self.template_references(unit, machine, cluster))
+            .flat_map(|unit| self.template_references(unit, machine, cluster, parsed))
             .collect();
         let mut needed = BTreeSet::new();
         while let Some(TemplateReference { template, instance }) = references.pop() {
@@ -163,6 +169,7 @@ impl Pass<'_> {
         unit: UnitKey,
         machine: MachineKey,
         cluster: &Cluster,
+        parsed: &mut ParsedReferences,
     ) -> Vec<TemplateReference> {
         let entry = &self.snapshot.units[unit];
         let is_latest =
@@ -171,11 +178,14 @@ impl Pass<'_> {
             let requirements = entry.requirements();
             return requirements.map_or(Vec::new(), |it| it.templates.clone());
         }
-        let file = self
-            .assignment(unit, machine)
-            .and_then(|assignment| cluster.files.get(&assignment.hash));
-        file.map_or(Vec::new(), |record| {
-            Requirements::from_unit_file(&entry.name, &record.file).templates
-        })
+        let Some(Assignment { hash, .. }) = self.assignment(unit, machine) else {
+            return Vec::new();
+        };
+        let parse = || {
+            cluster.files.get(&hash).map_or(Vec::new(), |record| {
+                Requirements::from_unit_file(&entry.name, &record.file).templates
+            })
+        };
+        parsed.entry((unit, hash)).or_insert_with(parse).clone()
     }
 }

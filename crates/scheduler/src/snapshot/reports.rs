@@ -100,7 +100,9 @@ impl Snapshot {
                 && !cluster.is_removal_ordered(id, &entry.name),
             lingering: target.is_some_and(|target| target != machine) && !ignores_old_copies,
         });
-        reports.collect()
+        let mut reports: SmallVec<[Report; 1]> = reports.collect();
+        reports.sort_unstable_by_key(|report| report.machine);
+        reports
     }
 
     /// Whether a unit with conditions has run on its target, and no record says so. The run of an

@@ -32,7 +32,7 @@ pub(crate) struct Unit {
     pub(crate) target: Option<MachineKey>,
     /// The records `schedule/<machine>/<name>`, in order of machine key.
     pub(crate) assignments: SmallVec<[(MachineKey, Assignment); 1]>,
-    /// The machines that publish a state of the unit.
+    /// The machines that publish a state of the unit, in order of machine key.
     pub(crate) reports: SmallVec<[Report; 1]>,
     /// The unit was destroyed, and machines may still have to remove it.
     pub(crate) destroyed: bool,
@@ -177,7 +177,26 @@ impl Unit {
     }
 
     pub(crate) fn is_reported_by(&self, machine: MachineKey) -> bool {
-        self.reports.iter().any(|report| report.machine == machine)
+        self.report(machine).is_some()
+    }
+
+    fn report(&self, machine: MachineKey) -> Option<&Report> {
+        let position = self.reports.binary_search_by_key(&machine, |it| it.machine);
+        self.reports.get(position.ok()?)
+    }
+
+    /// Whether a machine is among the [`recorded_machines`](Self::recorded_machines), without a look at
+    /// all those of a global unit.
+    pub(crate) fn belongs_on(&self, machine: MachineKey) -> bool {
+        if self.is_global() {
+            self.assignment(machine).is_some() || self.has_unassigned_copy_on(machine)
+        } else {
+            self.recorded_machines().contains(machine)
+        }
+    }
+
+    fn has_unassigned_copy_on(&self, machine: MachineKey) -> bool {
+        self.report(machine).is_some_and(|it| it.unassigned_copy)
     }
 
     /// Where the unit belongs according to the records. A global unit: every machine that it is
@@ -200,7 +219,7 @@ impl Unit {
 
     /// Whether any record, or an unassigned copy, ties the unit to this machine.
     pub(super) fn is_recorded_on(&self, machine: MachineKey) -> bool {
-        self.is_assigned_to(machine) || self.unassigned_copies().any(|copy| copy == machine)
+        self.is_assigned_to(machine) || self.has_unassigned_copy_on(machine)
     }
 
     /// The unit files that the unit's records mention.

@@ -72,19 +72,13 @@ impl Snapshot {
     }
 
     /// Updates a unit's assignment to a machine.
-    pub(crate) fn update_assignment(
-        &mut self,
-        cluster: &Cluster,
-        id: &MachineId,
-        name: &UnitName,
-    ) -> UnitKey {
+    pub(crate) fn update_assignment(&mut self, cluster: &Cluster, id: &MachineId, name: &UnitName) {
         let (unit, machine) = (self.units.find_or_add(name), self.machines.find_or_add(id));
         let assignments = cluster.schedule.get(id);
         let assignment = assignments.and_then(|assignments| assignments.get(name));
         let entry = self.units.get_mut(unit);
         entry.set_assignment(machine, assignment.cloned());
         self.update_recorded_units(unit, machine);
-        unit
     }
 
     /// Updates a unit's own records. `record` is its entry in `cluster.units`.

@@ -22,6 +22,11 @@ use crate::runs::RunWriter;
 
 /// After each write, changes are collected for this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+/// While many units are starting, changes are collected for this long for each of them, up to the
+/// maximum. Each write costs all copies of the store a flush, and the leader a plan.
+const BATCH_INTERVAL_PER_START: Duration = Duration::from_millis(4);
+const MAX_BATCH_INTERVAL: Duration = Duration::from_millis(250);
+
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Longest time between two comparisons with the records; the shortest is half of it.
@@ -211,7 +216,7 @@ impl Publisher {
             Ok(()) => {
                 self.lock().published(&files, &removals);
                 backoff.reset();
-                tokio::time::sleep(BATCH_INTERVAL).await;
+                self.collect_changes().await;
             }
             Err(MemberError::NotMember(_)) => pending().await,
             Err(MemberError::Registry(error)) => {
@@ -220,6 +225,17 @@ impl Publisher {
                 let names = states.into_iter().map(|(name, _)| name);
                 self.lock().changed.extend(names);
                 backoff.wait().await;
+            }
+        }
+    }
+
+    /// Pauses after a write. The pause shrinks as starts end, so that the last state is not delayed.
+    async fn collect_changes(&self) {
+        let written = Instant::now();
+        loop {
+            tokio::time::sleep(BATCH_INTERVAL).await;
+            if written.elapsed() >= self.lock().batch_interval() {
+                return;
             }
         }
     }
@@ -270,6 +286,12 @@ async fn next_membership(memberships: &mut watch::Receiver<Membership>) {
 }
 
 impl Content {
+    fn batch_interval(&self) -> Duration {
+        let starting = self.states.values().filter(|state| state.starting);
+        let pauses = starting.map(|_| BATCH_INTERVAL_PER_START);
+        pauses.sum::<Duration>().min(MAX_BATCH_INTERVAL)
+    }
+
     /// Marks the units as changed that only this machine or only the records have.
     fn compare_with(&mut self, recorded: &BTreeSet<UnitName>) {
         let expected: BTreeSet<UnitName> = self.states.keys().cloned().collect();

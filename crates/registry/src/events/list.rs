@@ -33,9 +33,9 @@ pub struct EventList {
 
 /// The key of an event record. Sorts by the revision at which the record was written.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct EventKey {
-    pub(super) revision: i64,
-    pub(super) key: Vec<u8>,
+struct EventKey {
+    revision: i64,
+    key: Vec<u8>,
 }
 
 impl Registry {
@@ -54,7 +54,7 @@ impl Registry {
 
     /// Returns the current revision, and the keys of all event records in the order in which they
     /// were written.
-    pub(super) async fn event_keys(&self) -> Result<(i64, Vec<EventKey>), Error> {
+    async fn event_keys(&self) -> Result<(i64, Vec<EventKey>), Error> {
         let options = GetOptions::new().with_keys_only();
         let range = self.keyspace.range::<Events>();
         let mut response = self.etcd.range(READING, &range, options).await?;

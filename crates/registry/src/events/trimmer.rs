@@ -1,12 +1,11 @@
 //! Deleting the oldest events, so that their number stays limited.
 
-use std::collections::BTreeSet;
-use std::ops::Bound::Excluded;
+use etcd_client::{Compare, GetOptions, KeyValue, SortOrder, SortTarget, Txn, TxnOp};
 
-use etcd_client::{Compare, DeleteOptions, Txn, TxnOp};
-
-use super::list::EventKey;
+use crate::records::Events;
 use crate::{CommitError, Leadership, MAX_TXN_OPS, Registry};
+
+const DELETING: &str = "deleting old events";
 
 /// Number of event records that a cluster keeps.
 pub const MAX_EVENT_RECORDS: usize = 2_000;
@@ -17,13 +16,6 @@ pub struct EventTrimmer {
     registry: Registry,
     is_leader: Compare,
     max_records: usize,
-}
-
-/// A range of keys, both ends included.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct KeyRange {
-    first: Vec<u8>,
-    last: Vec<u8>,
 }
 
 impl Leadership {
@@ -43,84 +35,28 @@ impl EventTrimmer {
     /// # Errors
     /// [`CommitError::Deposed`] if the leadership has ended.
     pub async fn trim(&self) -> Result<usize, CommitError> {
-        if self.registry.count_events().await? <= self.max_records {
+        let Registry { etcd, keyspace, .. } = &self.registry;
+        let count = self.registry.count_events().await?;
+        let surplus = count.saturating_sub(self.max_records);
+        if surplus == 0 {
             return Ok(0);
         }
-        let (_, keys) = self.registry.event_keys().await?;
-        let surplus = keys.len().saturating_sub(self.max_records);
-        for ranges in oldest_ranges(&keys, surplus).chunks(MAX_TXN_OPS) {
-            let deletions: Vec<TxnOp> = ranges.iter().map(KeyRange::delete).collect();
+        // by revision: keys begin with the writer's time, and clocks may be wrong
+        let oldest = GetOptions::new()
+            .with_keys_only()
+            .with_sort(SortTarget::Mod, SortOrder::Ascend)
+            .with_limit(i64::try_from(surplus).unwrap_or(i64::MAX));
+        let range = keyspace.range::<Events>();
+        let oldest = etcd.range(DELETING, &range, oldest).await?;
+        for records in oldest.kvs().chunks(MAX_TXN_OPS) {
+            let delete = |record: &KeyValue| TxnOp::delete(record.key(), None);
             let txn = Txn::new()
                 .when([self.is_leader.clone()])
-                .and_then(deletions);
-            let response = self.registry.etcd.txn("deleting old events", txn).await?;
-            if !response.succeeded() {
+                .and_then(Vec::from_iter(records.iter().map(delete)));
+            if !etcd.txn(DELETING, txn).await?.succeeded() {
                 return Err(CommitError::Deposed);
             }
         }
-        Ok(surplus)
-    }
-}
-
-impl KeyRange {
-    fn delete(&self) -> TxnOp {
-        let end = [&self.last[..], b"\0"].concat();
-        let options = DeleteOptions::new().with_range(end);
-        TxnOp::delete(self.first.clone(), Some(options))
-    }
-}
-
-/// Returns ranges that contain the first `surplus` records of `by_age`, and none of the others.
-/// Keys begin with the writer's time: where the machines' clocks agree, one range is enough.
-fn oldest_ranges(by_age: &[EventKey], surplus: usize) -> Vec<KeyRange> {
-    let sorted_keys = |events: &[EventKey]| -> BTreeSet<Vec<u8>> {
-        events.iter().map(|event| event.key.clone()).collect()
-    };
-    let (oldest, newest) = by_age.split_at(surplus);
-    let (deleted, kept) = (sorted_keys(oldest), sorted_keys(newest));
-    let has_kept_between = |first: &Vec<u8>, last: &Vec<u8>| {
-        let between = (Excluded(first), Excluded(last));
-        kept.range::<Vec<u8>, _>(between).next().is_some()
-    };
-    let mut ranges: Vec<KeyRange> = Vec::new();
-    for key in deleted {
-        match ranges.last_mut() {
-            Some(range) if !has_kept_between(&range.last, &key) => range.last = key,
-            _ => ranges.push(KeyRange {
-                first: key.clone(),
-                last: key,
-            }),
-        }
-    }
-    ranges
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the ranges as text. `keys` are in the order in which they were written.
-    fn ranges(keys: &[&str], surplus: usize) -> Vec<String> {
-        let by_age: Vec<EventKey> = (1..)
-            .zip(keys)
-            .map(|(revision, key)| EventKey {
-                revision,
-                key: key.as_bytes().to_vec(),
-            })
-            .collect();
-        let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
-        oldest_ranges(&by_age, surplus)
-            .iter()
-            .map(|range| format!("{}-{}", text(&range.first), text(&range.last)))
-            .collect()
-    }
-
-    #[test]
-    fn ranges_contain_only_the_oldest_records() {
-        assert_eq!(ranges(&["a", "b", "c", "d"], 2), ["a-b"]);
-        // a clock that is behind, and one that is ahead
-        assert_eq!(ranges(&["b", "z", "c", "a"], 3), ["b-z"]);
-        assert_eq!(ranges(&["a", "d", "b", "c"], 2), ["a-a", "d-d"]);
-        assert_eq!(ranges(&["a", "b"], 0), Vec::<String>::new());
+        Ok(oldest.kvs().len())
     }
 }

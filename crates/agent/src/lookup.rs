@@ -80,7 +80,7 @@ impl Asker {
             // no other machine takes over from one that is not a member
             return Ok(vec![Answer::Handover(HandoverState::Complete); units.len()]);
         };
-        let cluster = self.registry.unit_snapshot(units).await?.cluster;
+        let cluster = self.registry.placements(units).await?;
         let is_undecided = self.is_leaving && self.is_leader_unaware(machine).await?;
         let answer = |unit: &UnitName| match handover_state(&cluster, unit.as_str(), machine) {
             HandoverState::NotReassigned if is_undecided => {
@@ -95,7 +95,7 @@ impl Asker {
         let Some(machine) = &self.machine else {
             return Ok(vec![Answer::AwaitsFetch(false); units.len()]);
         };
-        let cluster = self.registry.unit_snapshot(units).await?.cluster;
+        let cluster = self.registry.placements(units).await?;
         let awaits = |unit: &UnitName| awaits_fetch(&cluster, unit.as_str(), machine);
         Ok(units.iter().map(awaits).map(Answer::AwaitsFetch).collect())
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet::MachineId;
-use fleet::content::{Copies, CopyRecord, Digest};
+use fleet::content::{Copies, CopyRecord, Digest, SMALL_CLUSTER};
 
 use crate::Holding;
 
@@ -147,6 +147,14 @@ impl Situation<'_> {
         let holders = Vec::from_iter(self.copies.holders(manifest));
         holders.len() < MAX_PUBLISHED || holders.contains(&self.machine)
     }
+}
+
+/// How many machines, in the order of their IDs, must look out for missing copies although they have no
+/// files. Among those without files, the first ones are chosen, except any that have failed. The others
+/// are a reserve for machines that go down.
+pub fn candidates(copies: &Copies, voters: usize) -> usize {
+    let records = copies.records.values().map(BTreeMap::len);
+    2 * voters.max(SMALL_CLUSTER) + records.max().unwrap_or(0)
 }
 
 /// The machines to ask for a manifest and its contents, in order. Each machine has its own order,

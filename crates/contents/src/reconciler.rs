@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fleet::Machine;
 use fleet::content::{Copies, Digest};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::plan::{ABANDONED, Local, Plan, Situation};
+use crate::plan::{ABANDONED, Local, Plan, Situation, candidates};
 use crate::store::lock;
 use crate::{Contents, Error, Holding};
 
@@ -83,6 +84,20 @@ impl Contents {
         }
     }
 
+    /// Whether this machine, which has no files, may have to take a missing copy. Otherwise it follows
+    /// neither the machines nor the unit files of the cluster.
+    async fn may_be_chosen(&self, copies: &Copies) -> bool {
+        if copies.records.is_empty() {
+            return false;
+        }
+        let count = candidates(copies, self.0.voters);
+        let Ok(first) = self.0.registry.first_machines(count).await else {
+            return true;
+        };
+        let is_ahead = |other: &&Machine| other.id < self.0.machine && Copies::can_keep(other);
+        first.iter().filter(is_ahead).count() < count
+    }
+
     async fn scrub(&self) -> Infallible {
         let mut damaged = 0;
         loop {
@@ -103,10 +118,10 @@ impl Reconciler {
         let shared = self.contents.0.clone();
         let space_requests = std::mem::take(&mut *lock(&shared.space_requests));
         let holdings = self.contents.on_disk(|store| store.holdings()).await;
-        let is_unused = holdings.is_empty()
-            && self.watch.copies().records.is_empty()
-            && lock(&shared.reservations).is_empty();
-        if is_unused && shared.copies.borrow().is_none() {
+        let is_involved = shared.copies.borrow().is_some()
+            || !holdings.is_empty()
+            || !lock(&shared.reservations).is_empty();
+        if !is_involved && !self.contents.may_be_chosen(self.watch.copies()).await {
             return;
         }
         self.watch.follow_cluster().await;

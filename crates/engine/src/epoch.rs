@@ -98,7 +98,7 @@ async fn cancel_rollouts(
     for (service, rollout) in &cluster.rollouts {
         if rollout.is_active() && rollout.revision <= noticed_at {
             let deletion = RolloutStep::deletion(service, rollout.revision);
-            leadership.advance_rollout(&deletion).await?;
+            leadership.advance_rollout(&deletion, cluster).await?;
             tracing::warn!(%service, "cancelled a rollout of the restored store");
         }
     }

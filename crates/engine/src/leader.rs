@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fleet::maintenance::MaintenanceStep;
 use fleet::rollout::RolloutStep;
 use fleet::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
-use registry::{Leadership, Membership, Mirror, Registry};
+use registry::{Leadership, LeaseMonitor, Membership, Mirror, Registry};
 use scheduler::{
     DeploymentPlanner, MaintenancePlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner,
     withdrawn_credentials,
@@ -21,8 +21,12 @@ use crate::end_reason::EndReason;
 use crate::event_trimmer::EventTrimmer;
 use crate::{Options, Status, change_log, epoch};
 
-/// How often to check whether unresponsive machines have renewed their leases.
-const UNRESPONSIVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Some work of each plan grows with the number of machines, and so does the number of changes. Plans
+/// are therefore this far apart for each machine, and the changes in between share one.
+const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
+
+/// Shorter intervals are below the resolution of the timer.
+const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Leads the cluster until the leadership ends.
 ///
@@ -43,6 +47,8 @@ pub(crate) async fn lead(
         mirror: registry.mirror().await,
         changes: ChangeSet::All,
         unresponsive: BTreeSet::new(),
+        lease_monitor: LeaseMonitor::new(registry.clone()),
+        next_plan: None,
         planner: Planner::default(),
         maintenance_planner: MaintenancePlanner::default(),
         deployment_planner: DeploymentPlanner::default(),
@@ -68,6 +74,9 @@ struct Leader<'a> {
     changes: ChangeSet,
     /// Machines that have not renewed their leases lately.
     unresponsive: BTreeSet<MachineId>,
+    lease_monitor: LeaseMonitor,
+    /// The earliest time of the next plan, by `clock`.
+    next_plan: Option<Duration>,
     planner: Planner,
     maintenance_planner: MaintenancePlanner,
     deployment_planner: DeploymentPlanner,
@@ -82,6 +91,7 @@ impl Leader<'_> {
         let mut reconcile_timer = interval(self.options.reconcile_interval);
         reconcile_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            self.collect_changes().await;
             if self.mirror.cluster().leader.as_ref() != Some(&self.membership.machine.id) {
                 return Err(EndReason::Deposed);
             }
@@ -121,6 +131,16 @@ impl Leader<'_> {
         }
     }
 
+    /// Follows the records until the next plan is due.
+    async fn collect_changes(&mut self) {
+        while self.next_plan.is_some_and(|due| self.clock.now() < due) {
+            tokio::select! {
+                changes = self.mirror.changed() => self.changes.merge(changes),
+                () = self.clock.sleep_until(self.next_plan) => {}
+            }
+        }
+    }
+
     async fn begin_epoch(&mut self, epoch: u64) -> Result<(), EndReason> {
         let settle_time = self.membership.ttl.max(epoch::MIN_SETTLE_TIME);
         epoch::begin(
@@ -142,7 +162,7 @@ impl Leader<'_> {
         let is_needed =
             has_lost_machine(self.mirror.cluster(), &self.changes) || !self.unresponsive.is_empty();
         if is_needed {
-            self.unresponsive = self.registry.unresponsive(self.mirror.leases()).await;
+            self.unresponsive = self.lease_monitor.unresponsive(self.mirror.leases()).await;
         }
     }
 
@@ -159,6 +179,9 @@ impl Leader<'_> {
         let started = Instant::now();
         let cluster = self.mirror.cluster();
         let plan = self.planner.plan(cluster, &self.changes, &context);
+        let machines = u32::try_from(cluster.machines.len()).unwrap_or(u32::MAX);
+        let interval = PLAN_INTERVAL_PER_MACHINE * machines;
+        self.next_plan = (interval >= MIN_PLAN_INTERVAL).then(|| context.now + interval);
         let had_mass_failure = self.status.borrow().mass_failure;
         change_log::log_mass_failure(had_mass_failure, plan.mass_failure);
         self.status
@@ -303,7 +326,9 @@ impl Leader<'_> {
         if let Some(withdrawal) = withdrawn_credentials(self.mirror.cluster(), step) {
             self.leadership.withdraw_credentials(&withdrawal).await?;
         }
-        self.leadership.advance_rollout(step).await
+        self.leadership
+            .advance_rollout(step, self.mirror.cluster())
+            .await
     }
 
     /// Deletes the claims of lost machines that must have stopped the claimed units by now.
@@ -331,7 +356,7 @@ impl Leader<'_> {
             () = self.clock.sleep_until(plan.replan_at) => {}
             () = self.clock.sleep_until(next_step) => {}
             () = self.clock.sleep_until(self.claim_expiry.next_expiry()) => {}
-            () = sleep(UNRESPONSIVE_CHECK_INTERVAL), if !self.unresponsive.is_empty() => {}
+            () = sleep(LeaseMonitor::RECHECK_INTERVAL), if !self.unresponsive.is_empty() => {}
             _ = reconcile_timer.tick() => {}
         }
     }

@@ -18,7 +18,7 @@ pub struct LeaseInfo {
     pub remaining: i64,
     /// Seconds for which the lease is granted at each renewal.
     pub granted: i64,
-    /// Keys that are attached to the lease.
+    /// Keys that are attached to the lease, if they were asked for.
     pub keys: Vec<Vec<u8>>,
 }
 
@@ -50,6 +50,12 @@ impl LeaseInfo {
     /// quarter of its time.
     pub fn is_overdue(&self) -> bool {
         (self.remaining + 1) * 2 <= self.granted
+    }
+
+    /// For how long after the request the lease cannot be overdue, even without a renewal.
+    pub fn time_until_overdue(&self) -> Duration {
+        let seconds = u64::try_from(self.remaining - self.granted / 2);
+        Duration::from_secs(seconds.unwrap_or(0))
     }
 }
 
@@ -101,14 +107,30 @@ impl Etcd {
         }
     }
 
-    /// Reads the state of a lease.
+    /// Reads the state of a lease, without its keys.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn lease_info(&self, lease: i64) -> Result<LeaseInfo, Error> {
+        self.read_lease(lease, LeaseTimeToLiveOptions::new()).await
+    }
+
+    /// Reads the state of a lease with its keys.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn lease_with_keys(&self, lease: i64) -> Result<LeaseInfo, Error> {
+        let options = LeaseTimeToLiveOptions::new().with_keys();
+        self.read_lease(lease, options).await
+    }
+
+    async fn read_lease(
+        &self,
+        lease: i64,
+        options: LeaseTimeToLiveOptions,
+    ) -> Result<LeaseInfo, Error> {
         let info = self.call_default("reading a lease", |server| {
-            let mut client = server.lease();
-            let options = LeaseTimeToLiveOptions::new().with_keys();
+            let (mut client, options) = (server.lease(), options.clone());
             async move { client.time_to_live(lease, Some(options)).await }
         });
         let info = info.await?;

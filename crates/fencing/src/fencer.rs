@@ -54,7 +54,7 @@ impl Fencer {
                     () = losses.changed() => {}
                     () = sleep(CHECK_INTERVAL), if is_polling => {}
                 }
-                self.registry.snapshot(&RECORDS).await.ok()
+                self.read_if_needed().await.ok()
             };
             let cluster = tokio::select! {
                 cluster = next_records => cluster,
@@ -69,6 +69,15 @@ impl Fencer {
                     attempts.push(self.attempt(machine.clone()));
                 }
             }
+        }
+    }
+
+    /// Reads the records about all machines only if a lost one has claims. Returns none of them otherwise.
+    async fn read_if_needed(&self) -> Result<Cluster, Error> {
+        if self.registry.has_lost_claims().await? {
+            self.registry.snapshot(&RECORDS).await
+        } else {
+            Ok(Cluster::default())
         }
     }
 

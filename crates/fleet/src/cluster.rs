@@ -9,6 +9,7 @@ use unitfile::{Hash, UnitName};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
+use crate::rollout::RolloutProgress;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
     Machine, MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord,
@@ -156,6 +157,9 @@ impl Cluster {
             RecordChange::Rollout(service, rollout) => {
                 self.apply_rollout(&service, rollout, changes);
             }
+            RecordChange::RolloutProgress(service, progress) => {
+                self.apply_progress(&service, progress, changes);
+            }
             RecordChange::Set(name, record) => set(&mut self.sets, name, record),
             RecordChange::DeploymentPart(id, part) => {
                 for file in self.deployment_parts.set(id, part) {
@@ -302,6 +306,32 @@ impl Cluster {
         }
         for unit in global_units {
             changes.add(ChangedItem::Unit(unit.clone()));
+        }
+    }
+
+    /// Continues a rollout, unless it was written after the step. Adds the same items as
+    /// [`apply_rollout`](Self::apply_rollout), for the targets of the step.
+    fn apply_progress(
+        &mut self,
+        service: &UnitName,
+        progress: RolloutProgress,
+        changes: &mut ChangeSet,
+    ) {
+        let rollout = self.rollouts.get_mut(service);
+        let Some(rollout) = rollout.filter(|it| it.revision <= progress.revision) else {
+            return;
+        };
+        rollout.revision = progress.revision;
+        let changed = progress.changed.into_iter().map(|(id, it)| (id, Some(it)));
+        for (id, target) in changed.chain(progress.removed.into_keys().map(|id| (id, None))) {
+            if id.machine.is_some() {
+                changes.add(ChangedItem::Unit(id.unit.clone()));
+            }
+            let previous = rollout.targets.get(&id).into_iter();
+            for file in previous.flat_map(|it| [it.from, it.to, it.current]) {
+                changes.add(ChangedItem::File(file));
+            }
+            set(&mut rollout.targets, id, target);
         }
     }
 

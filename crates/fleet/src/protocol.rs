@@ -90,6 +90,10 @@ pub const UPDATE_OPTIONS: u32 = 3;
 /// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
 pub const LARGE_ROLLOUTS: u32 = 3;
 
+/// The protocol that has added [`RolloutProgress`](crate::rollout::RolloutProgress). Earlier releases
+/// would see a rollout as it was before these steps.
+pub const ROLLOUT_PROGRESS: u32 = 3;
+
 /// The protocol that has added `HealthCheck=`. Earlier releases would run such a unit without its
 /// check.
 pub const HEALTH_CHECKS: u32 = 3;

@@ -10,6 +10,7 @@ use crate::deployment::{Content, PartId, SetRecord};
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
+use crate::rollout::RolloutProgress;
 use crate::{
     Assignment, Cordon, Losses, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout,
     UnitRecord, UnitState,
@@ -54,6 +55,8 @@ pub enum RecordChange {
     RanOn(UnitName, Option<RanOn>),
     /// `rollout/<service>`
     Rollout(UnitName, Option<Rollout>),
+    /// `rollout/<service>/<revision>`. Its deletion changes nothing: the rollout has replaced it.
+    RolloutProgress(UnitName, RolloutProgress),
     /// `set/<set>`
     Set(Arc<str>, Option<SetRecord>),
     /// `deployment/<id>/<index>`
@@ -123,6 +126,7 @@ impl RecordChange {
             | RecordChange::Displaced(..)
             | RecordChange::Claim(..)
             | RecordChange::Rollout(..)
+            | RecordChange::RolloutProgress(..)
             | RecordChange::Set(..)
             | RecordChange::DeploymentPart(..) => return None,
         })

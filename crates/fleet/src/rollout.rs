@@ -8,6 +8,7 @@
 //! rollout ends at the first failure.
 
 mod list;
+mod progress;
 mod request;
 mod step;
 
@@ -24,6 +25,7 @@ use crate::encoding::{is_default, lenient_option, seconds, shared};
 use crate::limits::{self, LimitExceeded};
 use crate::{MachineId, Order, UnknownFields};
 
+pub use progress::RolloutProgress;
 pub use request::{joins_rollout, needs_rollout};
 pub use step::{RolloutStep, VersionChange};
 
@@ -66,7 +68,8 @@ pub struct Rollout {
     /// The rollouts of one order have the same `id`, and run one after the other by this number.
     #[serde(default, skip_serializing_if = "is_default")]
     pub turn: u32,
-    /// The revision of the record's last write. A write that is based on an earlier one fails.
+    /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that
+    /// is based on an earlier one fails.
     #[serde(skip)]
     pub revision: i64,
     /// What a later release has added to the record.

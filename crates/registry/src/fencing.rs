@@ -1,16 +1,17 @@
 //! Switching lost machines off: the lock that permits it, and the release of their claims.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcd::{Error, LeaseExpired, RangeWatch};
 use etcd_client::{Compare, Txn, TxnOp};
 use fleet::event::{Event, EventKind};
-use fleet::{Cluster, MachineId};
+use fleet::{Cluster, Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use crate::records::{Claim, Fencing, Lost};
-use crate::{EventBatch, MAX_TXN_OPS, Membership, Registry, compare};
+use crate::{EventBatch, MAX_TXN_OPS, Membership, RecordKind, Registry, compare};
 
 const FENCING: &str = "fencing a machine";
 
@@ -56,6 +57,7 @@ impl LossWatch {
     /// Waits for the first list of the lost machines, and then for each change of it. Cancel safe.
     pub async fn changed(&mut self) {
         self.0.next().await;
+        while self.0.try_next().is_some() {}
     }
 }
 
@@ -110,6 +112,18 @@ impl Registry {
             self.etcd.clone(),
             self.keyspace.range::<Lost>(),
         ))
+    }
+
+    /// Whether a machine that is not registered has a claim. Reads only the machines that have one.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn has_lost_claims(&self) -> Result<bool, Error> {
+        let claims = self.snapshot(&[RecordKind::Claims]).await?.claims;
+        let holders = BTreeSet::from_iter(claims.values().map(|claim| &claim.machine));
+        let keys = Vec::from_iter(holders.iter().map(|id| self.key_range::<Machine>(id)));
+        let (revision, found) = self.read_ranges(FENCING, 0, &keys).await?;
+        Ok(self.to_cluster(revision, &found).machines.len() < holders.len())
     }
 
     /// Deletes the claims that a machine has in `cluster`, because it is off. A claim that was

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use etcd::{Error, LeaseInfo, txn_records};
 use etcd_client::{Compare, Txn, TxnResponse};
-use fleet::{Cluster, Machine, MachineId};
+use fleet::{Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -44,6 +44,10 @@ const READS_PER_LEASE: u32 = 8;
 
 /// Interval at which a machine reads the records while it waits for the claims of its twin.
 const TWIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The number of machines with which a joining one compares its release. In a larger cluster they are a
+/// sample, and the leader gives no units to a machine that it cannot work with.
+const COMPARED_RELEASES: usize = 8;
 
 /// The registration that already exists under the machine's id.
 struct Owner {
@@ -84,9 +88,8 @@ impl Registry {
             let read_at = Instant::now();
             // first, because it notices within the usual timeout that etcd does not answer
             let owner = self.registration_owner(&machine.id).await?;
-            let kinds = [RecordKind::Claims, RecordKind::Machines];
-            let cluster = self.snapshot(&kinds).await?;
-            check_releases(machine, &cluster)?;
+            check_releases(machine, &self.first_machines(COMPARED_RELEASES).await?)?;
+            let cluster = self.snapshot(&[RecordKind::Claims]).await?;
             let of_twin = cluster.claims.values().filter(|it| it.is_of_twin(machine));
             let twin_stops_after = of_twin.map(|claim| claim.stopped_after).max();
             let no_new_claim = self.no_claim_since(cluster.revision);
@@ -265,7 +268,7 @@ impl Registry {
     async fn owner_lease_info(&self, owner: &Owner) -> Result<LeaseInfo, Error> {
         match owner.lease {
             0 => Ok(LeaseInfo::expired()),
-            lease => self.etcd.lease_info(lease).await,
+            lease => self.etcd.lease_with_keys(lease).await,
         }
     }
 
@@ -352,8 +355,8 @@ impl Registry {
 }
 
 /// Refuses to join machines that write records which this one misunderstands, or the other way round.
-fn check_releases(machine: &Machine, cluster: &Cluster) -> Result<(), JoinError> {
-    let mut others = cluster.machines.values();
+fn check_releases(machine: &Machine, others: &[Machine]) -> Result<(), JoinError> {
+    let mut others = others.iter();
     let other =
         others.find(|other| other.id != machine.id && !other.protocols.overlap(machine.protocols));
     other.map_or(Ok(()), |other| {

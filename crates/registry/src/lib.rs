@@ -81,6 +81,7 @@ pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
 pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
+pub use unresponsive::LeaseMonitor;
 
 use epoch::RequiredEpoch;
 use etcd::{Etcd, Range, RangeUpdate, RangeWatch};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use etcd::{Error, Range, txn_records};
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp};
-use fleet::{Cluster, MachineId, UnitState};
+use fleet::{Cluster, Machine, MachineId, UnitState};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::records::{self, Record};
@@ -120,14 +120,51 @@ impl Registry {
         Ok(files.map(|(hash, record)| (hash, record.file)).collect())
     }
 
-    /// Reads the desired states, targets and states of some units, without their files and
-    /// machines.
+    /// Reads some units with their files and targets, and the state of each on its target. A global
+    /// unit has none, so the answer does not grow with the cluster.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn placements(&self, units: &[UnitName]) -> Result<Cluster, Error> {
-        let (revision, found) = self.read_units(units).await?;
-        Ok(self.to_cluster(revision, &found))
+        loop {
+            match self.try_placements(units).await {
+                // the revision of the first read was compacted before the second one
+                Err(error) if error.is_compacted() => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_placements(&self, units: &[UnitName]) -> Result<Cluster, Error> {
+        let ranges_of = |unit| {
+            [
+                self.key_range::<records::Unit>(unit),
+                self.key_range::<records::Target>(unit),
+            ]
+        };
+        let ranges = Vec::from_iter(units.iter().flat_map(ranges_of));
+        let (revision, found) = self.read_ranges("reading units", 0, &ranges).await?;
+        let mut cluster = self.to_cluster(revision, &found);
+        let files = BTreeSet::from_iter(cluster.units.values().map(|unit| unit.hash));
+        let files = files.iter().map(|it| self.key_range::<records::File>(it));
+        let states = cluster.targets.clone().into_iter();
+        let states = states.map(|id| self.key_range::<UnitState>(&id));
+        let ranges = Vec::from_iter(files.chain(states));
+        let (_, found) = self.read_ranges("reading units", revision, &ranges).await?;
+        self.add_records(&mut cluster, &found);
+        Ok(cluster)
+    }
+
+    /// Reads the first `count` registrations, in the order of the machines' IDs.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn first_machines(&self, count: usize) -> Result<Vec<Machine>, Error> {
+        let range = self.range_of(RecordKind::Machines);
+        let options = GetOptions::new().with_limit(i64::try_from(count).unwrap_or(i64::MAX));
+        let response = self.etcd.range("reading machines", &range, options).await?;
+        let machines = self.to_cluster(0, response.kvs()).machines;
+        Ok(machines.into_values().collect())
     }
 
     /// Reads the states of some units on all machines.
@@ -235,11 +272,11 @@ impl Registry {
         }
     }
 
-    fn key_range<R: Record>(&self, id: &R::Id) -> Range {
+    pub(crate) fn key_range<R: Record>(&self, id: &R::Id) -> Range {
         Range::key(self.keyspace.key::<R>(id))
     }
 
-    fn to_cluster(&self, revision: i64, found: &[KeyValue]) -> Cluster {
+    pub(crate) fn to_cluster(&self, revision: i64, found: &[KeyValue]) -> Cluster {
         let mut cluster = Cluster {
             revision,
             ..Cluster::default()

@@ -55,7 +55,7 @@ impl Membership {
     /// # Errors
     /// [`MemberError::NotMember`] if the lease has expired, and all states with it.
     pub async fn published_units(&self) -> Result<BTreeSet<UnitName>, MemberError> {
-        let info = self.registry.etcd.lease_info(self.lease).await?;
+        let info = self.registry.etcd.lease_with_keys(self.lease).await?;
         if info.is_expired() {
             Err(self.not_member())
         } else {

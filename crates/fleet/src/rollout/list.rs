@@ -1,7 +1,7 @@
 //! The stored form of a rollout's targets: a list, because the keys of JSON are strings.
 //!
-//! The leader writes the whole record at each step. In a large rollout, instances that are equally far
-//! therefore share an entry.
+//! A record has a limited size. In a large rollout, instances that are equally far therefore share an
+//! entry.
 
 use std::collections::BTreeMap;
 

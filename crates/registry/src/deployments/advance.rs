@@ -19,12 +19,12 @@ use crate::{EventBatch, Leadership, MAX_TXN_OPS, compare};
 
 const ADVANCING: &str = "advancing a deployment";
 
-/// The writes in one transaction. Each takes up to three operations.
+/// The writes in one transaction. Each takes up to three operations, and as many comparisons.
 const MAX_WRITES: usize = MAX_TXN_OPS / 3;
 
 /// A write with what must hold for it.
 struct Guarded {
-    comparison: Compare,
+    comparisons: Vec<Compare>,
     operations: Vec<TxnOp>,
     bytes: usize,
 }
@@ -90,7 +90,7 @@ impl Leadership {
         let mut revision = None;
         for batch in batches(&writes, MAX_WRITES, MAX_TXN_BYTES, |write| write.bytes) {
             let mut comparisons = guards.to_vec();
-            comparisons.extend(batch.iter().map(|write| write.comparison.clone()));
+            comparisons.extend(batch.iter().flat_map(|write| write.comparisons.clone()));
             let operations = batch.iter().flat_map(|write| write.operations.clone());
             let written = self.write_if(comparisons, operations.collect()).await?;
             revision = written.or(revision);
@@ -142,7 +142,7 @@ impl Leadership {
                 let request = machine.clone().map(|machine| MoveRequest { machine });
                 operations.extend(request.map(|request| keyspace.put(name, &request)));
                 Some(Guarded {
-                    comparison: compare::written_at(keyspace.key::<Unit>(name), revision),
+                    comparisons: vec![compare::written_at(keyspace.key::<Unit>(name), revision)],
                     operations,
                     bytes: 0,
                 })
@@ -154,7 +154,7 @@ impl Leadership {
             } => {
                 let (key, value) = (keyspace.key::<Rollout>(service), records::encode(rollout));
                 Some(Guarded {
-                    comparison: compare::written_at(key.clone(), *revision),
+                    comparisons: self.registry.is_rollout_at(service, *revision),
                     bytes: value.len(),
                     operations: vec![TxnOp::put(key, value, None)],
                 })

@@ -11,7 +11,8 @@ use fleet::{Cluster, MachineId, RecordChange};
 use unitfile::UnitName;
 
 use super::{
-    DecodeError, Events, KINDS, Record, ScheduleHeader, Stored, Text, UnitState, encode, parse_id,
+    DecodeError, Events, KINDS, Record, Rollout, ScheduleHeader, Stored, Text, UnitState, encode,
+    parse_id,
 };
 
 /// Bounds the memory for keys of malformed records. Beyond it, a further malformed record may be
@@ -121,6 +122,11 @@ impl Keyspace {
     /// Returns the range of a unit's run logs on all machines.
     pub(crate) fn runs_of(&self, unit: &UnitName) -> Range {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))
+    }
+
+    /// Returns the range of the steps that were written after the record of a rollout.
+    pub(crate) fn progress_of(&self, service: &UnitName) -> Range {
+        Range::prefix(&format!("{}/", self.key::<Rollout>(service)))
     }
 
     /// Returns the range of the parts of a deployment.

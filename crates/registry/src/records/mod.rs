@@ -8,6 +8,7 @@
 //! | `file/<hash>` | unit file; immutable | API; machines, to restore it |
 //! | `unit/<unit>` | hash of the unit file, desired state, earlier versions, set | API; leader, to deploy, update or restore it |
 //! | `rollout/<service>` | latest update of a service: versions and progress | API; leader |
+//! | `rollout/<service>/<revision>` | targets that a later step of a large rollout has changed | leader |
 //! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
 //! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
 //! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment |
@@ -97,6 +98,7 @@ pub(crate) use keyspace::{Keyspace, Malformed};
 pub(crate) use leader::Leader;
 pub(crate) use metadata::Metadata;
 pub(crate) use move_request::MoveRequest;
+pub(crate) use rollout::BaseRevision;
 pub(crate) use sequence::Sequence;
 pub(crate) use target::Target;
 pub(crate) use text::Text;
@@ -128,6 +130,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<fleet::maintenance::Reboot>(),
     Kind::of::<Reschedule>(),
     Kind::of::<Rollout>(),
+    Kind::of::<fleet::rollout::RolloutProgress>(),
     Kind::of::<fleet::run::RunLog>(),
     Kind::of::<ScheduleHeader>(),
     Kind::of::<Sequence>(),

@@ -7,8 +7,8 @@ use fleet::UnknownFields;
 use fleet::rollout::{
     RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate, VersionChange,
 };
-use fleet::{Rollout, Version};
-use registry::{Precondition, RecordKind, Registry};
+use fleet::{Cluster, Rollout, Version};
+use registry::{Leadership, Mirror, Precondition, RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::fixtures::{file, id, join, lead, unit, write};
@@ -19,6 +19,7 @@ on_both!(
     request_based_on_an_old_rollout_is_refused,
     step_changes_the_rollout_and_its_units_together,
     step_is_refused_if_a_client_has_changed_the_unit,
+    steps_of_a_large_rollout_are_stored_as_their_changes,
     malformed_rollout_counts_as_deleted,
 );
 
@@ -134,7 +135,11 @@ async fn step_changes_the_rollout_and_its_units_together(server: Server) {
     let registry = server.registry().await;
     let leadership = lead(&join(&registry, "m1").await).await;
     let step = first_step(&registry).await;
-    let revision = leadership.advance_rollout(&step).await.unwrap().unwrap();
+    let revision = leadership
+        .advance_rollout(&step, &Cluster::default())
+        .await
+        .unwrap()
+        .unwrap();
 
     let snapshot = registry.unit_snapshot(&[unit(UNIT)]).await.unwrap();
     assert_eq!(snapshot.revisions[UNIT], revision);
@@ -143,11 +148,14 @@ async fn step_changes_the_rollout_and_its_units_together(server: Server) {
     assert_eq!(&*versions.present.author, "alice");
     assert_eq!(versions.earlier[0].hash, file("old").hash());
 
-    let repeated = leadership.advance_rollout(&step).await.unwrap();
+    let repeated = leadership
+        .advance_rollout(&step, &Cluster::default())
+        .await
+        .unwrap();
     assert_eq!(repeated, None, "the step is outdated");
     let deletion = RolloutStep::deletion(&unit(SERVICE), revision);
     leadership
-        .advance_rollout(&deletion)
+        .advance_rollout(&deletion, &Cluster::default())
         .await
         .unwrap()
         .unwrap();
@@ -162,9 +170,104 @@ async fn step_is_refused_if_a_client_has_changed_the_unit(server: Server) {
     let other = file("other");
     let replaced = write(UNIT, &other, Precondition::None);
     registry.put_units(&[replaced]).await.unwrap();
-    assert_eq!(leadership.advance_rollout(&step).await.unwrap(), None);
+    assert_eq!(
+        leadership
+            .advance_rollout(&step, &Cluster::default())
+            .await
+            .unwrap(),
+        None
+    );
     registry.destroy_unit(&unit(UNIT)).await.unwrap();
-    assert_eq!(leadership.advance_rollout(&step).await.unwrap(), None);
+    assert_eq!(
+        leadership
+            .advance_rollout(&step, &Cluster::default())
+            .await
+            .unwrap(),
+        None
+    );
+}
+
+/// Writes a step that changes the rollout of the mirror. All readers must find the result.
+async fn advance(
+    (registry, leadership): (&Registry, &Leadership),
+    mirror: &mut Mirror,
+    change: impl FnOnce(&mut Rollout),
+) -> RolloutStep {
+    let mut expected = mirror.cluster().rollouts[SERVICE].clone();
+    change(&mut expected);
+    let step = RolloutStep {
+        rollout: Some(expected.clone()),
+        ..RolloutStep::deletion(&unit(SERVICE), expected.revision)
+    };
+    let written = leadership.advance_rollout(&step, mirror.cluster()).await;
+    expected.revision = written.unwrap().unwrap();
+    while mirror.cluster().revision < expected.revision {
+        mirror.changed().await;
+    }
+    let of_next_leader = registry.mirror().await;
+    assert_eq!(mirror.cluster().rollouts[SERVICE], expected);
+    assert_eq!(of_next_leader.cluster().rollouts[SERVICE], expected);
+    let stored = stored(registry).await;
+    assert_eq!(stored.revision, expected.revision);
+    assert_eq!(stored.rollout, Some(expected));
+    step
+}
+
+async fn steps_of_a_large_rollout_are_stored_as_their_changes(server: Server) {
+    let registry = server.registry().await;
+    let register = async |name, protocols| {
+        let machine = fleet::Machine {
+            protocols,
+            ..fleet::Machine::new(id(name))
+        };
+        let ttl = Duration::from_secs(600);
+        registry.join(&machine, ttl).await.unwrap()
+    };
+    let leadership = lead(&register("m1", fleet::Protocols::SUPPORTED).await).await;
+    let (old, new) = (file("old"), file("new"));
+    let on = |number: u32| TargetId {
+        unit: unit(UNIT),
+        machine: Some(id(&format!("m{number}"))),
+    };
+    let update = TargetUpdate::new(old.hash(), new.hash());
+    let requested = |id| Rollout {
+        targets: (1..=20).map(|it| (on(it), update.clone())).collect(),
+        ..rollout(id, old.hash(), new.hash())
+    };
+    let finish = |number| {
+        move |it: &mut Rollout| {
+            it.targets.get_mut(&on(number)).unwrap().state = TargetState::Updated
+        }
+    };
+    assert!(put(&registry, 0, &requested("1"), &new).await);
+    let (writer, mut mirror) = ((&registry, &leadership), registry.mirror().await);
+    let before = mirror.cluster().clone();
+
+    let first = advance(writer, &mut mirror, finish(1)).await;
+    let replace_machine = |it: &mut Rollout| {
+        it.targets.remove(&on(2));
+        it.targets.insert(on(21), update.clone());
+    };
+    advance(writer, &mut mirror, replace_machine).await;
+    assert_eq!(first.progress(&before).unwrap().changed.len(), 1);
+    let repeated = leadership.advance_rollout(&first, &before).await;
+    assert_eq!(repeated.unwrap(), None);
+    assert!(!put(&registry, first.revision, &requested("2"), &new).await);
+
+    // the steps of a replaced rollout do not count
+    let revision = stored(&registry).await.revision;
+    assert!(put(&registry, revision, &requested("2"), &new).await);
+    let mut mirror = registry.mirror().await;
+    let targets = &mirror.cluster().rollouts[SERVICE].targets;
+    assert_eq!(*targets, requested("2").targets);
+    advance(writer, &mut mirror, finish(3)).await;
+
+    // an earlier release reads only the record of the rollout
+    register("m2", fleet::Protocols::FIRST).await;
+    let mut mirror = registry.mirror().await;
+    let before = mirror.cluster().clone();
+    let whole = advance(writer, &mut mirror, finish(4)).await;
+    assert_eq!(whole.progress(&before), None);
 }
 
 async fn malformed_rollout_counts_as_deleted(server: Server) {

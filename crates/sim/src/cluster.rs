@@ -386,7 +386,7 @@ impl SimCluster {
 pub(crate) const DISKS_PREFIX: &str = "flotilla-sim-";
 
 /// Creates the directory for the machines' disks, in memory if possible.
-fn create_disks() -> std::io::Result<TempDir> {
+pub(crate) fn create_disks() -> std::io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(DISKS_PREFIX);
     builder

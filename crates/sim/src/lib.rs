@@ -41,6 +41,7 @@
 //! | [`rollouts`] | updates of a service, some of which fail |
 //! | [`fault`], [`inject`] | the kinds of faults, and how they begin and end |
 //! | [`invariants`], [`observer`] | what must hold at every moment |
+//! | [`scale`] | the costs of large clusters, without faults |
 //! | [`trace`], [`stats`] | the log of a run, and its figures |
 //!
 //! # Limits
@@ -68,6 +69,7 @@ mod mass_failure;
 mod network;
 mod observer;
 mod rollouts;
+pub mod scale;
 pub mod seed;
 pub mod seeds;
 mod simulation;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use sim::{seed, seeds};
+use sim::{scale, seed, seeds};
 
 /// Simulate clusters with faults
 #[derive(Parser)]
@@ -17,6 +17,8 @@ struct Cli {
 enum Command {
     /// Run several seeds in parallel
     Seeds(seeds::Options),
+    /// Compare the costs of a small and a large cluster
+    Scale(scale::Options),
     /// Run one seed in this process and print its outcome as JSON
     #[command(hide = true)]
     Seed(seed::Options),
@@ -25,6 +27,7 @@ enum Command {
 fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Seeds(options) => seeds::run(&options),
+        Command::Scale(options) => scale::run(&options).map(|()| true),
         Command::Seed(options) => seed::run(&options).map(|()| true),
     };
     match result {

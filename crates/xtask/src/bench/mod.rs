@@ -17,6 +17,7 @@ mod script;
 mod serve;
 mod start;
 mod store;
+mod units;
 mod witness;
 
 use std::time::Duration;
@@ -36,7 +37,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 pub(crate) struct Options {
     #[command(subcommand)]
     benchmark: Benchmark,
-    /// Use a real etcd instead of the embedded store (benchmarks on real machines)
+    /// Use a real etcd instead of the embedded store (scale, and benchmarks on real machines)
     #[arg(long, global = true)]
     etcd: bool,
     /// Add a line to fleet.conf of the machines, such as agent_ttl=4s
@@ -56,8 +57,10 @@ enum Benchmark {
     Files(files::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
-    /// A cluster of thousands of simulated machines, with the real store, engine and agents
+    /// Bytes and processor time of 300 and 3,000 simulated machines that join, rest, update and fail
     Scale(scale::Options),
+    /// Time to start and to move many units on simulated machines, and of fleetctl's commands there
+    Units(units::Options),
     /// Processor time and memory of an idle fleetd, with 300 units on three machines
     Idle(idle::Options),
     /// Processor time of 300 HTTP health checks on one machine, beside the same units without them
@@ -83,7 +86,8 @@ enum Benchmark {
 pub(crate) fn run(options: &Options) -> Result<()> {
     match &options.benchmark {
         Benchmark::Plan(plan_options) => plan::run(plan_options),
-        Benchmark::Scale(scale_options) => scale::run(scale_options),
+        Benchmark::Scale(scale_options) => scale::run(scale_options, options.etcd),
+        Benchmark::Units(units_options) => units::run(units_options),
         Benchmark::Containers(own_options) => {
             deps::ensure()?;
             deps::ensure_releases()?;

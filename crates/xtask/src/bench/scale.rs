@@ -1,33 +1,40 @@
-//! `bench scale`: runs the benchmark of the crate `fleetd`, with simulated machines.
+//! `bench scale`: compares the costs of two sizes of a cluster. The crate `sim` runs the machines.
 
 use anyhow::Result;
 use clap::Args;
 
-use crate::build::{Profile, build_fleet, cargo_with_env};
-use crate::deps;
+use crate::{build, deps};
 
 /// Options of `cargo xtask bench scale`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Number of machines
-    #[arg(long, value_name = "N", default_value = "1000")]
-    machines: u32,
-    /// Number of units
-    #[arg(long, value_name = "N", default_value = "20000")]
-    units: u32,
-    /// Number of machines that fail at the end, at most a third
-    #[arg(long, value_name = "N", default_value = "100")]
-    lost: u32,
+    /// Machines of the small cluster
+    #[arg(long, value_name = "N", default_value = "300")]
+    small: u32,
+    /// Machines of the large cluster
+    #[arg(long, value_name = "N", default_value = "3000")]
+    large: u32,
+    /// Machines that the rollout updates at a time [default: a tenth]
+    #[arg(long, value_name = "N")]
+    parallelism: Option<u32>,
+    /// Use simulated time, in which leases have their default length
+    #[arg(long, conflicts_with = "etcd")]
+    simulated: bool,
 }
 
-pub(crate) fn run(options: &Options) -> Result<()> {
-    let Options {
-        machines,
-        units,
-        lost,
-    } = options;
-    deps::ensure()?;
-    let fleetctl = build_fleet(Profile::Release)?.join("fleetctl");
-    let arguments = format!("bench --package fleetd --bench scale -- {machines} {units} {lost}");
-    cargo_with_env(&arguments, &[("FLEETCTL", fleetctl.as_os_str())])
+pub(crate) fn run(options: &Options, etcd: bool) -> Result<()> {
+    let store = if etcd {
+        deps::ensure()?;
+        "etcd"
+    } else if options.simulated {
+        "simulated"
+    } else {
+        "embedded"
+    };
+    let Options { small, large, .. } = options;
+    let parallelism = options.parallelism.map(|it| format!("--parallelism {it}"));
+    build::cargo(&format!(
+        "run --profile bench --package sim -- scale --store {store} --small {small} --large {large} {}",
+        parallelism.unwrap_or_default()
+    ))
 }

@@ -1,4 +1,4 @@
-//! Measures a large cluster on one host: `cargo xtask bench scale`.
+//! Measures a cluster with many units on one host: `cargo xtask bench units`.
 //!
 //! The store, the engine and the agents are real. Each agent has a systemd in memory, which starts
 //! units at once. Every role has its own thread, so that its processor time can be measured.

@@ -144,6 +144,9 @@ impl<S: Systemd> Driver<S> {
     fn observe(&mut self, observation: Observation) {
         if let Observation::Unit(name, event) = &observation {
             self.log(name, event);
+            if matches!(event, UnitEvent::Changed(_, Outcome::FinishedEarlier)) {
+                self.agent.publisher.set_finished(name);
+            }
             // systemd reports no change of a file, and the signal of a start may precede its reply
             if matches!(
                 event,

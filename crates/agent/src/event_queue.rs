@@ -61,6 +61,11 @@ impl EventQueue {
         }
     }
 
+    /// Notes that a job is not run, because it has finished earlier.
+    pub(crate) fn set_finished(&mut self, unit: &UnitName) {
+        self.recorder.set_finished(unit);
+    }
+
     /// Records something that is not the state of a unit.
     pub(crate) fn push(&mut self, event: Event) {
         self.events.push(Event {

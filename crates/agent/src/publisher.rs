@@ -91,6 +91,11 @@ impl Publisher {
         }
     }
 
+    /// Keeps the next state of a job that has finished earlier from being reported as another run.
+    pub(crate) fn set_finished(&self, name: &UnitName) {
+        self.lock().events.set_finished(name);
+    }
+
     /// Sets the state of a unit; none if the unit was removed.
     pub(crate) fn set_state(&self, name: &UnitName, state: Option<UnitState>, cause: Cause) {
         let mut content = self.lock();

@@ -74,6 +74,16 @@ impl ClientError {
         }
     }
 
+    /// Reduces the errors of API v1 in a text to the server's messages, for commands that fleet 1.0 did
+    /// not have.
+    pub fn remove_v1_format(text: &str) -> String {
+        let mut parts = text.split("googleapi: Error ");
+        let mut plain = parts.next().unwrap_or_default().to_owned();
+        plain.extend(parts.map(|part| part.split_once(": ").map_or(part, |(_, message)| message)));
+        let plain = plain.replace("googleapi: got ", "");
+        plain.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE)
+    }
+
     /// The error of API v1 for an unsuccessful status code. `message` is that in the response body, if
     /// any.
     pub(crate) fn from_v1_status(code: u16, message: String, body: &str) -> Self {

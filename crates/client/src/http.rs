@@ -67,7 +67,8 @@ impl HttpError {
                 "check --cluster, or --ca-file, --cert-file and --key-file"
             }
             _ => {
-                "start fleetd (systemctl start fleet) or select another server with --endpoint or FLEETCTL_ENDPOINT"
+                "start fleetd (systemctl start fleet; on a new machine, fleetctl cluster init or join) or select \
+                 another server with --cluster or --endpoint"
             }
         })
     }

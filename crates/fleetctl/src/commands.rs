@@ -53,9 +53,9 @@ use fleet::v1;
 
 use crate::args::{Cli, Ignored};
 use crate::connect::connect;
-use crate::output;
 use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
 use crate::wait::Goal;
+use crate::{output, wording};
 
 /// The commands, as the help lists them.
 #[derive(Debug, Subcommand)]
@@ -118,6 +118,31 @@ pub(crate) enum Command {
     Verify(Ignored),
 }
 
+impl Command {
+    fn exists_in_fleet_1_0(&self) -> bool {
+        matches!(
+            self,
+            Command::Submit(_)
+                | Command::Load(_)
+                | Command::Start(_)
+                | Command::Stop(_)
+                | Command::Unload(_)
+                | Command::Destroy(_)
+                | Command::Restart(_)
+                | Command::Status(_)
+                | Command::Journal(_)
+                | Command::Ssh(_)
+                | Command::Cat(_)
+                | Command::ListUnits(_)
+                | Command::ListUnitFiles(_)
+                | Command::ListMachines(_)
+                | Command::Version(_)
+                | Command::FdForward(_)
+                | Command::Verify(_)
+        )
+    }
+}
+
 /// Runs the command that the command line selects.
 ///
 /// # Errors
@@ -136,6 +161,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         output::print(&Cli::definition().render_long_help().to_string());
         return Ok(ExitCode::SUCCESS);
     };
+    wording::keep_fleet_messages(command.exists_in_fleet_1_0());
     let cluster = || connect(&cli.global);
     let client = async || anyhow::Ok(cluster().await?.client);
     match command {

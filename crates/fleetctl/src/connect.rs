@@ -47,17 +47,20 @@ async fn try_connect(global: &GlobalOptions) -> anyhow::Result<Connection> {
     ssh.tunnel()
         .await
         .context("failed initializing SSH client")?;
-    read_machine_names(&client).await;
+    // a script pays for this request only when a deployment or a rollout needs it
+    if std::io::stdout().is_terminal() {
+        read_machine_names(&client).await;
+    }
     Ok(Connection { client, ssh })
 }
 
-/// Reads the names of the machines for the output on a terminal. If that fails, the output has IDs.
-async fn read_machine_names(client: &Client) {
-    if !std::io::stdout().is_terminal() {
+/// Reads the names of the machines, unless they are known. If that fails, the output has IDs.
+pub(crate) async fn read_machine_names(client: &Client) {
+    if format::has_machine_names() {
         return;
     }
     if let Ok(Ok(machines)) = timeout(NAMES_TIMEOUT, client.machine_summaries()).await {
-        format::use_machine_names(machines);
+        format::use_machine_names(&machines);
     }
 }
 

@@ -4,36 +4,46 @@ use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
+use client::MachineNames;
 pub(crate) use fleet::text::{duration, names, unit_count};
 use fleet::v1;
 use fleet::v2::MachineSummary;
 
 use crate::escape;
 
-/// The names of machines by ID. People read them instead of IDs.
-static MACHINE_NAMES: OnceLock<HashMap<String, String>> = OnceLock::new();
+/// People read these names instead of IDs.
+static MACHINE_NAMES: OnceLock<MachineNames> = OnceLock::new();
 
-/// Shows machines by their names from now on, apart from names that several machines have. Changes
-/// nothing unless stdout is a terminal: scripts depend on the IDs.
-pub(crate) fn use_machine_names(machines: Vec<MachineSummary>) {
-    if !std::io::stdout().is_terminal() {
-        return;
-    }
-    let mut counts: HashMap<String, usize> = HashMap::new();
-    for machine in &machines {
-        *counts.entry(machine.hostname.clone()).or_default() += 1;
-    }
-    let names = machines.into_iter().filter_map(|machine| {
-        let is_unique = !machine.hostname.is_empty() && counts.get(&machine.hostname) == Some(&1);
-        let name = escape::cell(&machine.hostname).into_owned();
-        is_unique.then_some((machine.machine_id, name))
-    });
-    // fails only if it was called before
-    let _ = MACHINE_NAMES.set(names.collect());
+/// Shows machines by their names from now on: in messages, and on stdout if that is a terminal. Scripts
+/// depend on the IDs.
+pub(crate) fn use_machine_names(machines: &[MachineSummary]) {
+    MACHINE_NAMES.get_or_init(|| MachineNames::new(machines));
+}
+
+/// Whether [`use_machine_names`] has been called.
+pub(crate) fn has_machine_names() -> bool {
+    MACHINE_NAMES.get().is_some()
+}
+
+fn names_for_stdout() -> Option<&'static MachineNames> {
+    let names = MACHINE_NAMES.get();
+    names.filter(|_| std::io::stdout().is_terminal())
 }
 
 fn machine_name(id: &str) -> Option<&'static str> {
-    Some(MACHINE_NAMES.get()?.get(id)?)
+    names_for_stdout()?.get(id)
+}
+
+/// A text for stdout that has reasons of the cluster, with names in place of IDs unless `full`.
+pub(crate) fn with_names(text: &str, full: bool) -> String {
+    let names = names_for_stdout().filter(|_| !full);
+    names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
+}
+
+/// As [`with_names`], for stderr.
+pub(crate) fn message_with_names(text: &str) -> String {
+    let names = MACHINE_NAMES.get();
+    names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
 }
 
 /// Formats a machine by its name or as `1f8dd964...`, or with the whole ID if `full`.
@@ -80,6 +90,12 @@ impl MachineAddresses {
             .into_iter()
             .map(|machine| (machine.id, machine.primary_ip));
         MachineAddresses(addresses.collect())
+    }
+
+    /// As [`Self::machine`], for stderr.
+    pub(crate) fn machine_in_message(&self, id: &str) -> String {
+        let name = MACHINE_NAMES.get().and_then(|names| names.get(id));
+        name.map_or_else(|| self.machine(id, false), str::to_owned)
     }
 
     /// Formats a machine with its address, or `-` for an empty ID.

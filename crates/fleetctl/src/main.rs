@@ -38,6 +38,7 @@ mod unit_argument;
 mod unit_changes;
 mod variables;
 mod wait;
+mod wording;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;

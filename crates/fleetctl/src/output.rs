@@ -8,7 +8,7 @@
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::escape;
+use crate::{escape, wording};
 
 /// Returns to the start of the line and clears it (ECMA-48: CR, EL).
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -52,9 +52,10 @@ pub(crate) fn print_file(text: &str) {
     }
 }
 
-/// Prints `text` on stderr, and a newline if it does not end in one.
+/// Prints a message on stderr, and a newline if it does not end in one.
 pub(crate) fn eprint(text: &str) {
-    let escaped = escape::text(text);
+    let message = wording::message(text);
+    let escaped = escape::text(&message);
     eprint_raw(&with_newline(&escaped));
 }
 

@@ -1,7 +1,7 @@
 //! Tables for people: aligned with spaces, and with colors.
 
 use crate::color::{self, Color};
-use crate::{escape, output};
+use crate::{escape, format, output};
 
 /// A row: one text for each column, and the color of the row.
 pub(crate) struct Row {
@@ -24,7 +24,7 @@ fn render(header: &[&str], rows: Vec<Row>, has_colors: bool) -> String {
     lines.extend(rows);
     for line in &mut lines {
         for cell in &mut line.cells {
-            *cell = escape::cell(cell).into_owned();
+            *cell = format::with_names(&escape::cell(cell), false);
         }
     }
     let widths: Vec<usize> = (0..header.len())

@@ -286,8 +286,10 @@ impl Sent {
         }
         let is_in_rollout = !result.rollout.is_empty();
         // fleet 1.0 would have stopped the unit; scripts may read that
-        let is_for_scripts = change.settle_time.is_none() && !std::io::stdout().is_terminal();
-        if has_file && (!is_in_rollout || is_for_scripts) {
+        let is_terminal = std::io::stdout().is_terminal();
+        let is_for_scripts = change.settle_time.is_none() && !is_terminal;
+        let is_expected = !is_terminal || crate::wording::keeps_fleet_messages();
+        if has_file && is_expected && (!is_in_rollout || is_for_scripts) {
             output::print(&format!("Unit {name} inactive"));
         }
         if is_in_rollout {

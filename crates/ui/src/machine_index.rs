@@ -1,8 +1,8 @@
 //! The machines of the cluster, with the names that people use for them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
-use client::{Client, ClientError};
+use client::{Client, ClientError, MachineNames};
 use fleet::v2::{LostMachine, MachineSummary};
 use maud::{Markup, html};
 
@@ -11,7 +11,10 @@ use crate::links::machine_path;
 use crate::widgets::Health;
 
 /// All machines by ID, also those that are lost.
-pub(crate) struct MachineIndex(BTreeMap<String, MachineRow>);
+pub(crate) struct MachineIndex {
+    rows: BTreeMap<String, MachineRow>,
+    names: MachineNames,
+}
 
 /// A machine as views show it.
 #[derive(Default)]
@@ -31,9 +34,8 @@ impl MachineIndex {
 
     pub(crate) fn new(machines: Vec<MachineSummary>, lost: Vec<LostMachine>) -> Self {
         let mut rows: BTreeMap<String, MachineRow> = BTreeMap::new();
-        let mut namesakes: HashMap<String, usize> = HashMap::new();
+        let names = MachineNames::new(&machines);
         for summary in machines {
-            *namesakes.entry(summary.hostname.clone()).or_default() += 1;
             let row = rows.entry(summary.machine_id.clone()).or_default();
             row.summary = summary;
         }
@@ -43,15 +45,18 @@ impl MachineIndex {
             row.lost = Some(lost);
         }
         for (id, row) in &mut rows {
-            let hostname = row.summary.hostname.as_str();
-            let is_unique = !hostname.is_empty() && namesakes.get(hostname) == Some(&1);
-            row.name = if is_unique { hostname } else { short_id(id) }.to_owned();
+            row.name = names.get(id).unwrap_or(short_id(id)).to_owned();
         }
-        MachineIndex(rows)
+        MachineIndex { rows, names }
+    }
+
+    /// A reason that the cluster has given, with the names of machines in place of their IDs.
+    pub(crate) fn reason(&self, text: &str) -> String {
+        self.names.in_text(text)
     }
 
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &MachineRow> {
-        self.0.values()
+        self.rows.values()
     }
 
     /// Finds a machine by its ID, its name or the first eight characters of its ID.
@@ -60,19 +65,19 @@ impl MachineIndex {
             self.iter()
                 .find(|row| row.name == text || short_id(row.id()) == text)
         };
-        self.0
+        self.rows
             .get(text)
             .or_else(named)
             .ok_or_else(|| Error::not_found("machine", text))
     }
 
     pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
-        self.0.get(id).map_or(short_id(id), |row| &row.name)
+        self.rows.get(id).map_or(short_id(id), |row| &row.name)
     }
 
     /// The name of a machine, as a link if the cluster still has it.
     pub(crate) fn link(&self, id: &str) -> Markup {
-        self.0
+        self.rows
             .get(id)
             .map_or_else(|| html! { (short_id(id)) }, MachineRow::link)
     }

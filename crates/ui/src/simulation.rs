@@ -1,5 +1,7 @@
 //! What the scheduler would do, as `fleetctl what-if` reports it.
 
+use std::collections::BTreeSet;
+
 use fleet::text::unit_count;
 use fleet::v2::Simulation;
 use maud::{Markup, html};
@@ -19,10 +21,12 @@ pub(crate) fn outcome(simulation: &Simulation, machines: &MachineIndex) -> Marku
         .iter()
         .filter(|(unit, _)| !simulation.already_pending.contains(unit));
     let retained = simulation.retained.iter().map(|it| (&it.unit, &it.reason));
+    // the simulation also has the move that follows when the lost machine is given up
+    let kept = BTreeSet::from_iter(simulation.retained.iter().map(|it| &it.unit));
     let moves: Vec<_> = simulation
         .moves
         .iter()
-        .filter(|it| !it.to.is_empty())
+        .filter(|it| !it.to.is_empty() && !kept.contains(&it.unit))
         .collect();
     let rows = moves.iter().take(LISTED).map(|it| {
         let from = html! { @if !it.from.is_empty() { (machines.link(&it.from)) " → " } };

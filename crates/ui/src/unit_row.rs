@@ -124,7 +124,7 @@ pub(crate) fn table(
             row.badge(),
             machines.link(row.machine),
             ago(row.since, now),
-            excerpt(row.reason),
+            excerpt(&machines.reason(row.reason)),
         ]
     });
     widgets::table(

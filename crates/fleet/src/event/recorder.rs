@@ -61,6 +61,11 @@ impl UnitEventRecorder {
         recorded.update(state);
     }
 
+    /// Notes that a job has finished before it came here, so that its end is no event.
+    pub fn set_finished(&mut self, unit: &UnitName) {
+        self.units.entry(unit.clone()).or_default().phase = Phase::Exited;
+    }
+
     /// The number of active units.
     pub fn active_units(&self) -> usize {
         let units = self.units.values();

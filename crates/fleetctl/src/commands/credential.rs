@@ -186,7 +186,10 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode>
         .credentials()
         .await
         .context("Unable to list the credentials")?;
-    let header = ["CREDENTIAL", "SIZE", "SET", "AUTHOR", "UNITS"];
+    // scripts know the column as `SET`, which people take for the set of the credential
+    let is_terminal = std::io::stdout().is_terminal();
+    let time = if is_terminal { "CHANGED" } else { "SET" };
+    let header = ["CREDENTIAL", "SIZE", time, "AUTHOR", "UNITS"];
     let rows = credentials.iter().map(row);
     match format {
         OutputFormat::Json => output::print_json(&credentials)?,

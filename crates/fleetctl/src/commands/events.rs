@@ -11,7 +11,7 @@ use fleet::v2::{Event, MachineSummary};
 
 use crate::args::{OutputFormat, PointInTime, values};
 use crate::columns::{self, Column, Context};
-use crate::format::{machine_id, or_dash, unit_count};
+use crate::format::{machine_id, or_dash, unit_count, with_names};
 use crate::machines::has_name;
 use crate::table::GrowingTable;
 use crate::unit_argument::possible_names;
@@ -226,9 +226,10 @@ fn machine(event: &Event, context: &Context) -> String {
 }
 
 fn reason(event: &Event, context: &Context) -> String {
+    let reason = with_names(&event.reason, context.full);
     match event.from_machine_id.as_str() {
-        "" => or_dash(&event.reason),
-        from => format!("from {}: {}", machine_id(from, context.full), event.reason),
+        "" => or_dash(&reason),
+        from => format!("from {}: {reason}", machine_id(from, context.full)),
     }
 }
 

@@ -104,7 +104,13 @@ async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
     let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     let wanted = port.unwrap_or(DEFAULT_PORT);
     let bound = match bind(wanted).await {
-        Err(error) if port.is_none() && error.kind() == ErrorKind::AddrInUse => bind(0).await,
+        Err(error) if port.is_none() && error.kind() == ErrorKind::AddrInUse => {
+            output::eprint(&format!(
+                "Port {wanted} is in use; taking another. Through SSH, choose one and forward it: \
+                 ssh -tL 7481:127.0.0.1:7481 MACHINE fleetctl ui --port 7481"
+            ));
+            bind(0).await
+        }
         bound => bound,
     };
     bound.map_err(|error| {

@@ -55,7 +55,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         OutputFormat::Json => serde_json::to_string_pretty(&explanation)? + "\n",
         OutputFormat::Text => {
             let overrides = overrides::describe(client, &name, options.full).await;
-            format_explanation(&explanation, options.full) + &overrides
+            let text = format_explanation(&explanation, options.full) + &overrides;
+            format::with_names(&text, options.full)
         }
     });
     Ok(ExitCode::SUCCESS)

@@ -1,6 +1,7 @@
 //! Follows a deployment, and prints what becomes of its units. The cluster judges them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::failure::{self, Failure};
 use super::tracked_unit::FailureCause;
 use super::{Goal, TrackedUnit, progress, success_message, wait_limit};
+use crate::connect::read_machine_names;
 use crate::format::{self, MachineAddresses, names};
 use crate::output;
 use crate::unit_argument::{is_template, service_of};
@@ -163,7 +165,8 @@ impl<'a> Report<'a> {
                 || (is_template(&unit.name)
                     && unit.action != Action::Add
                     && self.updated_services.contains(&unit.name));
-            if !is_in_rollout {
+            // a person would take the line for a failure
+            if !is_in_rollout && !std::io::stdout().is_terminal() {
                 self.once(format!("Unit {} inactive", unit.name), output::print);
             }
         }
@@ -198,6 +201,7 @@ impl<'a> Report<'a> {
                 continue;
             }
             self.failures.push(failure.clone());
+            read_machine_names(self.client).await;
             let RolloutFailure { unit, reason, .. } = failure;
             let Some(&(planned, progress)) = self.units.get(unit.as_str()) else {
                 output::eprint(&format!(
@@ -232,6 +236,7 @@ impl<'a> Report<'a> {
 
     /// Says what the units in progress are waiting for.
     async fn explain_stall(&mut self) {
+        read_machine_names(self.client).await;
         let active = self.names_with(&[Progress::InProgress, Progress::Withdrawing]);
         let active = active.into_iter().filter(|name| !is_template(name));
         let statuses = self.statuses(active.take(MAX_EXPLAINED)).await;

@@ -6,7 +6,7 @@ use client::ClientError;
 
 use super::goal::Goal;
 use super::tracked_unit::FailureCause;
-use crate::{format, output};
+use crate::{format, output, wording};
 
 /// A unit that did not reach its goal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(crate) fn request_refused(
 
 fn failed(goal: Goal, unit: &str, problem: &str) -> String {
     match goal {
-        Goal::Started => {
+        Goal::Started if wording::keeps_fleet_messages() => {
             format!("Error waiting for units: Failed to find an active unit {unit}: {problem}")
         }
         _ => format!("Unable to {} unit {unit}: {problem}", goal.command()),

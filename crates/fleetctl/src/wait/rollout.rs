@@ -94,6 +94,7 @@ impl FollowedRollouts {
             return Ok(stream::pending().boxed_local());
         }
         self.addresses = MachineAddresses::new(client.machines().await?);
+        crate::connect::read_machine_names(client).await;
         self.last_change = Some(Instant::now());
         let services: Vec<String> = self.services.keys().cloned().collect();
         let watch = client.watch_rollouts(&services).await?;
@@ -261,7 +262,7 @@ impl FollowedRollout {
         Some(Message::Progress(match self.verb {
             None => failed(&rollout.service, failure, addresses),
             Some(verb) if rollout.units.iter().any(|it| it.name == *unit) => {
-                let machine = addresses.machine(machine_id, false);
+                let machine = addresses.machine_in_message(machine_id);
                 format!("Unable to {verb} unit {unit} on {machine}: {reason}")
             }
             Some(_) => return None,
@@ -332,7 +333,7 @@ pub(super) fn failed(
 ) -> String {
     let machine = match failure.machine_id.as_str() {
         "" => String::new(),
-        id => format!(" on {}", addresses.machine(id, false)),
+        id => format!(" on {}", addresses.machine_in_message(id)),
     };
     let RolloutFailure { unit, reason, .. } = failure;
     format!(

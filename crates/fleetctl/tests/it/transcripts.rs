@@ -69,7 +69,7 @@ fn the_wait_ends_when_the_server_stays_unreachable() {
         "{stderr}"
     );
     assert!(
-        stderr.ends_with("or select another server with --endpoint or FLEETCTL_ENDPOINT\n"),
+        stderr.ends_with("or select another server with --cluster or --endpoint\n"),
         "{stderr}"
     );
 }

@@ -15,8 +15,10 @@ use crate::compare;
 pub enum JoinCheck {
     /// The machine may join.
     Permitted(JoinPermit),
-    /// The token does not exist, has expired or was withdrawn.
+    /// The token does not exist, or was withdrawn.
     InvalidToken,
+    /// The token has expired this long ago.
+    ExpiredToken(Duration),
     /// A machine with the same ID is a member.
     AlreadyMember(Box<MemberRecord>),
 }
@@ -73,8 +75,11 @@ impl IdentityRecords {
         let token_key = self.token_key(secret_hash);
         let token: Option<TokenRecord> =
             self.read("reading a join token", token_key.clone()).await?;
-        if token.is_none_or(|token| token.expires <= now.as_secs()) {
+        let Some(token) = token else {
             return Ok(JoinCheck::InvalidToken);
+        };
+        if let Some(age) = now.checked_sub(Duration::from_secs(token.expires)) {
+            return Ok(JoinCheck::ExpiredToken(age));
         }
         Ok(match self.member(id).await? {
             Some(member) => JoinCheck::AlreadyMember(Box::new(member)),

@@ -82,7 +82,7 @@ async fn token_admits_machines_until_it_expires_or_is_withdrawn(server: Server) 
     assert!(join(&records, "t1", "m2").await);
     assert!(!join(&records, "t2", "m3").await);
     let late = records.check_join("t1", NOW + HOUR, &id("m3")).await;
-    assert_eq!(late.unwrap(), JoinCheck::InvalidToken);
+    assert_eq!(late.unwrap(), JoinCheck::ExpiredToken(Duration::ZERO));
 
     // the token is withdrawn while a machine joins
     let check = records.check_join("t1", NOW, &id("m3")).await.unwrap();

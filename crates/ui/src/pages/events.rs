@@ -103,7 +103,7 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
             " on"
         }
         " " (machines.link(&event.machine_id))
-        @if !event.reason.is_empty() { span.muted { " · " (excerpt(&event.reason)) } }
+        @if !event.reason.is_empty() { span.muted { " · " (excerpt(&machines.reason(&event.reason))) } }
     }
 }
 

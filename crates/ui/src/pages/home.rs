@@ -215,7 +215,7 @@ impl Overview<'_> {
         let mut runs = self.runs.iter().filter(|it| it.run.result.is_failure());
         let reason = match runs.find(|it| it.unit == unit.name && it.machine_id == unit.machine) {
             Some(last) if unit.reason.is_empty() => last.run.message(),
-            _ => unit.reason.to_owned(),
+            _ => self.machines.reason(unit.reason),
         };
         html! {
             (unit.badge()) " " b { (unit_link(unit.name)) }

@@ -87,7 +87,7 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
             p.reason {
                 (unit_link(&failure.unit))
                 @if !failure.machine_id.is_empty() { " on " (machines.link(&failure.machine_id)) }
-                ": " (excerpt(&failure.reason))
+                ": " (excerpt(&machines.reason(&failure.reason)))
             }
         } @else if is_active(rollout) {
             progress max=(targets.len()) value=(updated) aria-label="Updated units" {}

@@ -57,17 +57,25 @@ pub(crate) async fn get(
         .find(|it| rollouts::is_active(it) || it.failure.is_some());
     let mut options = versions.iter().take(1).flat_map(|version| &version.options);
     let description = options.find(|it| it.section == "Unit" && it.name == "Description");
+    // a template stands for all its instances
+    let description = description.map(|it| {
+        if unit.unit.is_template() {
+            it.value.clone()
+        } else {
+            unitfile::expand_specifiers(&it.value, &unit.unit)
+        }
+    });
     let body = html! {
         div.title {
             div {
                 h1 { (unit.name()) @if let Some(row) = rows.first() { " " (row.badge()) } }
-                @if let Some(description) = description { p.muted { (description.value) } }
+                @if let Some(description) = description { p.muted { (description) } }
             }
             (actions::buttons(&visit, &path, &actions::unit::available(&unit, &rows, versions.len() > 1)))
         }
         div {
             @if let Some(row) = rows.first().filter(|row| !row.reason.is_empty()) {
-                p #reason .notice.(row.health.class()) { (row.reason) }
+                p #reason .notice.(row.health.class()) { (unit.machines.reason(row.reason)) }
             } @else if let Some(last) = runs.first().filter(|last| last.run.result.is_failure()) {
                 p #reason .notice.bad { "Last run " (last.run.result.as_str()) ". " (last.run.message()) }
             }

@@ -54,6 +54,14 @@ pub(crate) async fn post(
             let message = "the join token is unknown or has expired: \"fleetctl cluster token\" makes a new one";
             return Err(ApiError::new(StatusCode::FORBIDDEN, message));
         }
+        JoinCheck::ExpiredToken(age) => {
+            let message = format!(
+                "the join token has expired {} ago, by the clock of this member: \"fleetctl cluster token\" \
+                 makes a new one; if it is new, \"fleetctl cluster status\" names the machine whose clock is wrong",
+                fleet::format_time_span(age.as_secs().max(1))
+            );
+            return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        }
         JoinCheck::AlreadyMember(member)
             if member.certificate_request == request.certificate_request =>
         {

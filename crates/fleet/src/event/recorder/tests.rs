@@ -52,6 +52,24 @@ fn events(states: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
+fn a_job_that_has_finished_elsewhere_has_no_event() {
+    let finished = state("inactive dead launched", "").map(|state| UnitState {
+        ending: Some(Ending::Finished),
+        ..state
+    });
+    let mut recorder = UnitEventRecorder::default();
+    let record = |recorder: &mut UnitEventRecorder, state: Option<&UnitState>| {
+        let event = recorder.record(&unit(), state, None, Duration::ZERO);
+        event.map(|event| event.kind)
+    };
+    recorder.set_finished(&unit());
+    assert_eq!(record(&mut recorder, finished.as_ref()), None);
+    assert_eq!(record(&mut recorder, None), None);
+    let after_run = record(&mut recorder, finished.as_ref());
+    assert_eq!(after_run, Some(EventKind::Exited));
+}
+
+#[test]
 fn start_and_stop_lead_to_one_event_each() {
     let states = [
         ("inactive dead launched starting", ""),

@@ -8,7 +8,7 @@ use identity::{JoinToken, MachineIdentity};
 use super::fleet_conf::FleetConf;
 use super::this_machine::{LocalPaths, ThisMachine};
 use super::{installation, token};
-use crate::{format, output};
+use crate::output;
 
 /// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]
@@ -71,9 +71,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
             options.paths.config.display()
         ));
     }
-    output::eprint(&format!(
-        "Cluster created with machine {}",
-        format::machine_id(machine.id.as_str(), false)
-    ));
+    output::eprint(&format!("Cluster created with machine {}", machine.name()));
     token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

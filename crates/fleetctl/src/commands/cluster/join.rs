@@ -19,8 +19,8 @@ use super::probe::Probe;
 use super::this_machine::{LocalPaths, ThisMachine};
 use crate::args::{GlobalOptions, values};
 use crate::connect::{connect_to_this_machine, new_client};
+use crate::output;
 use crate::server_selection::Servers;
-use crate::{format, output};
 
 /// Make this machine a member of a cluster
 #[derive(Debug, Args)]
@@ -103,10 +103,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     // a machine that was removed and joins again needs another key
     let _ = std::fs::remove_file(machine.join_file());
     output::eprint("fleet.service enabled and started");
-    output::print(&format!(
-        "Machine {} joined the cluster",
-        format::machine_id(machine.id.as_str(), false)
-    ));
+    output::print(&format!("Machine {} joined the cluster", machine.name()));
     Ok(())
 }
 

@@ -4,6 +4,7 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 use fleet::format_time_span;
+use fleet::v2::Member;
 
 use super::new_records;
 use crate::{confirm, format, output};
@@ -30,6 +31,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .recover_status()
         .await
         .context("Unable to recover the cluster")?;
+    // without a leader this is the only source of the names
+    if let Ok(cluster) = client.cluster_status().await {
+        format::use_machine_names(&Vec::from_iter(cluster.members.iter().map(Member::summary)));
+    }
     let missing: Vec<&str> = status
         .missing
         .iter()

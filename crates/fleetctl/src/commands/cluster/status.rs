@@ -39,7 +39,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .await
         .context("Unable to get the state of the cluster")?;
     // without a leader this is the only source of the names
-    format::use_machine_names(status.members.iter().map(Member::summary).collect());
+    format::use_machine_names(&Vec::from_iter(status.members.iter().map(Member::summary)));
     output::print(&match options.output {
         OutputFormat::Json => serde_json::to_string_pretty(&status)?,
         OutputFormat::Text => describe(&status, options.full),

@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use client::{Client, ClientError};
 use fleet::MachineId;
+use fleet::v2::MachineSummary;
 use identity::{MachineIdentity, Subject};
 use nix::unistd::{AccessFlags, access};
 use tokio::process::Command;
@@ -83,6 +84,17 @@ impl ThisMachine {
             id,
             state_directory,
         })
+    }
+
+    /// The host name on a terminal, and otherwise the beginning of the ID.
+    pub(super) fn name(&self) -> String {
+        let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        format::use_machine_names(&[MachineSummary {
+            machine_id: self.id.to_string(),
+            hostname: hostname.trim().to_owned(),
+            ..MachineSummary::default()
+        }]);
+        format::machine_id(self.id.as_str(), false)
     }
 
     /// The directory with the machine's certificate and key.

@@ -1,5 +1,5 @@
-//! The documentation refers only to pages, files and tests that exist, and its commands need what it
-//! says.
+//! The documentation refers only to pages, sections, files and tests that exist, and its commands need
+//! what it says.
 
 use std::fs;
 use std::io;
@@ -27,8 +27,16 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
+/// The anchor that GitHub gives to a line that is a heading.
+fn anchor(line: &str) -> Option<String> {
+    let title = line.strip_prefix('#')?.trim_start_matches('#').trim();
+    let mut anchor = title.to_lowercase().replace(' ', "-");
+    anchor.retain(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
+    Some(anchor)
+}
+
 #[test]
-fn links_lead_to_existing_pages() -> io::Result<()> {
+fn links_lead_to_existing_pages_and_sections() -> io::Result<()> {
     for page in files(&repository(), "md")? {
         let text = fs::read_to_string(&page)?;
         let links = text
@@ -36,8 +44,17 @@ fn links_lead_to_existing_pages() -> io::Result<()> {
             .skip(1)
             .filter_map(|rest| rest.split_once(')'));
         for (link, _) in links.filter(|(link, _)| !link.starts_with("http")) {
-            let target = link.split('#').next().unwrap_or_default();
-            let exists = target.is_empty() || page.with_file_name(target).exists();
+            let (file, section) = link.split_once('#').unwrap_or((link, ""));
+            let target = match file {
+                "" => page.clone(),
+                file => page.with_file_name(file),
+            };
+            let has_section =
+                |text: String| text.lines().filter_map(anchor).any(|it| it == section);
+            let exists = match section {
+                "" => target.exists(),
+                _ => fs::read_to_string(target).is_ok_and(has_section),
+            };
             assert!(exists, "{}: broken link {link}", page.display());
         }
     }

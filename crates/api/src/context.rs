@@ -22,6 +22,7 @@ use super::mirror::{MirrorClosed, MirrorHandle, SharedMirror};
 use super::page_cache::PageCache;
 use super::snapshot::Snapshot;
 use super::v1::RestartCompat;
+use super::v2::check::flawless::FlawlessUnits;
 use crate::metrics::{Page, RequestMetrics};
 use crate::v2::cluster::reports::Reports;
 
@@ -58,6 +59,7 @@ pub struct Api {
     pub(super) contents: Option<Contents>,
     /// What the members have last reported.
     pub(super) reports: Reports,
+    pub(super) flawless_units: FlawlessUnits,
     /// `None` without `fence_command`.
     pub(super) fence_agent: Option<Arc<FenceAgent>>,
     /// This machine's ID and systemd's programs. `None` if the API only serves the records.
@@ -99,6 +101,7 @@ impl Api {
             cluster: None,
             contents: None,
             reports: Reports::default(),
+            flawless_units: FlawlessUnits::default(),
             fence_agent: None,
             this_machine: None,
             containers: None,

@@ -25,11 +25,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use client::{Client, ClientError};
-use directory::{FileKind, SourceFile};
+use directory::{DesiredUnit, FileKind, SourceFile};
 use fleet::v2::{CheckRequest, CheckedFile, FileProblem};
+use unitfile::UnitName;
 
 use crate::files::{DirectoryFiles, is_added_drop_in};
 use crate::output;
+
+/// The units that a directory describes.
+type Units = BTreeMap<UnitName, DesiredUnit>;
 
 /// The result of a check.
 #[derive(Debug, Default)]
@@ -76,13 +80,17 @@ pub(crate) async fn check(
     files: &[SourceFile],
     named: &DirectoryFiles,
 ) -> Check {
-    let mut problems = requirements::problems(files);
+    // the checks that need the units find nothing until the files are valid
+    let (units, mut problems) = match requirements::read(files) {
+        Ok(units) => (units, BTreeSet::new()),
+        Err(problems) => (Units::new(), problems),
+    };
     problems.extend(files.iter().flat_map(names::problems));
-    problems.extend(engines::problems(files));
-    problems.extend(addresses::problems(client, files).await);
+    problems.extend(engines::problems(files, &units));
+    problems.extend(addresses::problems(client, files, &units).await);
     problems.extend(files::problems(client, files, named).await);
     let (paths, mut request) = request(files);
-    request.instances = instances::to_check(client, files).await;
+    request.instances = instances::to_check(client, files, &units).await;
     let mut unchecked = None;
     for request in batches::split(&request) {
         match client.check(&request).await {

@@ -1,6 +1,8 @@
 //! `POST /fleet/v2/check`: what this machine's systemd says about unit files. Nothing is stored.
 
-use std::collections::BTreeSet;
+pub(crate) mod flawless;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -45,19 +47,21 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         return Ok(json::response(&CheckResult { problems }));
     }
     let (_, tools) = api.this_machine()?;
-    // fails only if the semaphore is closed, which never happens
-    let _permit = CHECKS.acquire().await;
-    let files = request
-        .files
-        .into_iter()
-        .map(|file| (file.path, file.text))
-        .collect();
-    let checked = units.to_check();
-    let output = tools.verify(&checked, &files).await.map_err(|error| {
-        let message = format!("this machine cannot run systemd-analyze: {error}");
-        ApiError::new(StatusCode::NOT_IMPLEMENTED, message)
-    })?;
-    problems.extend(parse(&output, &units));
+    let files = request.files.into_iter();
+    let files = BTreeMap::from_iter(files.map(|file| (file.path, file.text)));
+    let unknown = api.flawless_units.unknown(units.to_check(), &files);
+    if !unknown.is_empty() {
+        // fails only if the semaphore is closed, which never happens
+        let _permit = CHECKS.acquire().await;
+        let checked = Vec::from_iter(unknown.keys().cloned());
+        let output = tools.verify(&checked, &files).await.map_err(|error| {
+            let message = format!("this machine cannot run systemd-analyze: {error}");
+            ApiError::new(StatusCode::NOT_IMPLEMENTED, message)
+        })?;
+        let found = parse(&output, &units);
+        api.flawless_units.remember(unknown, &found);
+        problems.extend(found.into_iter().take(MAX_PROBLEMS));
+    }
     problems.sort();
     Ok(json::response(&CheckResult { problems }))
 }
@@ -136,7 +140,7 @@ fn has_unit_type(name: &str) -> bool {
 /// The only certain error is a line at which systemd stops reading the file of a real unit. Whatever
 /// else makes it refuse a unit, such as a missing `ExecStart=`, may be put right by the name of an
 /// instance or by a drop-in on the unit's machine.
-fn parse(output: &str, units: &Units) -> Vec<FileProblem> {
+fn parse(output: &str, units: &Units) -> BTreeSet<FileProblem> {
     let mut problems: BTreeSet<FileProblem> = BTreeSet::new();
     let mut lines = output.lines().map(split_priority).peekable();
     while let Some((priority, message)) = lines.next() {
@@ -151,7 +155,7 @@ fn parse(output: &str, units: &Units) -> Vec<FileProblem> {
             ..problem
         }));
     }
-    problems.into_iter().take(MAX_PROBLEMS).collect()
+    problems
 }
 
 /// Parses `web.service:5: Unknown key` or `web.service: Service has no ExecStart=`. `None` if the

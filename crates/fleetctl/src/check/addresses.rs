@@ -4,19 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use client::Client;
-use directory::{SourceFile, UnitDirectory, desired_units};
+use directory::{DesiredUnit, SourceFile};
 use fleet::address::conflict_with_unit;
+use fleet::requirements::{ADDRESS, SECTION};
 use fleet::v2::{CheckRequest, CheckedAddress, FileProblem};
 use fleet::{DesiredState, Requirements};
 use unitfile::UnitName;
 
+use super::Units;
 use super::requirements::find_line;
 
-/// The addresses that the cluster would refuse. Invalid files have none: other checks report them.
-pub(super) async fn problems(client: &Client, files: &[SourceFile]) -> BTreeSet<FileProblem> {
-    let directory = UnitDirectory::new(files).ok();
-    let desired = directory.and_then(|directory| desired_units(&directory).ok());
-    let desired = desired.unwrap_or_default();
+/// The addresses that the cluster would refuse.
+pub(super) async fn problems(
+    client: &Client,
+    files: &[SourceFile],
+    desired: &Units,
+) -> BTreeSet<FileProblem> {
+    let has_address = |unit: &DesiredUnit| unit.file.values(SECTION, ADDRESS).next().is_some();
+    if !desired.values().any(has_address) {
+        return BTreeSet::new();
+    }
     let requirements: Vec<Requirements> = desired
         .values()
         .map(|unit| Requirements::from_unit_file(&unit.name, &unit.file))

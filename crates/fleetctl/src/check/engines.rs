@@ -1,9 +1,10 @@
 //! Fenced services that run containers outside of their control group, where systemd cannot kill them.
 
-use directory::{FileKind, SourceFile, UnitDirectory};
+use directory::{FileKind, SourceFile};
 use fleet::Requirements;
 use fleet::v2::FileProblem;
 
+use super::Units;
 use super::requirements::find_line;
 
 /// The commands that leave the processes of a container to a daemon or to a scope of their own.
@@ -17,22 +18,14 @@ const ENGINES: [&str; 5] = [
     "podman-compose",
 ];
 
-pub(super) fn problems(files: &[SourceFile]) -> Vec<FileProblem> {
-    let is_fenced = |file: &SourceFile| unitfile::decode_lossy(&file.content).contains("Fence");
-    let directory = files
-        .iter()
-        .any(is_fenced)
-        .then(|| UnitDirectory::new(files).ok());
-    let Some(directory) = directory.flatten() else {
-        return Vec::new();
-    };
+pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> {
     let problem = |source: &SourceFile| {
         let FileKind::Unit(name) = &source.kind else {
             return None;
         };
-        let file = directory.unit_file(name).ok()??;
+        let file = &units.get(name)?.file;
         let engine = file.values("Service", "ExecStart").find_map(engine_of)?;
-        Requirements::from_unit_file(name, &file).fence.then(|| {
+        Requirements::from_unit_file(name, file).fence.then(|| {
             let message = format!(
                 "Fence=yes does not hold: {engine} runs the container outside of the unit, where it may \
                  outlive the unit's stop; use a .container file"

@@ -4,20 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
-use directory::{FileKind, SourceFile, UnitDirectory, desired_units};
+use directory::{FileKind, SourceFile};
 use fleet::DesiredState;
 use unitfile::UnitName;
+
+use super::Units;
 
 /// How many instances of a template are checked that differ only in their names.
 const MAX_ALIKE: usize = 5;
 
 /// The instances that the directory describes. For a template without any, those in the cluster.
-pub(super) async fn to_check(client: &Client, files: &[SourceFile]) -> Vec<String> {
-    // other checks report a directory that cannot be read
-    let directory = UnitDirectory::new(files).ok();
-    let Some(desired) = directory.and_then(|directory| desired_units(&directory).ok()) else {
-        return Vec::new();
-    };
+pub(super) async fn to_check(
+    client: &Client,
+    files: &[SourceFile],
+    desired: &Units,
+) -> Vec<String> {
     let mut templates: BTreeSet<&UnitName> = desired.keys().filter(|it| it.is_template()).collect();
     let mut instances = instances_of(&templates, desired.keys().cloned());
     templates.retain(|template| !instances.contains_key(*template));

@@ -9,21 +9,26 @@ use fleet::requirements::{FilesError, SECTION};
 use fleet::v2::FileProblem;
 use unitfile::{ParseErrorKind, UnitName, drop_in_targets, parse_source};
 
+use super::Units;
 use crate::files::is_added_drop_in;
 use crate::output::error_chain;
 
 /// How many problems of one file are reported.
 const MAX_PER_FILE: usize = 20;
 
-/// Everything that keeps the files from being applied.
-///
+/// Returns the units, or everything that keeps the files from being applied.
+pub(super) fn read(files: &[SourceFile]) -> Result<Units, BTreeSet<FileProblem>> {
+    read_once(files, true).map_err(|first| all_problems(files.to_vec(), first))
+}
+
 /// The parser and the rules stop at the first problem of a file. The files are therefore checked again
 /// without the lines that have a problem, until no further one appears.
-pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
-    let mut files = files.to_vec();
-    let (mut problems, mut is_complete) = (BTreeSet::new(), true);
+fn all_problems(
+    mut files: Vec<SourceFile>,
+    mut found: BTreeSet<FileProblem>,
+) -> BTreeSet<FileProblem> {
+    let mut problems = BTreeSet::new();
     for _ in 0..MAX_PER_FILE {
-        let found = first_problems(&files, is_complete);
         let known = problems.len();
         problems.extend(found.iter().cloned());
         if problems.len() == known {
@@ -37,7 +42,7 @@ pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
                 remove_line(file, problem.line);
             }
         }
-        is_complete = false;
+        found = read_once(&files, false).err().unwrap_or_default();
     }
     // the files of a unit are not read while it has other problems
     let follows_from_others = FilesError::NoVersion.to_string();
@@ -45,13 +50,11 @@ pub(super) fn problems(files: &[SourceFile]) -> BTreeSet<FileProblem> {
     problems
 }
 
-/// The first problem of each file. `is_complete`: nothing has been removed from the files.
-fn first_problems(files: &[SourceFile], is_complete: bool) -> BTreeSet<FileProblem> {
+/// Fails with the first problem of each file. `is_complete`: nothing has been removed from the files.
+fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<FileProblem>> {
     match UnitDirectory::new(files) {
-        Ok(directory) => {
-            let errors = desired_units(&directory).err().unwrap_or_default();
-            errors.iter().map(|it| unit_problem(it, files)).collect()
-        }
+        Ok(directory) => desired_units(&directory)
+            .map_err(|errors| errors.iter().map(|it| unit_problem(it, files)).collect()),
         Err(errors) => {
             let follows_from_removal = |error: &&DirectoryError| {
                 matches!(
@@ -62,7 +65,7 @@ fn first_problems(files: &[SourceFile], is_complete: bool) -> BTreeSet<FileProbl
             let real = errors
                 .iter()
                 .filter(|it| is_complete || !follows_from_removal(it));
-            real.map(directory_problem).collect()
+            Err(real.map(directory_problem).collect())
         }
     }
 }

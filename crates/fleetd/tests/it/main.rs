@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod api;
+mod check;
 mod cli;
 mod cluster;
 mod cluster_port;

@@ -40,8 +40,13 @@ const PROPERTIES: [&str; 17] = [
     "LogLevelMax=warning",
 ];
 
-/// Runs the program and then prints [`END`]: without this line, the output is not complete.
-const SCRIPT: &str = r#"systemd-analyze verify --man=no "$@" 2>&1; echo "$END""#;
+/// The time of one run grows with the square of its units: 7 s for 2,000, and 0.2 s for these.
+const UNITS_PER_RUN: usize = 200;
+
+/// Runs the program for the paths in each argument, and then prints [`END`]: without this line, the
+/// output is not complete.
+const SCRIPT: &str =
+    r#"set -f; for paths; do systemd-analyze verify --man=no $paths 2>&1; done; echo "$END""#;
 const END: &str = "fleet-check-end";
 
 /// The maximum size of the output.
@@ -73,11 +78,10 @@ impl Tools {
         ]);
         command.arg(format!("--setenv=END={END}"));
         command.args(["--", "/bin/sh", "-c", SCRIPT, "sh"]);
-        command.args(
-            units
-                .iter()
-                .map(|unit| directory.path().join(unit.as_str())),
-        );
+        for units in units.chunks(UNITS_PER_RUN) {
+            let path = |unit| format!("{}/{unit}", directory.path().display());
+            command.arg(Vec::from_iter(units.iter().map(path)).join(" "));
+        }
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

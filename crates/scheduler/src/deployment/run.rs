@@ -117,7 +117,7 @@ impl<'a, 'c> Run<'a, 'c> {
 
     fn finish(&mut self) {
         self.credentials = self.final_credentials();
-        self.deployment.ended = self.observer.now().as_secs();
+        self.deployment.ended = end_time(&self.deployment, self.observer.now());
         if let Some(Failure { unit, reason, .. }) = self.deployment.failures.first() {
             self.report(EventKind::DeploymentFailed, &format!("{unit}: {reason}"));
             self.deployment.phase = Phase::Failed;
@@ -154,10 +154,11 @@ pub fn cancel_deployment(
     reason: &str,
     now: Duration,
 ) -> Option<DeploymentStep> {
+    let active = record.active()?;
     let cancelled = Deployment {
         phase: Phase::Cancelled,
-        ended: now.as_secs(),
-        ..record.active()?.clone()
+        ended: end_time(active, now),
+        ..active.clone()
     };
     let detail = format!("cancelled, because {reason}");
     Some(DeploymentStep {
@@ -168,6 +169,12 @@ pub fn cancel_deployment(
         record: Some(with_latest(record, cancelled)),
         writes: Vec::new(),
     })
+}
+
+/// The leader's clock may be behind that of the machine which took the request. An undo compares the end
+/// with the times of versions, and would take a failed deployment for an earlier one.
+fn end_time(deployment: &Deployment, now: Duration) -> u64 {
+    now.as_secs().max(deployment.time)
 }
 
 fn with_latest(record: &SetRecord, latest: Deployment) -> SetRecord {

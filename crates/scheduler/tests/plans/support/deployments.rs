@@ -65,6 +65,16 @@ impl TestDeployments {
             self.world.outcome(),
             disturbed.outcome()
         );
+        // requests come from a machine whose clock is ahead of the leader's
+        let deployments = self
+            .world
+            .cluster()
+            .sets
+            .values()
+            .flat_map(|it| &it.deployments);
+        for deployment in deployments.filter(|it| !it.phase.is_active()) {
+            assert!(deployment.ended >= deployment.time, "{deployment:?}");
+        }
         output
     }
 

@@ -21,6 +21,7 @@
 //! | `run` | the phases, and the outcome |
 //! | `layout` | which units belong to a group, and which are loaded in advance |
 //! | `forward` | when a group begins, and when it has succeeded |
+//! | `handover` | which instance of a renamed template is replaced next |
 //! | `withdraw` | what a failure withdraws, and how it returns |
 //! | `prune` | when units and credentials are removed |
 //! | `converge` | which records and rollouts bring units to a version |
@@ -30,6 +31,7 @@
 mod converge;
 mod credentials;
 mod forward;
+mod handover;
 mod layout;
 mod observe;
 mod prune;

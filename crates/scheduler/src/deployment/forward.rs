@@ -53,7 +53,11 @@ impl<'a> Run<'a, '_> {
             let state = self.deployment.groups[group];
             let next = match state {
                 GroupState::Waiting => self.wait(group),
-                GroupState::TakingOver if self.take_over(group) => GroupState::Starting,
+                GroupState::TakingOver
+                    if self.hand_over_instances(group)? && self.take_over(group) =>
+                {
+                    GroupState::Starting
+                }
                 GroupState::Starting if self.start(group)? => GroupState::Checking,
                 GroupState::Checking => self.check(group)?,
                 _ => state,
@@ -87,27 +91,31 @@ impl<'a> Run<'a, '_> {
         }
         let mut is_complete = true;
         for unit in units {
-            let record = self.cluster.units.get(&unit.name);
-            let Some(record) = record.filter(|record| self.owns(record)) else {
-                continue;
-            };
-            // A stopped unit keeps its machine, and returns there. The service of a socket is loaded
-            // while it runs.
-            let was_loaded = unit
-                .before
-                .as_ref()
-                .is_some_and(|it| it.state == DesiredState::Loaded);
-            let unloads = unit.unloads || (was_loaded && !unit.is_present());
-            let stopped = if unloads {
-                DesiredState::Inactive
-            } else {
-                record.desired.min(DesiredState::Loaded)
-            };
-            let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
-            is_complete &= self.set_desired(record, stopped)
-                && !(must_stop && self.observer.may_run(&unit.name));
+            is_complete &= self.stop(unit);
         }
         is_complete
+    }
+
+    /// Makes a unit give up its place. Returns whether it has.
+    pub(super) fn stop(&mut self, unit: &DeployedUnit) -> bool {
+        let record = self.cluster.units.get(&unit.name);
+        let Some(record) = record.filter(|record| self.owns(record)) else {
+            return true;
+        };
+        // A stopped unit keeps its machine, and returns there. The service of a socket is loaded
+        // while it runs.
+        let was_loaded = unit
+            .before
+            .as_ref()
+            .is_some_and(|it| it.state == DesiredState::Loaded);
+        let unloads = unit.unloads || (was_loaded && !unit.is_present());
+        let stopped = if unloads {
+            DesiredState::Inactive
+        } else {
+            record.desired.min(DesiredState::Loaded)
+        };
+        let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
+        self.set_desired(record, stopped) && !(must_stop && self.observer.may_run(&unit.name))
     }
 
     /// Writes the records and rollouts of a group. Returns whether nothing was left to write.
@@ -231,7 +239,7 @@ impl<'a> Run<'a, '_> {
 
     /// Grants a new service a second attempt if pruned services run on its machines: one of them may
     /// hold its port or its lock. They are stopped for that attempt.
-    fn displace(&mut self, group: usize) -> bool {
+    pub(super) fn displace(&mut self, group: usize) -> bool {
         let is_job = |unit: &DeployedUnit| {
             let file = self.file(unit.hash);
             file.is_none_or(|file| Kind::of(&unit.name, file).is_job())
@@ -266,7 +274,7 @@ impl<'a> Run<'a, '_> {
         true
     }
 
-    fn is_second_attempt(&self, group: usize) -> bool {
+    pub(super) fn is_second_attempt(&self, group: usize) -> bool {
         self.deployment.displaced.values().any(|it| *it == group)
     }
 }

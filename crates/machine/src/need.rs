@@ -135,9 +135,12 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         return Need::Stop(StopReason::Replaced);
     }
     let start = unit.order.intent.is_run();
+    // Without a start, systemd would keep the failure of the replaced version, such as a withdrawn
+    // migration. A restart resets a unit that is down.
+    let has_obsolete_failure = has_other_version && !start && unit.has_failed();
     Need::Change(Change {
         write: Some(Arc::clone(version)),
-        restart: is_triggered || (start && unit.is_restarting()),
+        restart: is_triggered || has_obsolete_failure || (start && unit.is_restarting()),
         start,
         in_place: None,
     })

@@ -61,7 +61,7 @@ pub enum Action {
     Claim(Arc<Version>, Assignment),
     /// Reload systemd, which may not have noticed the unit's files.
     Reload,
-    /// Restart the unit if it is up.
+    /// Restart the unit if it is up; reset it if it has failed.
     Restart,
     /// Remove the stamp that would keep the timer from its first run.
     RemoveStamp,

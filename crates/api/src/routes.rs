@@ -151,6 +151,8 @@ fn v2() -> Vec<Route> {
 
         /// all sets, each with the number of its units and its latest deployment
         GET "/sets" Viewer => sets::list;
+        /// deletes a set that has no units, with its deployments
+        DELETE "/sets/{name}" Operator => sets::delete;
         /// what a directory would change; nothing is changed
         POST "/sets/{name}/plan" Viewer => sets::apply::plan;
         /// records a directory as the next deployment; its plan

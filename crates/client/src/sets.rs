@@ -69,6 +69,18 @@ impl Client {
         response.map(drop).map_err(too_old)
     }
 
+    /// Deletes a set with its deployments.
+    ///
+    /// # Errors
+    /// If the request fails, or the set has units.
+    pub async fn delete_set(&self, set: &str) -> Result<(), ClientError> {
+        let path = path(set, "");
+        let response = self
+            .send(Method::DELETE, path.trim_end_matches('/'), None)
+            .await;
+        response.map(drop).map_err(too_old)
+    }
+
     /// Lists the kept deployments of a set without their units, latest first.
     ///
     /// # Errors

@@ -178,9 +178,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Unload(stop_unload::Unload { options }) => {
             stop_unload::run(&client().await?, Goal::Unloaded, options).await
         }
-        Command::Destroy(destroy::Destroy { options }) => {
-            destroy::run(&client().await?, options).await
-        }
+        Command::Destroy(options) => destroy::run(&client().await?, options).await,
         Command::Apply(options) => apply::run(&client().await?, options).await,
         Command::Check(options) => check::run(&client().await?, options).await,
         Command::Scale(options) => scale::run(&client().await?, options).await,

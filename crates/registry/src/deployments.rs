@@ -73,6 +73,27 @@ impl Registry {
         self.set_refusal(set, Some(refused)).await
     }
 
+    /// Deletes the record of a set with its deployments. Returns false if it has changed.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn delete_set(&self, set: &str, record: &SetRecord) -> Result<bool, Error> {
+        let key = self.keyspace.key::<SetRecord>(&set.to_owned());
+        let mut deletions = vec![TxnOp::delete(key.clone(), None)];
+        deletions.extend(
+            record
+                .deployments
+                .iter()
+                .map(|it| self.delete_content(&it.id)),
+        );
+        let txn = Txn::new()
+            .when([compare::written_at(key, record.revision)])
+            .and_then(deletions);
+        let is_deleted = self.etcd.txn("deleting a set", txn).await?.succeeded();
+        // the answer to an earlier attempt may have been lost
+        Ok(is_deleted || self.read_set(set).await?.deployments.is_empty())
+    }
+
     async fn set_refusal(&self, set: &str, refused: Option<Refused>) -> Result<(), Error> {
         loop {
             let mut record = self.read_set(set).await?;

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use fleet::Cluster;
 use fleet::deployment::{Content, Deployment, SetRecord, UndoError, is_down};
@@ -57,6 +58,39 @@ fn sets(cluster: &Cluster) -> Vec<Set> {
         ..set
     };
     sets.into_iter().map(named).collect()
+}
+
+/// `DELETE /fleet/v2/sets/NAME`
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let cluster = api
+        .read_records(&[RecordKind::Sets, RecordKind::Units])
+        .await?;
+    let record = record(&cluster, &set)?;
+    let mut units = cluster.units.values();
+    if let Some(unit) = units.find(|unit| unit.set.as_deref() == Some(&set)) {
+        return Err(ApiError::conflict(format!(
+            "the set still has units, such as {}; \"fleetctl destroy --set\" removes them",
+            unit.name
+        )));
+    }
+    let failed = |error| ApiError::registry("deleting a set", &error);
+    if record.active().is_some()
+        || !api
+            .registry
+            .delete_set(&set, record)
+            .await
+            .map_err(failed)?
+    {
+        return Err(ApiError::conflict(
+            "the set is being deployed: try again when that has ended",
+        ));
+    }
+    // the error is logged, and the next deployment tries again
+    let _ = api.delete_unkept_credentials().await;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `GET /fleet/v2/sets/NAME/deployments`

@@ -18,7 +18,7 @@
 //! | `diff` | the differences between two deployments |
 //! | `unused_files` | files without effect, and files that were meant to become units |
 //! | `scale` | changes their number without a deployment |
-//! | `misspelt` | typing errors in the order of units |
+//! | `misspelt` | typing errors in the order of units, and in DNS names |
 //! | `separated` | units that name one another and may run on different machines |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!

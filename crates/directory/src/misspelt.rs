@@ -1,9 +1,11 @@
-//! Finds typing errors in `After=` and `Before=`. systemd ignores an order with a unit that does not
-//! exist, and so does a deployment: a web server would not wait for its migration.
+//! Finds typing errors in `After=` and `Before=`, and in DNS names. systemd ignores an order with a unit
+//! that does not exist, and so does a deployment: a web server would not wait for its migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet::Cluster;
+use fleet::deployment::Content;
+use fleet::names::{DOMAIN, label_of, mentioned_labels};
 use unitfile::{UnitName, expand_specifiers};
 
 use crate::DesiredUnit;
@@ -44,4 +46,43 @@ pub(crate) fn misspelt_order(
         ))
     };
     unknown.iter().take(MAX_NAMES).filter_map(warning).collect()
+}
+
+/// A warning for each DNS name in the unit files that no unit has after the deployment.
+pub(crate) fn unknown_names(
+    units: &BTreeMap<UnitName, DesiredUnit>,
+    content: &Content,
+    cluster: &Cluster,
+) -> Vec<String> {
+    let mut mentioned: BTreeMap<String, &UnitName> = BTreeMap::new();
+    for unit in units.values() {
+        for label in unit
+            .file
+            .options()
+            .iter()
+            .flat_map(|it| mentioned_labels(&it.value))
+        {
+            mentioned.entry(label).or_insert(&unit.name);
+        }
+    }
+    if mentioned.is_empty() {
+        return Vec::new();
+    }
+    let stays = |name: &&UnitName| content.unit(name.as_str()).is_none_or(|it| it.is_present());
+    let names = units.keys().chain(cluster.units.keys().filter(stays));
+    let known: BTreeSet<String> = names.filter_map(label_of).collect();
+    mentioned.retain(|label, _| !known.contains(label));
+    let warning = |(label, unit): (&String, &&UnitName)| {
+        let distances = known.iter().map(|it| (strsim::osa_distance(it, label), it));
+        let similar = distances
+            .min()
+            .filter(|(distance, it)| *distance <= MAX_DISTANCE.min(it.len() / 2));
+        let hint = similar.map_or_else(String::new, |(_, it)| {
+            format!("; did you mean {it}.{DOMAIN}?")
+        });
+        format!(
+            "WARNING: {unit} uses {label}.{DOMAIN}, but no service or socket has this name{hint}"
+        )
+    };
+    mentioned.iter().take(MAX_NAMES).map(warning).collect()
 }

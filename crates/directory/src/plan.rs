@@ -8,7 +8,7 @@ use fleet::{Cluster, requirements, v2};
 use unitfile::UnitName;
 
 use crate::describe::{Description, planned_progress, progress};
-use crate::misspelt::misspelt_order;
+use crate::misspelt::{misspelt_order, unknown_names};
 use crate::separated::separated_units;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_pruning, unused_files};
@@ -64,6 +64,7 @@ impl Plan {
             unused_files(directory, &plan.deployment.content, cluster),
             separated_units(&desired),
             misspelt_order(&desired, cluster),
+            unknown_names(&desired, &plan.deployment.content, cluster),
             outdated_instances(&desired, &plan.deployment.content),
             Vec::from_iter(not_compared(&uncompared)),
         ]

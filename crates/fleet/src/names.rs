@@ -17,6 +17,7 @@ mod zone;
 use std::net::Ipv4Addr;
 
 pub use explain::explain;
+pub use labels::label_of;
 pub use zone::{Records, Target, Zone};
 
 /// The domain of all names.
@@ -55,4 +56,22 @@ pub fn are_mentioned_in(text: &[u8]) -> bool {
             && !after.starts_with(|c: char| c.is_ascii_alphanumeric())
             && labels.strip_suffix('.') != Some(MEMBER)
     })
+}
+
+/// The labels of the services that a text names in lower case: `web` for `1.web.fleet.internal`. Those
+/// that contain a variable or a specifier are left out.
+pub fn mentioned_labels(text: &str) -> Vec<String> {
+    let text = text.to_ascii_lowercase();
+    let is_in_label = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    let label = |(start, _)| {
+        let (before, after) = (&text[..start], &text[start + DOMAIN.len()..]);
+        let before = before.strip_suffix('.')?;
+        let rest = before.trim_end_matches(is_in_label);
+        let label = &before[rest.len()..];
+        let is_complete = label.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && !rest.ends_with(['%', '$', '}', ')', '*', '\\'])
+            && !after.starts_with(is_in_label);
+        (is_complete && label != MEMBER).then(|| label.to_owned())
+    };
+    text.match_indices(DOMAIN).filter_map(label).collect()
 }

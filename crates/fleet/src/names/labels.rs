@@ -113,6 +113,11 @@ impl<'a> UnitNaming<'a> {
     }
 }
 
+/// Returns the label that a unit asks for; none if it can have no name.
+pub fn label_of(unit: &UnitName) -> Option<String> {
+    service_label(unit).ok()
+}
+
 fn service_label(unit: &UnitName) -> Result<String, Nameless> {
     if !matches!(unit.unit_type(), UnitType::Service | UnitType::Socket) {
         return Err(Nameless::Type);

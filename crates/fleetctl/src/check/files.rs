@@ -17,7 +17,7 @@ use crate::format::short_id;
 use crate::output::error_chain;
 use uses::Use;
 
-/// How many private keys, and how many links without a target, are named for one unit.
+/// How many files with the same kind of problem are named for one unit.
 const MAX_PER_KIND: usize = 5;
 
 /// A message about an option of a unit.
@@ -78,6 +78,12 @@ fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {
     let keys = keys.take(MAX_PER_KIND).map(|(path, _)| {
         format!("{path} has a private key, but every user can read files; use LoadCredential=")
     });
+    let scripts = tree.types.iter();
+    let scripts =
+        scripts.filter(|(path, it)| **it == FileType::ScriptWithCrlf && is_executable(tree, path));
+    let scripts = scripts.take(MAX_PER_KIND).map(|(path, _)| {
+        format!("{path} has the line ends of Windows (CRLF), and cannot be run; convert it with dos2unix")
+    });
     let links = tree
         .manifest
         .entries()
@@ -88,7 +94,18 @@ fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {
             )),
             _ => None,
         });
-    keys.chain(links.take(MAX_PER_KIND))
+    keys.chain(scripts).chain(links.take(MAX_PER_KIND))
+}
+
+fn is_executable(tree: &LocalTree, path: &str) -> bool {
+    let entry = tree.manifest.entries().get(path);
+    matches!(
+        entry,
+        Some(Entry::File {
+            executable: true,
+            ..
+        })
+    )
 }
 
 /// A process stays in the directory of the version with which it was started.
@@ -137,16 +154,7 @@ fn about_processors<'a>(
     });
     let mut choices: Vec<_> = named.collect();
     if choices.is_empty() {
-        let entries = tree.manifest.entries();
-        let executable = tree.types.keys().filter(|path| {
-            matches!(
-                entries.get(*path),
-                Some(Entry::File {
-                    executable: true,
-                    ..
-                })
-            )
-        });
+        let executable = tree.types.keys().filter(|path| is_executable(tree, path));
         let programs = executable.filter_map(|path| Some((path.clone(), target_of(path)?)));
         choices.push((files_option, programs.collect()));
     }

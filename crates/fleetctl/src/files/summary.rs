@@ -38,6 +38,8 @@ pub(crate) enum FileType {
     Program(&'static str),
     /// A text with a private key in the format of OpenSSL, OpenSSH or OpenPGP.
     PrivateKey,
+    /// A script whose first line ends in CRLF. Linux takes the CR for a part of the interpreter's name.
+    ScriptWithCrlf,
 }
 
 type Summary = (Content, Option<FileType>);
@@ -110,7 +112,12 @@ fn file_type(start: &[u8]) -> Option<FileType> {
         [0xcf, 0xfa, 0xed, 0xfe, ..] => Some(FileType::Program("macOS")),
         _ => {
             let text = start.utf8_chunks().next()?.valid();
-            has_private_key(text).then_some(FileType::PrivateKey)
+            if has_private_key(text) {
+                return Some(FileType::PrivateKey);
+            }
+            let (first_line, _) = text.split_once('\n')?;
+            let has_crlf = first_line.starts_with("#!") && first_line.ends_with('\r');
+            has_crlf.then_some(FileType::ScriptWithCrlf)
         }
     }
 }

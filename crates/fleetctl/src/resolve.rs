@@ -45,6 +45,16 @@ pub(crate) enum FileAction {
     CannotReplace,
 }
 
+/// Neither the cluster nor a local file has a unit.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct UnknownUnit {
+    /// The unit's name.
+    pub(crate) name: UnitName,
+    /// The text of fleet 1.0.
+    message: String,
+}
+
 /// Resolves all arguments, sends the files of the units that are to be submitted (`Files=`), and opens
 /// a watch on the units. `replace_up_to` is the highest desired state in which a unit file may be
 /// replaced; with `None`, a differing file only causes a warning.
@@ -132,8 +142,14 @@ impl Resolver<'_> {
         if let Some(file) = self.read_file(argument, &argument.path).await? {
             return Ok(file);
         }
+        let unknown = |message| UnknownUnit {
+            name: name.clone(),
+            message,
+        };
         let Some(template) = name.template() else {
-            bail!("unable to find Unit({name}) in Registry or on filesystem");
+            bail!(unknown(format!(
+                "unable to find Unit({name}) in Registry or on filesystem"
+            )));
         };
         let local_path = argument.sibling(template.as_str());
         if let Some(file) = self.template_in_cluster(&template).await? {
@@ -146,11 +162,11 @@ impl Resolver<'_> {
         }
         let local = self.read_file(argument, &local_path).await?;
         local.as_ref().map(instance_file).with_context(|| {
-            format!(
+            unknown(format!(
                 "failed getting Unit({}) from template: unable to find template Unit({template}) \
                  in Registry or on filesystem",
                 argument.text
-            )
+            ))
         })
     }
 

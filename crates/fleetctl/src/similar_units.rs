@@ -10,6 +10,8 @@ use crate::unit_argument::{UnitArgument, is_template, parse_arguments};
 
 /// Maximum number of units to suggest.
 const MAX_SUGGESTIONS: usize = 3;
+/// Shorter names are all one typing error apart.
+const MIN_LENGTH: usize = 3;
 
 /// The message of fleet 1.0, followed by similar units.
 pub(crate) async fn unit_not_found(client: &Client, name: &str) -> anyhow::Error {
@@ -75,16 +77,25 @@ fn template(name: &str, units: &[String]) -> Option<String> {
     Some(short_name.unwrap_or(&template).to_owned())
 }
 
-/// Units whose names contain this one.
+/// Units whose names contain this one, or begin with a word that is one typing error away.
 fn similar_names(name: &str, units: &[String]) -> Option<String> {
     let (stem, _) = name.rsplit_once('.')?;
+    let typed = prefix(name);
+    let is_mistyped =
+        |unit: &str| typed.len() >= MIN_LENGTH && strsim::osa_distance(typed, prefix(unit)) == 1;
     let similar: Vec<&str> = units
         .iter()
-        .filter(|unit| unit.contains(stem))
+        .filter(|unit| unit.contains(stem) || is_mistyped(unit))
         .map(String::as_str)
         .take(MAX_SUGGESTIONS)
         .collect();
     (!similar.is_empty()).then(|| similar.join(" or "))
+}
+
+/// A unit's name without its instance and its type.
+fn prefix(unit: &str) -> &str {
+    let parts = unit.split_once('@').or_else(|| unit.rsplit_once('.'));
+    parts.map_or(unit, |(prefix, _)| prefix)
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 mod stop_and_start;
 
+use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
 
-use anyhow::Context;
 use clap::Args;
 use client::Client;
 use fleet::{DesiredState, Verb};
@@ -13,7 +13,8 @@ use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::output;
-use crate::resolve::{FileAction, ResolvedUnit, resolve};
+use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
+use crate::similar_units::{unit_not_found, with_similar_units};
 use crate::unit_argument::expand_patterns;
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
@@ -44,9 +45,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let (units, _) = resolve(client, &arguments, None)
-        .await
-        .context(Goal::Submitted.error_prefix())?;
+    let units = match resolve(client, &arguments, None).await {
+        Ok((units, _)) => units,
+        Err(error) => return Err(unresolved(client, error).await),
+    };
     let (new, mut existing): (Vec<ResolvedUnit>, Vec<ResolvedUnit>) = units
         .into_iter()
         .partition(|unit| matches!(unit.file, FileAction::Submit(_)));
@@ -60,6 +62,18 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Err(_) => stop_and_start::restart_all(client, &options.blocking, &existing).await?,
     };
     Ok(exit_code(restarted && sent.refused.is_empty()))
+}
+
+/// Scripts get the message of fleet 1.0, which would have submitted an unknown unit.
+async fn unresolved(client: &Client, error: anyhow::Error) -> anyhow::Error {
+    let prefix = Goal::Submitted.error_prefix();
+    match error.downcast::<UnknownUnit>() {
+        Ok(unit) if stderr().is_terminal() => unit_not_found(client, unit.name.as_str()).await,
+        Ok(unit) => {
+            with_similar_units(client, unit.name.as_str(), &format!("{prefix}: {unit}")).await
+        }
+        Err(error) => error.context(prefix),
+    }
 }
 
 /// Reports a unit that is inactive. As in fleet 1.0, that is no failure.

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use axum::http::Request;
+use axum::http::{Request, Uri};
 use fleet::MachineId;
+use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -21,6 +22,20 @@ const CONCURRENT_REQUESTS: usize = 64;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of that answer.
 const MAX_BYTES: usize = 8 << 20;
+
+/// A response with items from several machines, and the errors of the others.
+pub(crate) trait Answer: DeserializeOwned {
+    /// The path below `/fleet/v2/`.
+    const ROUTE: &str;
+    type Item: Ord;
+
+    fn new(items: Vec<Self::Item>, errors: Errors) -> Self;
+    fn into_parts(self) -> (Vec<Self::Item>, Errors);
+    fn machine_of(item: &Self::Item) -> &str;
+}
+
+/// Why the items of a machine are missing, by machine ID.
+pub(crate) type Errors = BTreeMap<String, String>;
 
 /// Returns the machine that a request selects, or else the registered ones that have a selected unit
 /// of interest.
@@ -44,23 +59,48 @@ pub(crate) async fn selected_machines(
     .await
 }
 
-/// Sends `GET /fleet/v2/ROUTE?machine=ID&QUERY` to each of the machines, and returns their answers.
-pub(crate) async fn ask_machines<T: DeserializeOwned>(
+/// Merges the answers of machines to the request `uri`. `own` is that of this machine, if it is among them.
+pub(crate) async fn ask_machines<T: Answer>(
     api: &Api,
-    machines: BTreeSet<MachineId>,
-    route: &str,
-    query: &str,
-) -> BTreeMap<MachineId, io::Result<T>> {
-    let answers = stream::iter(machines).map(|machine| async move {
-        let path = format!("/fleet/v2/{route}?machine={machine}&{query}");
-        let answer = timeout(MEMBER_TIMEOUT, ask(api, &machine, path)).await;
+    mut machines: BTreeSet<MachineId>,
+    uri: &Uri,
+    own: impl Future<Output = io::Result<Vec<T::Item>>>,
+) -> Result<T, ApiError> {
+    let (this_machine, _) = api.this_machine()?;
+    let own = machines
+        .take(this_machine)
+        .map(|machine| async { (machine, own.await) });
+    let query = uri.query().unwrap_or_default();
+    let others = stream::iter(machines).map(|machine| async move {
+        let path = format!("/fleet/v2/{}?machine={machine}&{query}", T::ROUTE);
+        let answer = timeout(MEMBER_TIMEOUT, ask::<T>(api, &machine, path)).await;
         let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        (machine, answer)
+        let items = answer.and_then(|answer| items_of(&machine, answer));
+        (machine, items)
     });
-    answers
+    let others = others
         .buffer_unordered(CONCURRENT_REQUESTS)
-        .collect()
-        .await
+        .collect::<Vec<_>>();
+    let (own, others) = tokio::join!(OptionFuture::from(own), others);
+    let (mut items, mut errors) = (Vec::new(), Errors::new());
+    for (machine, answer) in others.into_iter().chain(own) {
+        match answer {
+            Ok(found) => items.extend(found),
+            Err(error) => drop(errors.insert(machine.to_string(), error.to_string())),
+        }
+    }
+    items.sort();
+    Ok(T::new(items, errors))
+}
+
+/// A machine answers only for itself.
+fn items_of<T: Answer>(machine: &MachineId, answer: T) -> io::Result<Vec<T::Item>> {
+    let (mut items, mut errors) = answer.into_parts();
+    if let Some(error) = errors.remove(machine.as_str()) {
+        return Err(io::Error::other(error));
+    }
+    items.retain(|item| T::machine_of(item) == machine.as_str());
+    Ok(items)
 }
 
 async fn ask<T: DeserializeOwned>(api: &Api, machine: &MachineId, path: String) -> io::Result<T> {

@@ -1,17 +1,18 @@
 //! `GET /fleet/v2/overrides`: the machines' own drop-ins that override the cluster's unit files, as
 //! `systemctl edit` leaves them. The machines look for them for each request; nothing is stored.
 
+use std::io;
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use fleet::MachineId;
 use fleet::v2::{Override, Overrides};
+use futures_util::TryFutureExt;
 use unitfile::UnitName;
 
 use super::machines::address;
-use crate::ask_machines::{ask_machines, selected_machines};
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
@@ -23,33 +24,31 @@ pub(crate) async fn get(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
-    let (this_machine, _) = api.this_machine()?;
-    let mut machines = selected_machines(&api, &selection, |_| true).await?;
-    let mut all = Overrides::default();
-    if machines.remove(this_machine) {
-        all.overrides = find_here(&api, this_machine.clone(), selection).await?;
-    }
-    let query = uri.query().unwrap_or_default();
-    for (machine, answer) in ask_machines::<Overrides>(&api, machines, "overrides", query).await {
-        match answer {
-            Ok(Overrides { mut overrides, .. }) => {
-                // a machine answers only for itself
-                overrides.retain(|it| it.machine_id == machine.as_str());
-                all.overrides.extend(overrides);
-            }
-            Err(error) => drop(all.errors.insert(machine.to_string(), error.to_string())),
-        }
-    }
-    all.overrides.sort();
+    let machines = selected_machines(&api, &selection, |_| true).await?;
+    let own = find_here(&api, selection).map_err(|error| io::Error::other(error.message));
+    let all: Overrides = ask_machines(&api, machines, &uri, own).await?;
     Ok(json::response(&all))
 }
 
-async fn find_here(
-    api: &Api,
-    machine: MachineId,
-    selection: Selection,
-) -> Result<Vec<Override>, ApiError> {
-    let (_, tools) = api.this_machine()?.clone();
+impl Answer for Overrides {
+    const ROUTE: &str = "overrides";
+    type Item = Override;
+
+    fn new(overrides: Vec<Override>, errors: Errors) -> Self {
+        Overrides { overrides, errors }
+    }
+
+    fn into_parts(self) -> (Vec<Override>, Errors) {
+        (self.overrides, self.errors)
+    }
+
+    fn machine_of(item: &Override) -> &str {
+        &item.machine_id
+    }
+}
+
+async fn find_here(api: &Api, selection: Selection) -> Result<Vec<Override>, ApiError> {
+    let (machine, tools) = api.this_machine()?.clone();
     let machine_id = machine.to_string();
     let found = api.query(move |snapshot| {
         let cluster = snapshot.cluster();

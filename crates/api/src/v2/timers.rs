@@ -10,7 +10,7 @@ use axum::response::Response;
 use fleet::v2::{Timer, Timers};
 use unitfile::{UnitName, UnitType};
 
-use crate::ask_machines::{ask_machines, selected_machines};
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
@@ -22,36 +22,31 @@ pub(crate) async fn get(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
-    let (this_machine, _) = api.this_machine()?;
     let is_timer = |unit: &UnitName| unit.unit_type() == UnitType::Timer;
-    let mut machines = selected_machines(&api, &selection, is_timer).await?;
-    let is_selected = machines.remove(this_machine);
-    let query = uri.query().unwrap_or_default();
-    let mut answers = ask_machines(&api, machines, "timers", query).await;
-    if is_selected {
-        answers.insert(this_machine.clone(), list_here(&api, &selection).await);
-    }
-    let mut all = Timers::default();
-    for (machine, answer) in answers {
-        match answer {
-            Ok(Timers {
-                mut timers,
-                mut errors,
-            }) => {
-                // a machine answers only for itself
-                timers.retain(|it| it.machine_id == machine.as_str());
-                all.timers.extend(timers);
-                all.errors.extend(errors.remove_entry(machine.as_str()));
-            }
-            Err(error) => drop(all.errors.insert(machine.to_string(), error.to_string())),
-        }
-    }
-    all.timers.sort();
+    let machines = selected_machines(&api, &selection, is_timer).await?;
+    let all: Timers = ask_machines(&api, machines, &uri, list_here(&api, &selection)).await?;
     Ok(json::response(&all))
 }
 
+impl Answer for Timers {
+    const ROUTE: &str = "timers";
+    type Item = Timer;
+
+    fn new(timers: Vec<Timer>, errors: Errors) -> Self {
+        Timers { timers, errors }
+    }
+
+    fn into_parts(self) -> (Vec<Timer>, Errors) {
+        (self.timers, self.errors)
+    }
+
+    fn machine_of(item: &Timer) -> &str {
+        &item.machine_id
+    }
+}
+
 /// Lists the selected timers of this machine. The machine's own are left out.
-async fn list_here(api: &Api, selection: &Selection) -> io::Result<Timers> {
+async fn list_here(api: &Api, selection: &Selection) -> io::Result<Vec<Timer>> {
     let (machine, tools) = api
         .this_machine()
         .map_err(|it| io::Error::other(it.message))?;
@@ -62,8 +57,5 @@ async fn list_here(api: &Api, selection: &Selection) -> io::Result<Timers> {
         unit: unit.to_string(),
         machine_id: machine.to_string(),
     });
-    Ok(Timers {
-        timers: timers.collect(),
-        ..Timers::default()
-    })
+    Ok(timers.collect())
 }

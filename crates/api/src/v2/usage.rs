@@ -12,7 +12,7 @@ use fleet::v2::{UnitUsage, Usage};
 use fleet::{Cluster, MachineId};
 use unitfile::UnitName;
 
-use crate::ask_machines::ask_machines;
+use crate::ask_machines::{Answer, Errors, ask_machines};
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
@@ -24,36 +24,32 @@ pub(crate) async fn get(
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
-    let (this_machine, _) = api.this_machine()?;
-    let mut machines = if let Some(machine) = &selection.machine {
+    let machines = if let Some(machine) = &selection.machine {
         BTreeSet::from([machine.clone()])
     } else {
         let units = selection.clone();
         api.query(move |it| machines_of(it.cluster(), &units))
             .await?
     };
-    let query = uri.query().unwrap_or_default();
-    let own = if machines.remove(this_machine) {
-        Some((this_machine.clone(), measure(&api, selection).await))
-    } else {
-        None
-    };
-    let others = ask_machines(&api, machines, "usage", query)
-        .await
-        .into_iter();
-    let others = others.map(|(machine, answer)| {
-        let units = answer.and_then(|usage| units_of(&machine, usage));
-        (machine, units)
-    });
-    let mut usage = Usage::default();
-    for (machine, units) in others.chain(own) {
-        match units {
-            Ok(units) => usage.units.extend(units),
-            Err(error) => drop(usage.errors.insert(machine.to_string(), error.to_string())),
-        }
-    }
-    usage.units.sort();
+    let usage: Usage = ask_machines(&api, machines, &uri, measure(&api, selection)).await?;
     Ok(json::response(&usage))
+}
+
+impl Answer for Usage {
+    const ROUTE: &str = "usage";
+    type Item = UnitUsage;
+
+    fn new(units: Vec<UnitUsage>, errors: Errors) -> Self {
+        Usage { units, errors }
+    }
+
+    fn into_parts(self) -> (Vec<UnitUsage>, Errors) {
+        (self.units, self.errors)
+    }
+
+    fn machine_of(item: &UnitUsage) -> &str {
+        &item.machine_id
+    }
 }
 
 /// Returns the machines on which selected units are up.
@@ -86,13 +82,4 @@ pub(crate) async fn measure(api: &Api, selection: Selection) -> io::Result<Vec<U
             cpu_microseconds: usage.cpu_microseconds,
         });
     Ok(units.collect())
-}
-
-fn units_of(machine: &MachineId, mut usage: Usage) -> io::Result<Vec<UnitUsage>> {
-    if let Some(error) = usage.errors.remove(machine.as_str()) {
-        return Err(io::Error::other(error));
-    }
-    // a machine answers only for itself
-    usage.units.retain(|it| it.machine_id == machine.as_str());
-    Ok(usage.units)
 }

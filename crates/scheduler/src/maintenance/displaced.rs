@@ -46,8 +46,8 @@ impl Returns {
             // the scheduler writes `lost/` when it has seen the departure, a machine if there is no leader
             let is_news =
                 !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
-            let is_late = self.has_seen_start && now < leading_since + MEMORY;
-            let is_down = !is_present(cluster, machine) && (is_late || has_left(cluster, machine));
+            let is_down = !is_present(cluster, machine)
+                && (self.is_starting(now) || has_left(cluster, machine));
             if is_news && is_down && step.displaced.len() < MAX_WRITES {
                 remember(&mut step, cluster, machine, now);
             }
@@ -56,7 +56,7 @@ impl Returns {
         if !step.displaced.is_empty() {
             return Some(step);
         }
-        let is_starting = now < leading_since + MEMORY && self.has_seen_start;
+        let is_starting = self.is_starting(now);
         let may_be_starting = is_starting || self.has_leader_restarted(cluster);
         cluster.displaced.iter().find_map(|(machine, record)| {
             let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
@@ -72,6 +72,11 @@ impl Returns {
                 (is_starting && !is_rebooting).then(|| rewrite(machine, Some(returning)))
             }
         })
+    }
+
+    /// Whether the cluster is starting: machines that are missing count as late, not as lost.
+    fn is_starting(&self, now: Duration) -> bool {
+        self.has_seen_start && self.leading_since.is_some_and(|since| now < since + MEMORY)
     }
 
     /// Whether half of the machines have restarted while there was no leader. The others may have, too: the

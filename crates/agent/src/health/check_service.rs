@@ -4,8 +4,8 @@
 //! same user, environment, credentials and sandbox. Only options about the life cycle are left out: an
 //! option that a later systemd adds applies to the check, too.
 //!
-//! The service is a shell that runs the command for each line that it reads from fleetd. A service that
-//! started anew for each check would cost PID 1 a sandbox, and the journal some lines, every time.
+//! The service is a shell that runs the command for each line that it reads from fleetd. A new
+//! service for each check would cost PID 1 a sandbox, and the journal some lines, every time.
 
 use std::path::Path;
 

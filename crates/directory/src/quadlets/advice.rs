@@ -158,7 +158,7 @@ fn check_change(member: &mut Member, present: &Quadlet) {
     let (name, old_name, kind) = (quadlet.podman_name(), present.podman_name(), kind.suffix());
     let message = if name == old_name {
         format!(
-            "podman does not change the existing {kind} {name}; to create it anew, stop its \
+            "podman does not change the existing {kind} {name}; to recreate it, stop its \
              containers, run \"podman {kind} rm {name}\" on their machine, and restart {}",
             member.service
         )

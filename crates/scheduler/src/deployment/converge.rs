@@ -173,7 +173,7 @@ impl<'a> Run<'a, '_> {
     }
 
     /// Destroys a unit of the set. Returns whether it is gone from the records and the machines, or
-    /// belongs to somebody else by now.
+    /// no longer belongs to this set.
     pub(super) fn destroy(&mut self, name: &UnitName) -> bool {
         match self.cluster.units.get(name) {
             Some(unit) if self.owns(unit) => {

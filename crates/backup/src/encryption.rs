@@ -75,7 +75,7 @@ pub enum DecryptError {
     #[error("the backup is not encrypted to {0}; use the private key of one of its recipients")]
     OtherRecipients(String),
     /// The backup was encrypted with `age --passphrase`.
-    #[error("the backup is encrypted with a passphrase; decrypt it with `age -d` first")]
+    #[error("the backup is encrypted with a passphrase; decrypt it with \"age -d\" first")]
     Passphrase,
     /// The header is damaged.
     #[error("the backup is damaged or incomplete")]

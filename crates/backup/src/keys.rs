@@ -19,22 +19,22 @@ pub struct Identity(pub(crate) x25519::Identity);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// A private key stands in place of a public one.
-    #[error("this is a private key; `age-keygen -y FILE` prints its public key")]
+    #[error("this is a private key; \"age-keygen -y FILE\" prints its public key")]
     Private,
     /// A public key stands in place of a private one.
-    #[error("this is a public key; use the file that `age-keygen` wrote")]
+    #[error("this is a public key; use the file that \"age-keygen\" wrote")]
     Public,
     /// The checksum or the length is wrong.
     #[error("the key is mistyped or incomplete; copy it again")]
     Mistyped,
     /// A key of SSH or of a plugin, or no key at all.
     #[error(
-        "expected a public key from `age-keygen` (age1 and 58 characters); keys of SSH and of plugins are not supported"
+        "expected a public key from \"age-keygen\" (age1 and 58 characters); keys of SSH and of plugins are not supported"
     )]
     NoRecipient,
     /// A key of SSH or of a plugin, an encrypted key, or no key at all.
     #[error(
-        "expected a private key from `age-keygen` (AGE-SECRET-KEY-1...); with other keys, decrypt the backup with `age -d` first"
+        "expected a private key from \"age-keygen\" (AGE-SECRET-KEY-1...); with other keys, decrypt the backup with \"age -d\" first"
     )]
     NoIdentity,
 }
@@ -92,7 +92,7 @@ pub fn parse_key_file<Key: FromStr<Err = KeyError>>(text: &str) -> Result<Vec<Ke
         .map(|(number, line)| line.parse().map_err(|it| format!("line {number}: {it}")))
         .collect::<Result<Vec<Key>, _>>()?;
     if keys.is_empty() {
-        return Err("the file has no key; `age-keygen` makes one".to_owned());
+        return Err("the file has no key; \"age-keygen\" makes one".to_owned());
     }
     Ok(keys)
 }

@@ -157,6 +157,12 @@ pub fn candidates(copies: &Copies, voters: usize) -> usize {
     2 * voters.max(SMALL_CLUSTER) + records.max().unwrap_or(0)
 }
 
+/// Whether a manifest has fewer complete copies than a large cluster maintains.
+pub fn lacks_copies(copies: &Copies, voters: usize) -> bool {
+    let mut manifests = copies.records.values();
+    manifests.any(|records| records.values().filter(|it| it.complete).count() < voters)
+}
+
 /// The machines to ask for a manifest and its contents, in order. Each machine has its own order,
 /// which spreads the load. Machines with incomplete copies come last: two damaged copies may add
 /// up to a whole one.

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::plan::{ABANDONED, Local, Plan, Situation, candidates};
+use crate::plan::{ABANDONED, Local, Plan, Situation, candidates, lacks_copies};
 use crate::store::lock;
 use crate::{Contents, Error, Holding};
 
@@ -74,12 +74,15 @@ impl Contents {
             } else {
                 INTERVAL
             };
+            // a machine becomes a candidate when those before it are lost, which no watch of its own shows
+            let has_work = !reconciler.manifests.is_empty()
+                || lacks_copies(reconciler.watch.copies(), self.0.voters);
             tokio::select! {
                 () = reconciler.watch.changed() => {}
                 () = self.0.wake.notified() => {}
                 Ok(()) = memberships.changed() => {}
                 Some((manifest, result)) = reconciler.fetches.next() => reconciler.fetched(manifest, result),
-                () = sleep(interval), if !reconciler.manifests.is_empty() => {}
+                () = sleep(interval), if has_work => {}
             }
         }
     }

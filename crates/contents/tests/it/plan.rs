@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use contents::Holding;
-use contents::plan::{ABANDONED, GRACE, Local, Plan, Situation, sources, sources_for_upload};
+use contents::plan::{
+    ABANDONED, GRACE, Local, Plan, Situation, candidates, lacks_copies, sources, sources_for_upload,
+};
 use fleet::MachineId;
 use fleet::content::{Copies, Digest};
 
@@ -83,7 +85,11 @@ impl World {
     fn settle(&mut self) {
         for _ in 0..20 {
             let before = (self.copies.clone(), self.local.clone());
-            let machines = self.local.keys();
+            // a machine without files plans only if it is a candidate
+            let count = candidates(&self.copies, self.voters);
+            let machines = self.local.iter().enumerate();
+            let machines = machines.filter(|(at, (_, local))| *at < count || !local.is_empty());
+            let machines = machines.map(|(_, (machine, _))| machine);
             let plans = Vec::from_iter(machines.map(|it| (it.clone(), self.plan(it, false))));
             for (machine, plan) in plans {
                 self.carry_out(&machine, plan);
@@ -227,4 +233,18 @@ fn only_what_is_neither_named_nor_reserved_is_deleted() {
     assert!(!is_deleted(&mut world, GRACE, false, false));
     assert!(is_deleted(&mut world, GRACE, false, true));
     assert!(is_deleted(&mut world, ABANDONED, false, false));
+}
+
+#[test]
+fn further_machines_become_candidates_when_the_first_ones_fail() {
+    let mut world = World::new("abcdefghijklmnopqrstuvwxyz", 3);
+    world.full.extend(('a'..='l').map(id));
+
+    world.deploy('z', V1);
+
+    assert!(world.copies.holders(&V1).eq(&['m', 'n', 'z'].map(id)));
+    assert!(!lacks_copies(&world.copies, 3));
+    assert!(candidates(&world.copies, 3) < 26);
+    world.lose('m');
+    assert!(lacks_copies(&world.copies, 3));
 }

@@ -71,7 +71,7 @@ pub(super) enum Server {
     /// Answers on the thread of the caller.
     Simulated(Store),
     Embedded(Store, Worker),
-    Etcd(Etcd),
+    Etcd(Box<Etcd>),
 }
 
 impl Server {
@@ -84,7 +84,7 @@ impl Server {
                 let store = worker.runtime.spawn(Store::in_memory()).await??;
                 Server::Embedded(store, worker)
             }
-            StoreKind::Etcd => Server::Etcd(Etcd::start(directory)?),
+            StoreKind::Etcd => Server::Etcd(Box::new(Etcd::start(directory)?)),
         })
     }
 

@@ -7,7 +7,7 @@ use agent::{CredentialResult, CredentialSource};
 use fleet::credentials::UsedCredential;
 use fleet::v2::CredentialChange;
 use futures_util::future::BoxFuture;
-use identity::{CredentialCipher, new_credential_version};
+use identity::{CredentialCipher, credential_label, new_credential_version};
 use registry::{CredentialRecord, CredentialValue, CredentialWrite, IdentityRecords};
 
 /// The cluster's credentials.
@@ -86,7 +86,7 @@ impl Credentials {
         for (name, value) in values {
             if let Some(record) = latest.get(name)
                 && let Some(stored) = latest_values.next().flatten()
-                && cipher.decrypt(&label(name, &record.version), &stored)? == *value
+                && cipher.decrypt(&credential_label(name, &record.version), &stored)? == *value
             {
                 let (changed, version) = (false, record.version.clone());
                 changes.push(CredentialChange { changed, version });
@@ -150,7 +150,7 @@ impl Credentials {
             if change.changed {
                 encrypted.push(CredentialValue {
                     name: name.clone(),
-                    value: cipher.encrypt(&label(name, &version), value)?,
+                    value: cipher.encrypt(&credential_label(name, &version), value)?,
                     version: version.clone(),
                 });
             }
@@ -178,7 +178,7 @@ impl Credentials {
             }
             writes.push(CredentialWrite {
                 name: name.clone(),
-                value: cipher.encrypt(&label(name, &change.version), value)?,
+                value: cipher.encrypt(&credential_label(name, &change.version), value)?,
                 record: CredentialRecord {
                     version: change.version.clone(),
                     time: new.now.as_secs(),
@@ -206,7 +206,9 @@ impl Credentials {
         let Some(encrypted) = self.records.credential_value(name, version).await? else {
             return Ok(None);
         };
-        Ok(Some(cipher.decrypt(&label(name, version), &encrypted)?))
+        Ok(Some(
+            cipher.decrypt(&credential_label(name, version), &encrypted)?,
+        ))
     }
 
     async fn read_used(
@@ -230,7 +232,10 @@ impl Credentials {
             .authority()
             .await?
             .ok_or(CredentialError::NoAuthority)?;
-        Ok(CredentialCipher::new(&authority.key)?)
+        Ok(CredentialCipher::new(
+            &authority.key,
+            &authority.retired_credential_keys,
+        )?)
     }
 }
 
@@ -238,9 +243,4 @@ impl CredentialSource for Credentials {
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult> {
         Box::pin(async move { Ok(self.read_used(credential).await?) })
     }
-}
-
-/// What the encryption binds a value to, so that values cannot be exchanged in the records.
-fn label(name: &str, version: &str) -> String {
-    format!("{name}/{version}")
 }

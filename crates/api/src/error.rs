@@ -75,7 +75,7 @@ impl ApiError {
     /// The caller may not make the request.
     pub(super) fn denied(denied: &Denied) -> Self {
         let status = match denied {
-            Denied::NoCertificate => StatusCode::UNAUTHORIZED,
+            Denied::NoCertificate | Denied::Expired { .. } => StatusCode::UNAUTHORIZED,
             Denied::Role { .. } | Denied::Unencrypted => StatusCode::FORBIDDEN,
         };
         ApiError::new(status, denied)

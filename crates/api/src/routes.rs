@@ -219,10 +219,12 @@ fn v2() -> Vec<Route> {
         DELETE "/cluster/members/{id}" Admin => cluster::members::delete;
         /// the users and their roles
         GET "/cluster/users" Admin => cluster::users::list;
-        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM)
+        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`
         PUT "/cluster/users/{name}" Admin => cluster::users::put;
         /// removes a user and revokes the certificate
         DELETE "/cluster/users/{name}" Admin => cluster::users::delete;
+        /// begins to replace the CA; a user keeps access with `{"certificateRequest":"..."}` (PEM)
+        POST "/cluster/ca" Admin => cluster::ca::post;
         /// all records, including the private key of the cluster
         GET "/cluster/backup" Admin => cluster::store::backup;
         /// replaces all records with those of a backup

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fleet::v2::{
-    ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, Token, TokenRequest, User,
-    UserRequest, UserResponse,
+    ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, ReplaceCaRequest, ReplaceCaResponse,
+    Token, TokenRequest, User, UserRequest, UserResponse,
 };
 use hyper::Method;
 use hyper::body::Bytes;
@@ -120,6 +120,18 @@ impl Client {
         request: &UserRequest,
     ) -> Result<UserResponse, ClientError> {
         self.exchange(Method::PUT, &user_path(name), request).await
+    }
+
+    /// Begins to replace the cluster's CA.
+    ///
+    /// # Errors
+    /// If the request fails or is refused.
+    pub async fn replace_ca(
+        &self,
+        request: &ReplaceCaRequest,
+    ) -> Result<ReplaceCaResponse, ClientError> {
+        self.exchange(Method::POST, "/fleet/v2/cluster/ca", request)
+            .await
     }
 
     /// Removes a user and revokes the certificate.

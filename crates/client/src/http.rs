@@ -62,6 +62,10 @@ impl HttpError {
             return None;
         };
         Some(match source.kind() {
+            _ if identity::tls::AuthorityReplaced::has_caused(source) => {
+                "ask an admin for a new user file (fleetctl cluster user add); after an interrupted \
+                 replace-ca, use the file whose name ends in .new"
+            }
             io::ErrorKind::PermissionDenied => "run fleetctl as root or as a member of group fleet",
             io::ErrorKind::InvalidData => {
                 "check --cluster, or --ca-file, --cert-file and --key-file"

@@ -11,6 +11,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use identity::tls::AuthorityReplaced;
 use rustls::pki_types::ServerName;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -84,6 +85,11 @@ impl Servers {
                     Ok(connection) => {
                         self.preferred.store(connection.server, Ordering::Relaxed);
                         return Ok(connection);
+                    }
+                    // also if other servers are off: no server accepts the certificate for long
+                    Err(error) if AuthorityReplaced::has_caused(&error) => {
+                        first_error = Some(io::Error::other(AuthorityReplaced));
+                        attempts.extend(untried.next());
                     }
                     Err(error) => {
                         first_error.get_or_insert(error);

@@ -32,6 +32,7 @@
 
 pub mod activity;
 pub mod address;
+pub mod ca_replacement;
 pub mod change;
 mod change_set;
 mod claim_expiry;

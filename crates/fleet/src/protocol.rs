@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
-//! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots |
+//! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -106,6 +106,9 @@ pub const QUADLETS: u32 = 3;
 
 /// The protocol that has added reboots. An earlier leader would not carry them out.
 pub const REBOOTS: u32 = 3;
+
+/// The protocol that has added the replacement of the CA. Earlier releases would keep the old one.
+pub const CA_REPLACEMENT: u32 = 3;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -2,6 +2,7 @@
 //!
 //! `docs/reference/api.md` describes the requests.
 
+mod ca_replacement;
 mod check;
 mod cluster;
 mod content;
@@ -29,6 +30,9 @@ mod timers;
 mod unit;
 mod usage;
 
+pub use ca_replacement::{
+    CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
+};
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,

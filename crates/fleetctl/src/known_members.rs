@@ -1,7 +1,7 @@
 //! The present members of the clusters that this user has reached with a user file.
 //!
 //! A user file has the members of the day on which it was written. It may be read-only or shared, and it
-//! has a private key, so fleetctl never changes it. The members that a cluster has now are in a file of
+//! has a private key, so only `replace-ca` changes it. The members that a cluster has now are in a file of
 //! their own, one address per line, which may be deleted at any time.
 
 use std::path::PathBuf;

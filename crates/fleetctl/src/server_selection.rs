@@ -31,6 +31,8 @@ pub(crate) struct Servers {
     pub(crate) credentials: Credentials,
     /// Where to keep the cluster's present members. `None` without a user file.
     pub(crate) known_members: Option<KnownMembers>,
+    /// The user file, if the certificate comes from one.
+    pub(crate) user_file: Option<PathBuf>,
 }
 
 impl Servers {
@@ -86,10 +88,15 @@ impl Servers {
                 insecure: global.insecure_skip_tls_verify,
             }),
             known_members: None,
+            user_file: None,
         })
     }
 
-    fn of_user_file(path: &Path) -> anyhow::Result<Self> {
+    /// Selects the members in a user file.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub(crate) fn of_user_file(path: &Path) -> anyhow::Result<Self> {
         let file = UserFile::load(path)?;
         let invalid = || format!("invalid user file {}", path.display());
         let members = file
@@ -116,6 +123,7 @@ impl Servers {
             endpoints,
             credentials: Credentials::Cluster(Arc::new(config.with_context(invalid)?)),
             known_members,
+            user_file: Some(path.to_owned()),
         })
     }
 }

@@ -22,7 +22,10 @@ use api::{Api, Credentials, EtcdProblems, Listener};
 use fencing::{FenceAgent, Fencer};
 use fleet::Machine;
 use futures_util::FutureExt;
-use members::{ClusterHandle, ClusterPort, OwnAddress, detect_failures, follow_identity_records};
+use members::{
+    ClusterHandle, ClusterPort, OwnAddress, detect_failures, follow_ca_replacements,
+    follow_identity_records,
+};
 use registry::{Membership, Registry};
 use systemd::{Systemd, Tools};
 use tokio::sync::{mpsc, watch};
@@ -387,6 +390,12 @@ impl<S: Systemd> Daemon<S> {
 
     /// Keeps the records of members and users in agreement with this machine.
     fn follow_identity_records(&self, parts: ClusterParts) {
+        let (cluster, registry) = (parts.cluster.clone(), self.registry.clone());
+        let replace =
+            move || follow_ca_replacements(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("CA replacement", replace);
         let (parts, memberships) = (Arc::new(parts), self.memberships.clone());
         let run = move || {
             let (parts, memberships) = (parts.clone(), memberships.clone());

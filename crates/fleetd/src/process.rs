@@ -82,7 +82,7 @@ impl Process {
                 return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
             }
         }
-        if let Some(member) = member.as_ref().filter(|it| it.identity.is_new_member) {
+        if let Some(member) = member.as_ref().filter(|it| it.identity.get().is_new_member) {
             EmbeddedStore::discard_records(&config.store_dir)?;
             MachineIdentity::remove_new_member_mark(&member.directory)?;
         }

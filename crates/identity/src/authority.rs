@@ -1,5 +1,7 @@
 //! The cluster's CA.
 
+use std::time::Duration;
+
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData, date_time_ymd,
@@ -8,16 +10,18 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::{Error, Fingerprint, JoinToken, Subject};
+use crate::lineage::CA_NAME;
+use crate::{Error, Fingerprint, JoinToken, Lineage, Subject};
 
-/// The common name of every CA.
-const CA_NAME: &str = "fleet cluster CA";
+/// The end of certificates that never expire, 9999-12-31, in seconds since the Unix epoch.
+pub(crate) const NEVER: u64 = 253_402_214_400;
 
 /// The cluster's certificate authority: its certificate and private key.
 pub struct Authority {
     certificate: String,
     key: String,
     fingerprint: Fingerprint,
+    lineage: Lineage,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -32,15 +36,28 @@ impl Authority {
 
     /// Creates a CA that machines with a chosen token recognize.
     pub(crate) fn create_for(token: Option<&JoinToken>) -> Result<Self, Error> {
+        let mut name = DistinguishedName::new();
+        name.push(DnType::CommonName, CA_NAME);
+        Authority::create_named(name, token)
+    }
+
+    /// Creates the CA that replaces this one. Its key is new, and nothing makes one trust the other.
+    ///
+    /// # Errors
+    /// If the operating system returns no random bytes.
+    pub fn create_successor(&self) -> Result<Self, Error> {
+        Authority::create_named(self.lineage.name_of_successor(), None)
+    }
+
+    fn create_named(name: DistinguishedName, token: Option<&JoinToken>) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         if let Some(token) = token {
             let seal = token.seal(&key.subject_public_key_info());
             params.key_identifier_method = KeyIdMethod::PreSpecified(seal);
         }
-        never_expire(&mut params);
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, CA_NAME);
+        set_validity(&mut params, None);
+        params.distinguished_name = name;
         // it signs machines and users, but no further CA
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![
@@ -68,6 +85,7 @@ impl Authority {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             fingerprint: Fingerprint::of_der(&der),
+            lineage: Lineage::of_authority_der(&der),
             issuer: Issuer::from_ca_cert_der(&der, key_pair)?,
         })
     }
@@ -87,15 +105,33 @@ impl Authority {
         self.fingerprint
     }
 
+    /// Its place among the CAs of its cluster.
+    pub fn lineage(&self) -> Lineage {
+        self.lineage
+    }
+
     /// Signs a certificate for the public key in `certificate_request` (PEM) and returns it as PEM.
     /// All names come from `subject`; those in the request are ignored.
     ///
     /// # Errors
     /// If the request is malformed, or the name is not valid in a certificate.
     pub fn sign(&self, certificate_request: &str, subject: &Subject) -> Result<String, Error> {
+        self.sign_until(certificate_request, subject, None)
+    }
+
+    /// As [`sign`](Self::sign), for a certificate that `expires`, in seconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// As [`sign`](Self::sign).
+    pub fn sign_until(
+        &self,
+        certificate_request: &str,
+        subject: &Subject,
+        expires: Option<u64>,
+    ) -> Result<String, Error> {
         let request = CertificateSigningRequestParams::from_pem(certificate_request)?;
         let mut params = subject.certificate_params()?;
-        never_expire(&mut params);
+        set_validity(&mut params, expires);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
@@ -103,8 +139,9 @@ impl Authority {
     }
 }
 
-/// Makes a certificate valid at any time that a clock can show.
-fn never_expire(params: &mut CertificateParams) {
+/// Makes a certificate valid from 1970 on, because a machine may boot with its clock there.
+fn set_validity(params: &mut CertificateParams, expires: Option<u64>) {
+    let seconds = expires.map_or(NEVER, |expires| expires.min(NEVER));
     params.not_before = date_time_ymd(1970, 1, 1);
-    params.not_after = date_time_ymd(9999, 12, 31);
+    params.not_after = params.not_before + Duration::from_secs(seconds);
 }

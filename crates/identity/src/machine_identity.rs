@@ -8,19 +8,17 @@ use std::path::{Path, PathBuf};
 
 use fleet::MachineId;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
-use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, Subject, tls};
+use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, NextIdentity, Subject, tls};
 
 /// The certificate of the cluster's CA.
-const CA_FILE: &str = "ca.pem";
+pub(crate) const CA_FILE: &str = "ca.pem";
 /// The private key of the CA, only after `fleetctl cluster init`.
 const NEW_CA_KEY_FILE: &str = "new-ca.key";
 /// The machine's certificate.
-const CERTIFICATE_FILE: &str = "machine.pem";
+pub(crate) const CERTIFICATE_FILE: &str = "machine.pem";
 /// The machine's private key.
-const KEY_FILE: &str = "machine.key";
+pub(crate) const KEY_FILE: &str = "machine.key";
 /// Addresses of members, one per line.
 const MEMBERS_FILE: &str = "members";
 
@@ -32,7 +30,8 @@ const COPY_FILE: &str = "copy-of";
 /// A machine's membership: its certificate and how to reach the other members.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MachineIdentity {
-    /// The certificate of the cluster's CA, PEM.
+    /// The certificate of the CA that has signed the machine's, PEM. While the cluster replaces its CA,
+    /// that of the other trusted one follows.
     pub ca: String,
     /// The machine's certificate, PEM.
     pub certificate: String,
@@ -71,7 +70,7 @@ impl MachineIdentity {
             Err(Error::File { source, .. }) if source.kind() == ErrorKind::NotFound => None,
             key => Some(key?),
         };
-        Ok(Some(MachineIdentity {
+        let mut identity = MachineIdentity {
             ca: read_pem(CA_FILE)?,
             certificate: read_pem(CERTIFICATE_FILE)?,
             key: read_pem(KEY_FILE)?,
@@ -83,7 +82,11 @@ impl MachineIdentity {
                 .collect(),
             new_authority_key,
             is_new_member: directory.join(NEW_MEMBER_FILE).exists(),
-        }))
+        };
+        if let Some(next) = NextIdentity::load(directory)? {
+            next.apply_to(&mut identity);
+        }
+        Ok(Some(identity))
     }
 
     /// Creates the identity of the first member of a new cluster, with a new CA. Machines that
@@ -238,9 +241,7 @@ impl MachineIdentity {
     /// # Errors
     /// If the certificate is invalid.
     pub fn owner(&self) -> Result<CertificateOwner, Error> {
-        CertificateOwner::from_der(&CertificateDer::from_pem_slice(
-            self.certificate.as_bytes(),
-        )?)
+        CertificateOwner::from_pem(&self.certificate)
     }
 }
 
@@ -304,7 +305,7 @@ fn replace_directory(path: &Path, new: &Path) -> Result<(), Error> {
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-fn remove_file(directory: &Path, name: &str) -> Result<(), Error> {
+pub(crate) fn remove_file(directory: &Path, name: &str) -> Result<(), Error> {
     let path = directory.join(name);
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::write(&path)(error)),
@@ -320,7 +321,7 @@ fn remove_directory(path: &Path) -> Result<(), Error> {
 }
 
 /// Makes the creation and deletion of files in a directory survive a power loss.
-fn sync_directory(path: &Path) -> Result<(), Error> {
+pub(crate) fn sync_directory(path: &Path) -> Result<(), Error> {
     File::open(path)
         .and_then(|directory| directory.sync_all())
         .map_err(Error::write(path))

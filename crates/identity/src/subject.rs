@@ -2,10 +2,12 @@
 
 use fleet::MachineId;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose};
-use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
-use crate::{Error, Fingerprint};
+use crate::authority::NEVER;
+use crate::{Error, Fingerprint, Lineage};
 
 /// The DNS name in the certificate of every machine. Clients that accept any member verify it.
 pub const MEMBER_NAME: &str = "member.fleet.internal";
@@ -96,6 +98,10 @@ pub struct CertificateOwner {
     /// Identifies the certificate. It is revoked if no record of the cluster lists this
     /// fingerprint.
     pub fingerprint: Fingerprint,
+    /// The [generation](Lineage::generation) of the CA that has signed the certificate.
+    pub ca_generation: u32,
+    /// When the certificate expires, in seconds since the Unix epoch; `None` if it never does.
+    pub expires: Option<u64>,
 }
 
 impl CertificateOwner {
@@ -107,10 +113,21 @@ impl CertificateOwner {
         let (_, parsed) =
             X509Certificate::from_der(certificate).map_err(|_| Error::UnknownSubject)?;
         let subject = subject_of(parsed.subject()).ok_or(Error::UnknownSubject)?;
+        let expires = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
         Ok(CertificateOwner {
             subject,
             fingerprint: Fingerprint::of_der(certificate),
+            ca_generation: Lineage::from_name(parsed.issuer()).map_or(0, |it| it.generation),
+            expires: (expires < NEVER).then_some(expires),
         })
+    }
+
+    /// Reads the owner from the first certificate in a PEM text.
+    ///
+    /// # Errors
+    /// If the text has no certificate of a machine or user.
+    pub fn from_pem(certificate: &str) -> Result<Self, Error> {
+        CertificateOwner::from_der(&CertificateDer::from_pem_slice(certificate.as_bytes())?)
     }
 }
 

@@ -1,5 +1,7 @@
 //! TLS configurations of members and clients.
 
+mod verifiers;
+
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
@@ -13,10 +15,13 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::{Error, JoinToken, MachineIdentity};
+pub use self::verifiers::AuthorityReplaced;
+use self::verifiers::{IgnoreExpiry, MemberVerifier};
+use crate::{Error, JoinToken, Lineage, MachineIdentity};
 
 /// The configuration of a member's port. Clients may connect without a certificate; one that they
-/// send must be signed by the cluster's CA.
+/// send must be signed by the cluster's CA. It may have expired: see
+/// [`CertificateOwner::expires`](crate::CertificateOwner::expires).
 ///
 /// The server sends the CA's certificate too, so that a machine with a join token can check it.
 ///
@@ -32,7 +37,7 @@ pub fn server_config(identity: &MachineIdentity, alpn: &[&[u8]]) -> Result<Serve
     chain.extend(certificates(&identity.ca)?);
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(IgnoreExpiry(verifier)))
         .with_single_cert(chain, private_key(&identity.key)?)?;
     config.alpn_protocols = to_vecs(alpn);
     Ok(config)
@@ -42,7 +47,8 @@ pub fn server_config(identity: &MachineIdentity, alpn: &[&[u8]]) -> Result<Serve
 /// (PEM), with its own certificate and private key (PEM) if it has any.
 ///
 /// The server name is [`MEMBER_NAME`](crate::MEMBER_NAME) or
-/// [`machine_name`](crate::machine_name()), whatever the address.
+/// [`machine_name`](crate::machine_name()), whatever the address. A member with a later CA fails the
+/// handshake with [`AuthorityReplaced`].
 ///
 /// # Errors
 /// If a certificate or the key is invalid.
@@ -51,9 +57,16 @@ pub fn client_config(
     certificate_and_key: Option<(&str, &str)>,
     alpn: &[&[u8]],
 ) -> Result<ClientConfig, Error> {
+    let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots(ca)?), provider())
+        .build()
+        .map_err(|error| rustls::Error::General(error.to_string()))?;
+    let authorities = certificates(ca)?;
+    let trusted = authorities.iter().map(|it| Lineage::of_authority_der(it));
+    let trusted = trusted.collect();
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots(ca)?);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(MemberVerifier { usual, trusted }));
     let mut config = match certificate_and_key {
         Some((certificate, key)) => {
             builder.with_client_auth_cert(certificates(certificate)?, private_key(key)?)?

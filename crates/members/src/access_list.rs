@@ -8,17 +8,23 @@ use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use fleet::MachineId;
 use identity::{CertificateOwner, Subject};
-use registry::{AccessList, MemberRecord, UserRecord};
+use registry::{AccessList, CaReplacementRecord, MemberRecord, UserRecord};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use super::Caller;
+use super::caller::check_expiry;
 
 /// The copy in the directory of the machine's identity.
 const FILE: &str = "access-list.json";
+
+/// Maximum time between two looks at the clock while a certificate is in use that expires. The clock may
+/// be set.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The access list as this machine knows it.
 #[derive(Debug)]
@@ -37,6 +43,12 @@ pub struct SavedAccessList {
     revision: i64,
     members: BTreeMap<String, MemberRecord>,
     users: BTreeMap<String, UserRecord>,
+    #[serde(
+        default,
+        rename = "caReplacement",
+        skip_serializing_if = "Option::is_none"
+    )]
+    ca_replacement: Option<CaReplacementRecord>,
 }
 
 impl CurrentAccessList {
@@ -113,7 +125,7 @@ impl CurrentAccessList {
 
     /// Identifies the caller by a certificate that the cluster's CA has signed.
     pub fn caller(&self, owner: Option<&CertificateOwner>) -> Caller {
-        let Some(owner) = owner else {
+        let Some(owner) = owner.filter(|owner| check_expiry(owner, unix_time()).is_ok()) else {
             return Caller::Anonymous;
         };
         let caller = identify(&self.list.borrow(), &self.machine, owner);
@@ -158,9 +170,35 @@ impl CurrentAccessList {
     pub(super) async fn revoked(&self, owner: &CertificateOwner) {
         let mut list = self.list.subscribe();
         let is_revoked = |list: &AccessList| identify(list, &self.machine, owner).is_none();
-        // fails only if the sender is dropped, which `self` owns
-        let _ = list.wait_for(is_revoked).await;
+        tokio::select! {
+            // fails only if the sender is dropped, which `self` owns
+            _ = list.wait_for(is_revoked) => {}
+            () = expired(owner) => {}
+        }
     }
+
+    /// Whether this is a machine's certificate of a CA that is being replaced, or has been.
+    pub(super) fn is_superseded(&self, owner: &CertificateOwner) -> bool {
+        let list = self.list.borrow();
+        let replacement = list.ca_replacement.as_ref();
+        matches!(owner.subject, Subject::Machine(_))
+            && replacement.is_some_and(|it| owner.ca_generation < it.generation)
+    }
+}
+
+/// Waits until a certificate expires.
+async fn expired(owner: &CertificateOwner) {
+    while let Ok(time_left) = check_expiry(owner, unix_time()) {
+        match time_left {
+            Some(time_left) => tokio::time::sleep(time_left.min(EXPIRY_INTERVAL)).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// The time since the Unix epoch.
+pub(super) fn unix_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Returns the caller if the certificate counts.
@@ -172,17 +210,21 @@ fn identify(
     this_machine: &MachineId,
     owner: &CertificateOwner,
 ) -> Option<Caller> {
+    if !list.accepts_authority(owner.ca_generation) {
+        return None;
+    }
     let fingerprint = owner.fingerprint.to_string();
     match &owner.subject {
         Subject::Machine(id) => {
             let is_outdated = !list.members.contains_key(this_machine);
             let member = list.members.get(id);
-            let is_listed = member.is_some_and(|member| member.fingerprint == fingerprint);
+            let is_listed =
+                member.is_some_and(|member| member.certificate_with(&fingerprint).is_some());
             (is_listed || is_outdated).then(|| Caller::Machine(id.clone()))
         }
         Subject::User(name) => {
             let user = list.users.get(name)?;
-            (user.fingerprint == fingerprint).then(|| Caller::User {
+            user.has_certificate(&fingerprint).then(|| Caller::User {
                 name: name.clone(),
                 role: user.role,
             })
@@ -213,6 +255,7 @@ impl From<&AccessList> for SavedAccessList {
                 .map(|(id, member)| (id.to_string(), member.clone()))
                 .collect(),
             users: list.users.clone(),
+            ca_replacement: list.ca_replacement.clone(),
         }
     }
 }
@@ -226,6 +269,7 @@ impl From<SavedAccessList> for AccessList {
                 .filter_map(|(id, member)| Some((MachineId::parse(&id).ok()?, member)))
                 .collect(),
             users: saved.users,
+            ca_replacement: saved.ca_replacement,
         }
     }
 }
@@ -267,6 +311,8 @@ mod tests {
         CertificateOwner {
             subject: Subject::Machine(id(name)),
             fingerprint: Fingerprint::of_der(certificate.as_bytes()),
+            ca_generation: 0,
+            expires: None,
         }
     }
 
@@ -278,11 +324,15 @@ mod tests {
             hostname: String::new(),
             certificate: String::new(),
             certificate_request: String::new(),
+            renewal: None,
             unknown_fields: fleet::UnknownFields::default(),
         };
         let alice = UserRecord {
             fingerprint: Fingerprint::of_der(b"alice").to_string(),
             role: Role::Operator,
+            expires: None,
+            ca_generation: 0,
+            previous_fingerprint: None,
         };
         let members = members.iter();
         AccessList {
@@ -291,6 +341,7 @@ mod tests {
                 .map(|(name, certificate)| (id(name), record(certificate)))
                 .collect(),
             users: BTreeMap::from([("alice".to_owned(), alice)]),
+            ca_replacement: None,
         }
     }
 
@@ -307,6 +358,8 @@ mod tests {
         let user = |certificate: &[u8]| CertificateOwner {
             subject: Subject::User("alice".to_owned()),
             fingerprint: Fingerprint::of_der(certificate),
+            ca_generation: 0,
+            expires: None,
         };
         let name = "alice".to_owned();
         let role = Role::Operator;
@@ -322,6 +375,8 @@ mod tests {
         let stranger = CertificateOwner {
             subject: Subject::User("mallory".to_owned()),
             fingerprint: Fingerprint::of_der(b"mallory"),
+            ca_generation: 0,
+            expires: None,
         };
         assert_eq!(identify(stranger), None);
     }

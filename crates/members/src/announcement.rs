@@ -70,8 +70,9 @@ impl Announcement {
         let (address, port) = rest.split_first_chunk::<16>()?;
         let fingerprint = Fingerprint::from(*fingerprint).to_string();
         let mut members = list.members.iter();
-        let (id, member) = members.find(|(_, member)| member.fingerprint == fingerprint)?;
-        is_signed_by(&member.certificate, signed, signature).then(|| {
+        let (id, certificate) =
+            members.find_map(|(id, member)| Some((id, member.certificate_with(&fingerprint)?)))?;
+        is_signed_by(certificate, signed, signature).then(|| {
             let address = IpAddr::V6(Ipv6Addr::from(*address)).to_canonical();
             let port = u16::from_be_bytes(port.try_into().unwrap_or_default());
             let announcement = Announcement {
@@ -109,6 +110,7 @@ mod tests {
             hostname: String::new(),
             certificate,
             certificate_request: String::new(),
+            renewal: None,
             unknown_fields: fleet::UnknownFields::default(),
         };
         let mut list = AccessList::default();

@@ -1,7 +1,10 @@
 //! Who sends a request, and who may call the gRPC services.
 
-use fleet::MachineId;
+use std::time::Duration;
+
 use fleet::v2::Role;
+use fleet::{MachineId, format_time_span};
+use identity::CertificateOwner;
 
 /// Who sends a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +35,16 @@ pub enum Denied {
          machines get theirs with \"fleetctl cluster join\""
     )]
     NoCertificate,
+    /// The client's certificate has expired.
+    #[error(
+        "the certificate expired {} ago: an admin of the cluster creates a new one with \"fleetctl \
+         cluster user add\"",
+        format_time_span(*.seconds_ago)
+    )]
+    Expired {
+        /// By the clock of this machine.
+        seconds_ago: u64,
+    },
     /// The request needs another role.
     #[error("the user has the role {}: the request needs the role {}", name(*.has), name(*.needs))]
     Role {
@@ -46,6 +59,23 @@ pub enum Denied {
          port"
     )]
     Unencrypted,
+}
+
+/// Returns how long a certificate remains valid; `None` if it never expires. `now` is the time since the
+/// Unix epoch.
+///
+/// # Errors
+/// The certificate has expired.
+pub(super) fn check_expiry(
+    owner: &CertificateOwner,
+    now: Duration,
+) -> Result<Option<Duration>, Denied> {
+    match owner.expires.map(Duration::from_secs) {
+        Some(expires) if expires <= now => Err(Denied::Expired {
+            seconds_ago: (now - expires).as_secs(),
+        }),
+        expires => Ok(expires.map(|expires| expires - now)),
+    }
 }
 
 /// Checks whether a caller may call a gRPC method, such as `/etcdserverpb.KV/Range`. Admins may use

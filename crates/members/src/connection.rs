@@ -10,6 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
+use fleet::v1::{ErrorBody, ErrorDetail};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -22,8 +23,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tower::ServiceExt;
 
+use super::access_list::unix_time;
 use super::address_exchange::{self, AddressExchange};
-use super::caller::{check_grpc_access, is_etcd_method};
+use super::caller::{check_expiry, check_grpc_access, is_etcd_method};
 use super::{
     Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, MemberConnector, greeting,
     link_test, probe,
@@ -31,7 +33,7 @@ use super::{
 
 /// The protocols that the port supports, as the TLS handshake names them.
 pub(super) const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
-const HTTP2: &[u8] = b"h2";
+pub(super) const HTTP2: &[u8] = b"h2";
 
 /// Maximum time for the head of a request to arrive, and for the first request of a connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -162,6 +164,11 @@ impl Connection {
             let status = Status::resource_exhausted(reached.to_string());
             return status.into_http::<tonic::body::Body>().map(Body::new);
         }
+        if let Some(owner) = &self.owner
+            && let Err(denied) = check_expiry(owner, unix_time())
+        {
+            return refuse(&request, &denied);
+        }
         let caller = self.access_list.caller(self.owner.as_ref());
         if let Caller::Machine(machine) = &caller {
             self.connector.addresses().note_request(machine);
@@ -249,9 +256,25 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
+/// The answer to a client that has not authenticated itself.
+fn refuse(request: &Request<Incoming>, denied: &Denied) -> Response<Body> {
+    if is_grpc(request) {
+        let response = grpc_status(denied).into_http::<tonic::body::Body>();
+        return response.map(Body::new);
+    }
+    let status = StatusCode::UNAUTHORIZED;
+    let error = ErrorDetail {
+        code: status.as_u16(),
+        message: denied.to_string(),
+    };
+    (status, axum::Json(ErrorBody { error })).into_response()
+}
+
 fn grpc_status(denied: &Denied) -> Status {
     match denied {
-        Denied::NoCertificate => Status::unauthenticated(denied.to_string()),
+        Denied::NoCertificate | Denied::Expired { .. } => {
+            Status::unauthenticated(denied.to_string())
+        }
         Denied::Role { .. } | Denied::Unencrypted => Status::permission_denied(denied.to_string()),
     }
 }

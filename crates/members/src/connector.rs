@@ -7,16 +7,16 @@ use std::time::Duration;
 use fleet::MachineId;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use identity::{CertificateOwner, MEMBER_NAME, MachineIdentity, Subject, machine_name, tls};
+use identity::tls::AuthorityReplaced;
+use identity::{CertificateOwner, MEMBER_NAME, Subject, machine_name};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::CommonState;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::dialer::Dialer;
-use super::{AddressBook, CurrentAccessList, Instances, greeting};
+use super::{AddressBook, CurrentAccessList, CurrentIdentity, Instances, greeting};
 
 /// Maximum time to connect, with the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const MAX_ADDRESSES: usize = 8;
 /// Opens connections to the ports of other members, for HTTP/2. Cheap to clone.
 #[derive(Clone)]
 pub struct MemberConnector {
-    tls: TlsConnector,
+    pub(super) identity: Arc<CurrentIdentity>,
     access_list: Arc<CurrentAccessList>,
     addresses: Arc<AddressBook>,
     instances: Arc<Instances>,
@@ -39,24 +39,18 @@ pub struct MemberConnector {
 
 impl MemberConnector {
     /// Uses the machine's certificate.
-    ///
-    /// # Errors
-    /// The certificate or its key is invalid.
     pub(super) fn new(
-        identity: &MachineIdentity,
+        identity: Arc<CurrentIdentity>,
         access_list: Arc<CurrentAccessList>,
         instances: Instances,
-    ) -> Result<Self, identity::Error> {
-        let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
-        let protocols = [greeting::PROTOCOL, b"h2"];
-        let config = tls::client_config(&identity.ca, certificate_and_key, &protocols)?;
-        Ok(MemberConnector {
-            tls: TlsConnector::from(Arc::new(config)),
+    ) -> Self {
+        MemberConnector {
+            identity,
             access_list,
             addresses: Arc::default(),
             instances: Arc::new(instances),
             dialer: Arc::default(),
-        })
+        }
     }
 
     /// Where the members were found lately.
@@ -148,8 +142,15 @@ impl MemberConnector {
     ) -> io::Result<TlsStream<TcpStream>> {
         let stream = self.dialer.connect_to_host(address).await?;
         let (own_address, other_address) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
-        let mut stream = self.handshake(machine, stream).await?;
+        let mut stream = self.handshake(machine, stream).await.inspect_err(|error| {
+            if AuthorityReplaced::has_caused(error) {
+                self.identity.note_later_authority(address);
+            }
+        })?;
         let owner = certificate_owner(stream.get_ref().1);
+        if let Some(owner) = &owner {
+            self.identity.follow(owner).await;
+        }
         if greeting::is_expected(stream.get_ref().1) {
             Box::pin(self.greet(&mut stream, owner.as_ref(), other_address)).await?;
         }
@@ -169,7 +170,8 @@ impl MemberConnector {
         let name = machine.map_or_else(|| MEMBER_NAME.to_owned(), machine_name);
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         stream.set_nodelay(true)?;
-        self.tls.connect(name, stream).await
+        let tls = self.identity.loaded().connector.clone();
+        tls.connect(name, stream).await
     }
 
     /// Returns the machine whose certificate the other side of a new connection has.

@@ -30,6 +30,8 @@
 //! | `pending` | limits connections without a certificate |
 //! | `publish` | writes this machine's part of the identity records |
 //! | `reissue` | gives this machine a certificate of the CA in restored records |
+//! | `ca_replacement` | replaces the CA, and this machine's key |
+//! | `current_identity` | the certificate that this machine uses now |
 //! | `repair` | repairs the machine's identity with what the cluster knows |
 //! | `this_member` | reads the machine's identity and opens the port |
 //! | `refresh` | gets the access list from other members if this machine's is outdated |
@@ -39,10 +41,12 @@ mod access_list;
 mod address_book;
 mod address_exchange;
 mod announcement;
+mod ca_replacement;
 mod caller;
 mod client_limits;
 mod connection;
 mod connector;
+mod current_identity;
 mod dialer;
 mod failure_detector;
 mod greeting;
@@ -66,12 +70,14 @@ mod this_member;
 
 pub use access_list::{CurrentAccessList, host_and_port};
 pub use address_book::AddressBook;
+pub use ca_replacement::{describe_ca_replacement, follow_ca_replacements, is_left_out};
 pub use caller::{Caller, Denied};
 pub use client_limits::{
     AdmittedRequest, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT,
 };
 pub use connection::{ConnectionAddresses, StoreServices};
 pub use connector::MemberConnector;
+pub use current_identity::CurrentIdentity;
 pub use failure_detector::detect_failures;
 pub use instances::Instances;
 pub use local_network::first_address;
@@ -87,7 +93,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::MachineId;
-use identity::MachineIdentity;
 use registry::IdentityRecords;
 
 /// What the API needs to manage the cluster.
@@ -96,7 +101,7 @@ pub struct ClusterHandle {
     /// This machine.
     pub machine: MachineId,
     /// The machine's certificate and the CA's.
-    pub identity: Arc<MachineIdentity>,
+    pub identity: Arc<CurrentIdentity>,
     /// The members and users.
     pub access_list: Arc<CurrentAccessList>,
     /// Connects to other members.

@@ -6,13 +6,15 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::sync::Arc;
 
 use address::{AddressFiles, Interfaces};
-use identity::{Fingerprint, MachineIdentity, Signer};
+use identity::{Fingerprint, Signer};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use tokio::net::UdpSocket;
 
+use super::CurrentIdentity;
 use super::announcement::{Announcement, PACKET_LENGTH};
 
 /// All machines on a link, see RFC 4291.
@@ -25,18 +27,15 @@ const MAX_ADDRESSES: usize = 16;
 pub(super) struct LocalNetwork {
     socket: UdpSocket,
     port: u16,
-    sender: Fingerprint,
-    signer: Signer,
+    identity: Arc<CurrentIdentity>,
 }
 
 impl LocalNetwork {
     /// Opens the UDP port.
     ///
     /// # Errors
-    /// The port is in use, or the machine's key cannot sign.
-    pub(super) async fn open(identity: &MachineIdentity, port: u16) -> io::Result<Self> {
-        let sender = Fingerprint::of_pem(&identity.certificate).map_err(io::Error::other)?;
-        let signer = Signer::new(&identity.key).map_err(io::Error::other)?;
+    /// The port is in use.
+    pub(super) async fn open(identity: Arc<CurrentIdentity>, port: u16) -> io::Result<Self> {
         let socket = match UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).await {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                 // a kernel without IPv6
@@ -48,8 +47,7 @@ impl LocalNetwork {
         Ok(LocalNetwork {
             socket,
             port,
-            sender,
-            signer,
+            identity,
         })
     }
 
@@ -60,13 +58,18 @@ impl LocalNetwork {
         ports: &BTreeSet<u16>,
         unit_addresses: &AddressFiles,
     ) {
+        let identity = self.identity.get();
+        let sender = Fingerprint::of_pem(&identity.certificate);
+        let (Ok(sender), Ok(signer)) = (sender, Signer::new(&identity.key)) else {
+            return;
+        };
         let is_ipv6 = self.socket.local_addr().is_ok_and(|it| it.is_ipv6());
         for (address, neighbors) in links(unit_addresses).into_iter().take(MAX_ADDRESSES) {
             let announcement = Announcement {
                 address: (address, self.port).into(),
                 is_searching,
             };
-            let Ok(packet) = announcement.encode(self.sender, &self.signer) else {
+            let Ok(packet) = announcement.encode(sender, &signer) else {
                 return;
             };
             for port in ports {

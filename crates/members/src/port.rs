@@ -6,18 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use identity::MachineIdentity;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{ALPN_PROTOCOLS, Connection, ConnectionAddresses, Services, StoreServices};
+use super::connection::{Connection, ConnectionAddresses, Services, StoreServices};
 use super::connector::certificate_owner;
 use super::pending::PendingConnections;
 use super::{
@@ -59,7 +57,6 @@ pub struct ClusterPort {
 
 /// What all connections share.
 struct Port {
-    tls: TlsAcceptor,
     access_list: Arc<CurrentAccessList>,
     connector: MemberConnector,
     services: Arc<Services>,
@@ -99,20 +96,14 @@ fn listen_on(
 impl ClusterPort {
     /// Accepts connections on `listener`. Requests fail with "unavailable" until
     /// [`serve_api`](Self::serve_api) and [`serve_store`](Self::serve_store) are called.
-    ///
-    /// # Errors
-    /// The machine's certificate or key is invalid.
     pub fn start(
         listener: TcpListener,
-        identity: &MachineIdentity,
         access_list: Arc<CurrentAccessList>,
         connector: MemberConnector,
-    ) -> Result<Self, identity::Error> {
-        let config = identity::tls::server_config(identity, &ALPN_PROTOCOLS)?;
+    ) -> Self {
         let port = ClusterPort {
             number: listener.local_addr().map_or(0, |address| address.port()),
             port: Arc::new(Port {
-                tls: TlsAcceptor::from(Arc::new(config)),
                 access_list,
                 connector,
                 services: Arc::default(),
@@ -128,7 +119,7 @@ impl ClusterPort {
         // tracked, so that the port is free when it has stopped
         let accept = port.accept_connections(listener);
         port.connections.spawn(accept);
-        Ok(port)
+        port
     }
 
     /// The number of the port.
@@ -208,6 +199,11 @@ impl Port {
         };
         let owner = certificate_owner(stream.get_ref().1);
         let caller = self.access_list.caller(owner.as_ref());
+        let is_superseded = |owner| self.access_list.is_superseded(owner);
+        if caller == Caller::Anonymous && owner.as_ref().is_some_and(is_superseded) {
+            // the member would keep this connection, instead of opening one with its new certificate
+            return;
+        }
         let client = match &caller {
             Caller::Machine(_) => None,
             Caller::User { name, .. } => Some(Client::User(name.clone())),
@@ -259,7 +255,7 @@ impl Port {
             () = serve => {}
             () = replaced.cancelled() => {}
             () = self.access_list.revoked(&owner) => {
-                tracing::info!(?caller, %address, "certificate revoked: closing a connection");
+                tracing::info!(?caller, %address, "certificate no longer counts: closing a connection");
             }
         }
     }
@@ -292,7 +288,8 @@ impl Port {
                 refuse_plaintext(&mut stream).await?;
                 return Err(io::Error::other("the client does not use TLS"));
             }
-            self.tls.accept(stream).await
+            let tls = self.connector.identity.loaded().acceptor.clone();
+            tls.accept(stream).await
         };
         match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => Some(stream),

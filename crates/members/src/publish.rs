@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fleet::UnknownFields;
-use identity::MachineIdentity;
+use identity::{Lineage, MachineIdentity};
 use registry::{AuthorityRecord, Backoff, MemberRecord, Membership};
 use tokio::sync::watch;
 
@@ -49,14 +49,15 @@ pub async fn follow_identity_records(
     address: &watch::Receiver<OwnAddress>,
     memberships: &watch::Receiver<Option<Membership>>,
 ) -> Result<Infallible, PublishError> {
-    let mut address = address.clone();
+    let (mut address, mut identity) = (address.clone(), cluster.identity.subscribe());
     let publish = async {
         loop {
             let current = address.borrow_and_update().clone();
             publish_reliably(cluster, directory, &current, memberships).await?;
-            if address.changed().await.is_err() {
-                // it does not change any more
-                std::future::pending().await
+            tokio::select! {
+                Ok(()) = address.changed() => {}
+                // the record may have had another certificate by then; `cluster` has the sender
+                _ = identity.changed() => {}
             }
         }
     };
@@ -107,10 +108,10 @@ async fn publish(
     address: &OwnAddress,
     memberships: &watch::Receiver<Option<Membership>>,
 ) -> Result<(), PublishError> {
-    let (identity, records) = (&cluster.identity, &cluster.records);
+    let (identity, records) = (cluster.identity.get(), &cluster.records);
     let fingerprint = identity.owner()?.fingerprint.to_string();
     let authority = records.authority().await?;
-    if let Some(authority) = authority.filter(|authority| authority.certificate != identity.ca) {
+    if let Some(authority) = authority.filter(|authority| is_foreign(authority, &identity)) {
         let store = cluster.store.as_ref().ok_or(PublishError::OtherCluster)?;
         reissue::replace_identity(cluster, &authority, directory, address).await?;
         tracing::warn!("this machine has a new certificate, from the CA in the restored store");
@@ -121,6 +122,7 @@ async fn publish(
         let authority = AuthorityRecord {
             certificate: identity.ca.clone(),
             key: key.clone(),
+            retired_credential_keys: Vec::new(),
         };
         let member = MemberRecord {
             fingerprint: fingerprint.clone(),
@@ -129,13 +131,17 @@ async fn publish(
             hostname: address.hostname.clone(),
             certificate: identity.certificate.clone(),
             certificate_request: String::new(),
+            renewal: None,
             unknown_fields: UnknownFields::default(),
         };
         let created = records.create_cluster(&authority, &cluster.machine, &member);
-        if created.await? != authority {
+        if is_foreign(&created.await?, &identity) {
             return Err(PublishError::OtherCluster);
         }
-        MachineIdentity::remove_authority_key(directory)?;
+        let removed = cluster
+            .identity
+            .change(MachineIdentity::remove_authority_key);
+        removed.await?;
     }
     if memberships.clone().wait_for(Option::is_some).await.is_err() {
         // fleetd stops
@@ -154,4 +160,11 @@ async fn publish(
     );
     changed.await?;
     Ok(())
+}
+
+/// Whether the CA in the records is neither this machine's nor one that replaces it.
+fn is_foreign(authority: &AuthorityRecord, identity: &MachineIdentity) -> bool {
+    let lineages = [&authority.certificate, &identity.ca].map(|it| Lineage::of_authority(it));
+    let is_later = matches!(lineages, [Ok(recorded), Ok(own)] if recorded.succeeds(own));
+    !is_later && !identity.ca.starts_with(&authority.certificate)
 }

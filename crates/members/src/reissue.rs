@@ -41,6 +41,7 @@ pub(super) async fn replace_identity(
         hostname: address.hostname.clone(),
         certificate: identity.certificate.clone(),
         certificate_request: key_pair.certificate_request,
+        renewal: None,
         unknown_fields: UnknownFields::default(),
     };
     // the record first: a machine without one is locked out, while this function can be repeated

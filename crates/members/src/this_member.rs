@@ -16,7 +16,9 @@ use super::instances::REPORT_INTERVAL;
 use super::local_network::LocalNetwork;
 use super::refresh::refresh_when_outdated;
 use super::search::Search;
-use super::{ClusterPort, CurrentAccessList, Instances, MemberConnector, OwnAddress, listen};
+use super::{
+    ClusterPort, CurrentAccessList, CurrentIdentity, Instances, MemberConnector, OwnAddress, listen,
+};
 
 /// The number of members to which a copy reports itself at the same time.
 const CONCURRENT_REPORTS: usize = 32;
@@ -24,7 +26,7 @@ const CONCURRENT_REPORTS: usize = 32;
 /// The machine's identity, and the port that it opens.
 pub struct ThisMember {
     /// The machine's certificate and the CA's.
-    pub identity: Arc<MachineIdentity>,
+    pub identity: Arc<CurrentIdentity>,
     /// The directory with the certificate.
     pub directory: PathBuf,
     /// The members and users.
@@ -99,18 +101,18 @@ impl ThisMember {
                 machine: machine.clone(),
             });
         }
+        let identity = Arc::new(CurrentIdentity::new(identity, directory).map_err(unusable)?);
         let access_list = Arc::new(CurrentAccessList::load(machine.clone(), directory));
         let listener = listen(port).map_err(|source| OpenError::Listen { port, source })?;
         let port = listener.local_addr().map_or(port, |address| address.port());
         let instances = Instances::new(directory, port);
-        let connector =
-            MemberConnector::new(&identity, access_list.clone(), instances).map_err(unusable)?;
+        let connector = MemberConnector::new(identity.clone(), access_list.clone(), instances);
         let (outdated, refresher) = (access_list.clone(), connector.clone());
         let refresh = async move { refresh_when_outdated(&outdated, &refresher).await };
-        let port = ClusterPort::start(listener, &identity, access_list.clone(), connector.clone());
+        let port = ClusterPort::start(listener, access_list.clone(), connector.clone());
         Ok(Some(ThisMember {
-            port: Arc::new(port.map_err(unusable)?),
-            identity: Arc::new(identity),
+            port: Arc::new(port),
+            identity,
             directory: directory.into(),
             access_list,
             connector,
@@ -126,7 +128,7 @@ impl ThisMember {
     /// cluster of its own.
     pub async fn look_for_original(&self, machine: &MachineId) {
         let (list, own_address) = (&self.access_list, self.own_address.borrow().clone());
-        if let Ok(owner) = self.identity.owner()
+        if let Ok(owner) = self.identity.get().owner()
             && list
                 .host(machine)
                 .is_some_and(|host| !own_address.is_own(&host))
@@ -156,7 +158,7 @@ impl ThisMember {
     /// of the cluster's port.
     pub async fn search_members(&self) -> AbortOnDropHandle<()> {
         let port = self.port.number();
-        let network = LocalNetwork::open(&self.identity, port).await;
+        let network = LocalNetwork::open(self.identity.clone(), port).await;
         let network = network.inspect_err(|error| {
             tracing::warn!(
                 port,
@@ -168,7 +170,7 @@ impl ThisMember {
         let search = Search {
             connector: self.connector.clone(),
             access_list: self.access_list.clone(),
-            seeds: self.identity.members.clone(),
+            seeds: self.identity.get().members.clone(),
             port,
             own_address: self.own_address.subscribe(),
             network: network.ok(),

@@ -18,6 +18,11 @@ pub(crate) fn written_at(key: String, revision: i64) -> Compare {
     Compare::mod_revision(key, CompareOp::Equal, revision)
 }
 
+/// The record was not written after `revision`.
+pub(crate) fn written_until(key: String, revision: i64) -> Compare {
+    Compare::mod_revision(key, CompareOp::Less, revision + 1)
+}
+
 /// The record has not changed since it was read.
 pub(crate) fn unchanged(record: &KeyValue) -> Compare {
     Compare::mod_revision(record.key(), CompareOp::Equal, record.mod_revision())

@@ -69,8 +69,9 @@ pub use etcd::{
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};
 pub use identity::{
-    AccessList, AccessListWatch, AuthorityRecord, CredentialRecord, CredentialValue,
-    CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord, UserRecord,
+    AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
+    CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
+    NewAuthority, Renewal, UserRecord,
 };
 pub use leadership::Leadership;
 pub use membership::Membership;

@@ -97,6 +97,10 @@ pub enum EventKind {
     Draining,
     /// A machine was uncordoned.
     Uncordoned,
+    /// The replacement of the cluster's CA has begun.
+    CaReplacing,
+    /// Only certificates of the new CA count.
+    CaReplaced,
 }
 
 /// A text that is not the name of an event kind.
@@ -106,7 +110,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 44] = [
+    pub const ALL: [EventKind; 46] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -151,6 +155,8 @@ impl EventKind {
         EventKind::Cordoned,
         EventKind::Draining,
         EventKind::Uncordoned,
+        EventKind::CaReplacing,
+        EventKind::CaReplaced,
     ];
 
     /// The name in records, in the API and in `fleetctl events`.
@@ -200,6 +206,8 @@ impl EventKind {
             EventKind::Cordoned => "cordoned",
             EventKind::Draining => "draining",
             EventKind::Uncordoned => "uncordoned",
+            EventKind::CaReplacing => "ca-replacing",
+            EventKind::CaReplaced => "ca-replaced",
         }
     }
 }

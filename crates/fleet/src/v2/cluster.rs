@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
+use super::{CaReplacement, Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -87,6 +87,9 @@ pub struct UserRequest {
     pub role: Role,
     /// The certificate signing request, PEM.
     pub certificate_request: String,
+    /// How long the certificate is valid, in seconds; `None` if it never expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_seconds: Option<u64>,
 }
 
 /// The identity of a user.
@@ -99,6 +102,9 @@ pub struct UserResponse {
     pub certificate: String,
     /// Addresses of members, as `host:port`.
     pub members: Vec<String>,
+    /// When the certificate expires, in milliseconds since the Unix epoch; `None` if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
 }
 
 /// A user of the cluster.
@@ -109,6 +115,12 @@ pub struct User {
     pub name: String,
     /// What the user may do.
     pub role: Role,
+    /// When the certificate expires, in milliseconds since the Unix epoch; `None` if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
+    /// Whether the certificate has expired, or is one of a replaced CA.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub needs_certificate: bool,
 }
 
 /// The state of the cluster, as one member sees it. It is available without a leader.
@@ -135,6 +147,12 @@ pub struct ClusterStatus {
     /// from it. Empty if the machine belongs to the cluster.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub removed_by: String,
+    /// The address of a member with a CA that the answering machine has missed; otherwise empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub new_ca_at: String,
+    /// The latest replacement of the CA, if there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_replacement: Option<CaReplacement>,
     /// The directory with the records that the answering machine had before it joined again, because
     /// the cluster had continued without it. Empty after the next restart of fleetd.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -31,11 +31,17 @@ impl ClusterStatus {
         self.problems = self.diagnose(|id| id.chars().take(8).collect());
     }
 
-    /// Describes what is wrong with disks, links, clocks and copies of files. `name` returns
+    /// Describes what is wrong with certificates, disks, links, clocks and copies of files. `name` returns
     /// what people call the machine with an ID.
     pub fn diagnose(&self, name: impl Fn(&str) -> String) -> Vec<String> {
-        let mut problems = Vec::new();
-        for member in &self.members {
+        if !self.new_ca_at.is_empty() {
+            // the refused certificate explains all that this machine sees
+            return Vec::new();
+        }
+        let mut problems = Vec::from_iter(self.describe_ca_replacement(&name));
+        problems.extend(self.describe_users_without_certificate());
+        let members = self.members.iter();
+        for member in members.filter(|member| !self.is_left_out(&member.machine_id)) {
             problems.extend(self.disk_problem(member, &name));
             problems.extend(self.link_problems(member, &name));
         }

@@ -35,6 +35,9 @@ fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
     if !status.etcd_servers.is_empty() {
         return describe_external_etcd(status);
     }
+    if !status.new_ca_at.is_empty() {
+        return super::missed_ca_replacement(&status.new_ca_at);
+    }
     if !status.removed_by.is_empty() {
         return format!(
             "This machine was removed from the cluster, which continues at {}. No units start here; those that \
@@ -159,7 +162,10 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
 
 /// The missing members that may be switched off. The diagnosis explains the others.
 fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Member> {
-    let is_silent = |member: &&Member| !member.behind && !status.is_on(&member.machine_id);
+    let is_silent = |member: &&Member| {
+        let id = &member.machine_id;
+        !member.behind && !status.is_on(id) && !status.is_left_out(id)
+    };
     missing.iter().copied().filter(is_silent).collect()
 }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod api_json;
+mod ca_replacement;
 mod files;
 mod health;
 mod requirements;

@@ -11,6 +11,7 @@ mod probe;
 mod recover;
 mod releases;
 mod remove;
+mod replace_ca;
 mod restore;
 mod status;
 mod this_machine;
@@ -43,6 +44,7 @@ pub(crate) enum ClusterCommand {
     Status(status::Options),
     Remove(remove::Options),
     User(user::Options),
+    ReplaceCa(replace_ca::Options),
     Backup(backup::Options),
     Restore(restore::Options),
     Recover(recover::Options),
@@ -86,6 +88,7 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Status(options) => status::run(&client().await?, options).await,
         ClusterCommand::Remove(options) => remove::run(&client().await?, options).await,
         ClusterCommand::User(options) => user::run(&client().await?, options).await,
+        ClusterCommand::ReplaceCa(options) => replace_ca::run(global, options).await,
         ClusterCommand::Backup(options) => backup::run(&client().await?, options).await,
         ClusterCommand::Restore(options) => {
             restore::run(&connect_to_this_machine(global)?, options).await

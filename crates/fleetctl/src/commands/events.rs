@@ -66,7 +66,7 @@ mass-failure-over, drained, returning, reboot-started, reboot-finished, reboot-f
 leader-elected, rollout-started, rollout-finished, rollout-failed, rollout-restored,
 deployment-started, deployment-finished, deployment-failed, started, exited, stopped, restarted,
 unhealthy, ready, skipped, failed, pending, address-added, address-lost, adopted, machine-fenced,
-fence-failed, requested, cordoned, draining, uncordoned
+fence-failed, requested, cordoned, draining, uncordoned, ca-replacing, ca-replaced
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -19,7 +19,7 @@ pub fn cluster_options(
     let address = member.own_address.borrow().clone();
     let known = member.access_list.other_members();
     let join = if known.is_empty() {
-        member.identity.members.clone()
+        member.identity.get().members.clone()
     } else {
         known.into_iter().map(|(_, address)| address).collect()
     };

@@ -237,7 +237,15 @@ async fn new_certificate_of_a_user_replaces_the_old_one() {
     let response = member.local("GET /fleet/v2/cluster/users", &()).await;
     let name = "alice".to_owned();
     let role = Role::Viewer;
-    assert_eq!(decode::<Vec<User>>(&response), [User { name, role }]);
+    assert_eq!(
+        decode::<Vec<User>>(&response),
+        [User {
+            name,
+            role,
+            expires: None,
+            needs_certificate: false
+        }]
+    );
 }
 
 #[tokio::test]

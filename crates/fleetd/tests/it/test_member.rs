@@ -115,6 +115,7 @@ impl TestMember {
         let request = UserRequest {
             role,
             certificate_request: key_pair.certificate_request,
+            valid_seconds: None,
         };
         let line = format!("PUT /fleet/v2/cluster/users/{name}");
         let response: UserResponse = decode(&self.local(&line, &request).await);

@@ -52,6 +52,8 @@ fn users_reach_any_member() {
     let expected = CertificateOwner {
         subject: alice,
         fingerprint: Fingerprint::of_pem(&certificate).unwrap(),
+        ca_generation: 0,
+        expires: None,
     };
     assert_eq!(owner, Some(expected));
 }

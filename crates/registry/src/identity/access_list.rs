@@ -7,7 +7,7 @@ use etcd::{Error, KeyChange, Range, RangeUpdate, RangeWatch};
 use etcd_client::{GetOptions, KeyValue};
 use fleet::MachineId;
 
-use super::{IdentityRecords, MemberRecord, UserRecord, decode};
+use super::{CaReplacementRecord, IdentityRecords, MemberRecord, REPLACEMENT, UserRecord, decode};
 
 /// The members and the users of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,6 +18,8 @@ pub struct AccessList {
     pub members: BTreeMap<MachineId, MemberRecord>,
     /// The users by name.
     pub users: BTreeMap<String, UserRecord>,
+    /// The latest replacement of the CA.
+    pub ca_replacement: Option<CaReplacementRecord>,
 }
 
 /// Follows the access list.
@@ -90,6 +92,12 @@ impl AccessListWatch {
 }
 
 impl AccessList {
+    /// Whether certificates of a CA with this generation count.
+    pub fn accepts_authority(&self, generation: u32) -> bool {
+        let replacement = self.ca_replacement.as_ref();
+        replacement.is_none_or(|it| generation >= it.earliest_generation())
+    }
+
     /// Applies a written or deleted record. A malformed one counts as deleted.
     fn apply(&mut self, prefix: &str, record: &KeyValue, deleted: bool) {
         let key = record.key_str().unwrap_or_default();
@@ -101,6 +109,9 @@ impl AccessList {
                 }
             }
             Some(("user", name)) => set(&mut self.users, name.to_owned(), written.and_then(decode)),
+            None if key.strip_prefix(prefix) == Some(REPLACEMENT) => {
+                self.ca_replacement = written.and_then(decode);
+            }
             _ => {}
         }
     }

@@ -148,6 +148,30 @@ impl IdentityRecords {
         Ok(())
     }
 
+    /// Replaces the encrypted value of a version with what `change` makes of it, unless that is `None`.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn update_credential_value(
+        &self,
+        name: &str,
+        version: &str,
+        change: impl Fn(&[u8]) -> Option<Vec<u8>>,
+    ) -> Result<(), Error> {
+        let key = self.credential_value_key(name, version);
+        while let Some(record) = self.get("reading a credential", key.clone()).await?
+            && let Some(changed) = change(record.value())
+        {
+            let txn = Txn::new()
+                .when([compare::unchanged(&record)])
+                .and_then([TxnOp::put(key.clone(), changed, None)]);
+            if self.etcd.txn("writing credentials", txn).await?.succeeded() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes values without making them the latest ones.
     pub(crate) async fn put_values(&self, values: &[CredentialValue]) -> Result<(), Error> {
         for batch in batches(values, MAX_TXN_OPS, MAX_TXN_BYTES, |it| it.value.len()) {

@@ -132,29 +132,45 @@ impl IdentityRecords {
         port: u16,
         hostname: &str,
     ) -> Result<bool, Error> {
+        let change = |member: &MemberRecord| {
+            member.certificate_with(fingerprint).map(|_| MemberRecord {
+                address: address.to_owned(),
+                port,
+                hostname: hostname.to_owned(),
+                ..member.clone()
+            })
+        };
+        self.update_member(id, change).await
+    }
+
+    /// Replaces a member with what `change` makes of it. Returns false if there is no such member, or
+    /// `change` returns `None`.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn update_member(
+        &self,
+        id: &MachineId,
+        change: impl Fn(&MemberRecord) -> Option<MemberRecord>,
+    ) -> Result<bool, Error> {
         let key = self.member_key(id);
         loop {
             let Some(record) = self.get("reading a member", key.clone()).await? else {
                 return Ok(false);
             };
             let member = decode::<MemberRecord>(&record);
-            let Some(member) = member.filter(|member| member.fingerprint == fingerprint) else {
+            let Some(changed) = member.as_ref().and_then(&change) else {
                 return Ok(false);
             };
-            let changed = MemberRecord {
-                address: address.to_owned(),
-                port,
-                hostname: hostname.to_owned(),
-                ..member.clone()
-            };
-            if changed == member {
+            if member.as_ref() == Some(&changed) {
                 return Ok(true);
             }
             let txn = Txn::new()
                 .when([compare::unchanged(&record)])
                 .and_then([put(key.clone(), &changed)]);
-            // if the record has changed in the meantime, it is compared again
-            self.etcd.txn("changing a member's address", txn).await?;
+            if self.etcd.txn("changing a member", txn).await?.succeeded() {
+                return Ok(true);
+            }
         }
     }
 

@@ -3,9 +3,10 @@
 //!
 //! | key | value | written when |
 //! |---|---|---|
-//! | `ca` | certificate and private key of the CA | the cluster is created |
-//! | `member/<machine>` | certificate and address of a machine | it joins or changes its address |
-//! | `user/<name>` | fingerprint of the user's certificate, role | an admin adds the user |
+//! | `ca` | certificate and private key of the CA | the cluster is created; the CA is replaced |
+//! | `replacement` | certificate of the new CA, phase | the CA is replaced |
+//! | `member/<machine>` | certificate and address of a machine | it joins, or changes its address or key |
+//! | `user/<name>` | fingerprint of the user's certificate, role, expiry | an admin adds the user |
 //! | `token/<hash>` | when the join token expires | an admin makes a token |
 //! | `credential/<name>` | version, time and author of a credential | it is set, or a deployment ends |
 //! | `credential-value/<name>/<version>` | an encrypted value | it is set, or a deployment is recorded |
@@ -14,6 +15,7 @@
 //! revokes it.
 
 mod access_list;
+mod ca_replacement;
 mod credentials;
 mod members;
 mod tokens;
@@ -30,15 +32,20 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use access_list::{AccessList, AccessListWatch};
+pub use ca_replacement::NewAuthority;
 pub use credentials::{CredentialRecord, CredentialValue, CredentialWrite};
 pub use members::{JoinCheck, JoinPermit};
-pub use values::{AuthorityRecord, MemberRecord, UserRecord};
+pub use values::{AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, UserRecord};
 
 use crate::Registry;
 
 /// The prefix of the records in the embedded store. The store hides keys that begin with a zero
 /// byte from etcd's API.
 const HIDDEN_PREFIX: &str = "\0fleet/";
+
+/// The key of the latest replacement of the CA. It sorts between the members and the users, so that one
+/// watch follows all three.
+const REPLACEMENT: &str = "replacement";
 
 /// The records of the cluster's identity. Cheap to clone.
 #[derive(Clone)]
@@ -105,6 +112,10 @@ impl IdentityRecords {
 
     fn authority_key(&self) -> String {
         format!("{}ca", self.prefix)
+    }
+
+    fn replacement_key(&self) -> String {
+        format!("{}{REPLACEMENT}", self.prefix)
     }
 
     fn member_key(&self, id: &MachineId) -> String {

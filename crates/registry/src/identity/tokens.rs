@@ -37,13 +37,16 @@ impl IdentityRecords {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn withdraw_tokens(&self) -> Result<(), Error> {
-        let options = DeleteOptions::new().with_prefix();
-        let delete = TxnOp::delete(self.token_key(""), Some(options));
-        let txn = Txn::new().and_then([delete]);
+        let txn = Txn::new().and_then([self.delete_tokens()]);
         self.etcd
             .txn("withdrawing join tokens", txn)
             .await
             .map(drop)
+    }
+
+    /// The operation that deletes all join tokens.
+    pub(super) fn delete_tokens(&self) -> TxnOp {
+        TxnOp::delete(self.token_key(""), Some(DeleteOptions::new().with_prefix()))
     }
 
     async fn delete_expired_tokens(&self, now: Duration) -> Result<(), Error> {

@@ -23,6 +23,7 @@ fn authority(name: &str) -> AuthorityRecord {
     AuthorityRecord {
         certificate: format!("certificate of {name}"),
         key: format!("key of {name}"),
+        retired_credential_keys: Vec::new(),
     }
 }
 
@@ -34,6 +35,7 @@ fn member(name: &str) -> MemberRecord {
         hostname: String::new(),
         certificate: format!("certificate of {name}"),
         certificate_request: format!("request of {name}"),
+        renewal: None,
         unknown_fields: fleet::UnknownFields::default(),
     }
 }
@@ -140,6 +142,9 @@ async fn access_list_follows_members_and_users(server: Server) {
     let alice = UserRecord {
         fingerprint: "fingerprint of alice".to_owned(),
         role: Role::Viewer,
+        expires: None,
+        ca_generation: 0,
+        previous_fingerprint: None,
     };
     records.put_user("alice", &alice).await.unwrap();
     let list = soon("the user", watch.changed()).await;

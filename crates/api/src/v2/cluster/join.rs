@@ -14,14 +14,14 @@ use axum::response::Response;
 use fleet::v2::{JoinRequest, JoinResponse};
 use fleet::{MachineId, UnknownFields};
 use identity::{Fingerprint, Subject, secret_hash};
-use members::{ClusterHandle, ConnectionAddresses};
-use registry::{JoinCheck, JoinPermit, MemberRecord};
+use members::{ClusterHandle, ConnectionAddresses, is_left_out};
+use registry::{JoinCheck, MemberRecord};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::{read_authority, sign};
+use super::{read_authority, read_authority_record, read_replacement, sign};
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
@@ -62,24 +62,31 @@ pub(crate) async fn post(
             );
             return Err(ApiError::new(StatusCode::FORBIDDEN, message));
         }
-        JoinCheck::AlreadyMember(member)
-            if member.certificate_request == request.certificate_request =>
-        {
-            *member
-        }
-        JoinCheck::AlreadyMember(_) => {
-            return Err(ApiError::conflict(format!(
-                "machine {id} is a member already: if it was installed again, run \"fleetctl cluster remove \
-                 {id}\" first; if it is another machine, give it another machine-id"
-            )));
+        JoinCheck::AlreadyMember(member) => {
+            let replacement = read_replacement(cluster).await?;
+            if replacement.is_some_and(|it| is_left_out(&member, &it)) {
+                let new = new_member(cluster, &id, addresses.client, request).await?;
+                let replace =
+                    |it: &MemberRecord| (*it == *member || *it == new).then(|| new.clone());
+                let replaced = cluster.records.update_member(&id, replace).await;
+                joined(replaced, &id, new)?
+            } else if member.certificate_request == request.certificate_request {
+                *member
+            } else {
+                return Err(ApiError::conflict(format!(
+                    "machine {id} is a member already: if it was installed again, run \"fleetctl cluster \
+                     remove {id}\" first; if it is another machine, give it another machine-id"
+                )));
+            }
         }
         JoinCheck::Permitted(permit) => {
-            check_port(addresses.client, &request).await?;
-            add_member(cluster, &permit, id, addresses.client, request).await?
+            let new = new_member(cluster, &id, addresses.client, request).await?;
+            let added = cluster.records.add_member(&permit, &id, &new).await;
+            joined(added, &id, new)?
         }
     };
     Ok(json::response(&JoinResponse {
-        ca: cluster.identity.ca.clone(),
+        ca: read_authority_record(cluster).await?.certificate,
         certificate: member.certificate,
         address: member.address,
         members: known_members(cluster, addresses.local),
@@ -131,19 +138,20 @@ async fn read_probe(address: IpAddr, port: u16, length: usize) -> io::Result<Vec
     }
 }
 
-async fn add_member(
+/// Signs a certificate for a machine whose port is open.
+async fn new_member(
     cluster: &ClusterHandle,
-    permit: &JoinPermit,
-    id: MachineId,
+    id: &MachineId,
     address: IpAddr,
     request: JoinRequest,
 ) -> Result<MemberRecord, ApiError> {
+    check_port(address, &request).await?;
     let authority = read_authority(cluster).await?;
     let certificate_request = request.certificate_request;
     let subject = Subject::Machine(id.clone());
-    let certificate = sign(authority, certificate_request.clone(), subject).await?;
+    let certificate = sign(authority, certificate_request.clone(), subject, None).await?;
     let fingerprint = Fingerprint::of_pem(&certificate).map_err(ApiError::bad_request)?;
-    let member = MemberRecord {
+    Ok(MemberRecord {
         fingerprint: fingerprint.to_string(),
         address: address.to_string(),
         port: request.port,
@@ -151,11 +159,19 @@ async fn add_member(
         hostname: String::new(),
         certificate,
         certificate_request,
+        renewal: None,
         unknown_fields: UnknownFields::default(),
-    };
-    let added = cluster.records.add_member(permit, &id, &member).await;
-    if added.map_err(|error| ApiError::registry("adding a member", &error))? {
-        tracing::info!(%id, %address, "machine has joined the cluster");
+    })
+}
+
+/// Returns the member if its record was written.
+fn joined(
+    written: Result<bool, registry::Error>,
+    id: &MachineId,
+    member: MemberRecord,
+) -> Result<MemberRecord, ApiError> {
+    if written.map_err(|error| ApiError::registry("adding a member", &error))? {
+        tracing::info!(%id, address = %member.address, "machine has joined the cluster");
         Ok(member)
     } else {
         Err(ApiError::conflict(

@@ -10,7 +10,7 @@ use fleet::MachineId;
 use fleet::address::address_of_service;
 use fleet::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
 use futures_util::future::{OptionFuture, join_all};
-use members::{ClusterHandle, StoreControl, host_and_port};
+use members::{ClusterHandle, StoreControl, describe_ca_replacement, host_and_port};
 use registry::{MemberRecord, RecordKind};
 use tokio::time::timeout;
 
@@ -36,6 +36,10 @@ pub(crate) async fn get(
         Some(store) => describe_store(cluster, store.as_ref()),
         None => with_etcd(&api, cluster).await,
     };
+    status.ca_replacement = describe_ca_replacement(&cluster.access_list.subscribe().borrow());
+    if !status.writable {
+        status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
+    }
     let known = status.clone();
     let reports = async {
         match diagnosis? {

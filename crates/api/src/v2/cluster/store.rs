@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use fleet::MachineId;
-use fleet::v2::{RecoverStatus, StoreRole};
+use fleet::v2::{RecoverStatus, StoreRole, missed_ca_replacement};
 use futures_util::future::join_all;
 use members::{ClusterHandle, StoreControl, StoreStatus};
 
@@ -73,6 +73,9 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
         return Err(ApiError::conflict(format!(
             "the cluster works and needs no recovery: machine {leader} leads it"
         )));
+    }
+    if let Some(address) = cluster.identity.later_authority() {
+        return Err(ApiError::conflict(missed_ca_replacement(&address)));
     }
     if let Some(cluster) = store.find_new_cluster().await {
         let address = cluster.address;

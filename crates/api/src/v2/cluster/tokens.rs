@@ -12,6 +12,7 @@ use identity::{Fingerprint, JoinToken};
 use members::host_and_port;
 use registry::MemberRecord;
 
+use super::read_authority;
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
@@ -38,7 +39,7 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
         .map_err(|error| failed(&error))?;
     // after `fleetctl cluster init` the record is written as soon as the store answers
     let member = member.ok_or_else(ApiError::not_connected)?;
-    let token = token(&request, &cluster.identity.ca)?;
+    let token = token(&request, read_authority(cluster).await?.certificate())?;
     let (hash, now) = (token.secret_hash(), clock::unix_time());
     let expires = now + Duration::from_secs(request.valid_seconds);
     let added = cluster.records.add_token(&hash, now, expires);

@@ -10,6 +10,7 @@ use anyhow::{anyhow, bail, ensure};
 use clap::Args;
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
 use fleet::v2::{JoinRequest, JoinResponse};
+use identity::tls::AuthorityReplaced;
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
 use tokio::time::{Instant, sleep};
 
@@ -80,11 +81,15 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     if !is_member {
         let Some(token) = &token else {
             bail!(
-                "{} refuses this machine's certificate: the machine was removed from the cluster, or is a copy of a \
-                 member. To join, run \"fleetctl cluster token\" there, and the command that it prints here",
+                "{} refuses this machine's certificate: the machine was removed from the cluster, is a copy of a \
+                 member, or was off when the CA was replaced. To join, run \"fleetctl cluster token\" there, and the command that it prints here",
                 names(&members)
             );
         };
+        if directory.exists() {
+            // an interrupted command may have left the key of the refused certificate there
+            _ = std::fs::remove_file(machine.join_file());
+        }
         machine.discard_identity().await?;
         let identity = request_identity(
             global,
@@ -116,16 +121,29 @@ async fn reconnect(
     token: Option<&JoinToken>,
     machine: &ThisMachine,
 ) -> anyhow::Result<bool> {
-    ensure!(
-        token.is_none_or(|token| token.is_for(&identity.ca)),
-        "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
-         /var/lib/fleet/identity && systemctl restart fleet\" here"
-    );
+    let has_other_ca = token.is_some_and(|token| !token.is_for(&identity.ca));
     for member in members {
         let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
         let config = tls::client_config(&identity.ca, certificate_and_key, &[])?;
         let client = client(global, slice::from_ref(member), config)?;
         match client.cluster_status().await {
+            Err(ClientError::Http(HttpError::Unreachable { source, .. }))
+                if AuthorityReplaced::has_caused(&source) =>
+            {
+                ensure!(
+                    has_other_ca || token.is_none(),
+                    "the cluster has replaced its CA, and the token is older: run \"fleetctl cluster token\" \
+                     on {member}"
+                );
+                return Ok(false);
+            }
+            Err(error) if has_other_ca && is_unanswered(&error) => {
+                return Err(explain(error, slice::from_ref(member)));
+            }
+            _ if has_other_ca => bail!(
+                "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
+                 /var/lib/fleet/identity && systemctl restart fleet\" here"
+            ),
             Ok(_) => {}
             // the machine has been removed, or the member does not know of it yet
             Err(ClientError::Api {
@@ -240,6 +258,11 @@ fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
     }
 }
 
+/// Whether no server has shown a certificate.
+fn is_unanswered(error: &ClientError) -> bool {
+    matches!(error, ClientError::Http(HttpError::Unreachable { source, .. }) if tls_error(source).is_none())
+}
+
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
@@ -252,6 +275,7 @@ fn client(
     let servers = Servers {
         endpoints: members.to_vec(),
         known_members: None,
+        user_file: None,
         credentials: Credentials::Cluster(Arc::new(config)),
     };
     Ok(new_client(global, servers, Arc::new(Direct))?)

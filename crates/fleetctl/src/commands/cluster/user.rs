@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
-use fleet::v2::{Role, UserRequest};
+use fleet::v2::{Role, User, UserRequest};
 use identity::{KeyPair, UserFile, check_user_name};
 
-use crate::args::OutputFormat;
-use crate::{output, table};
+use crate::args::{OutputFormat, values};
+use crate::{output, table, timestamp};
 
 /// Manage the people who may use the cluster from elsewhere
 #[derive(Debug, Args)]
@@ -47,6 +47,9 @@ pub(crate) struct UserAdd {
     /// What the user may do
     #[arg(long, value_enum)]
     role: RoleName,
+    /// Time after which the certificate expires, e.g. 90d [default: never]
+    #[arg(long, value_name = "TIME", value_parser = values::time_span_seconds)]
+    expires: Option<u64>,
     /// File to write [default: NAME.json]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -75,7 +78,8 @@ impl From<RoleName> for Role {
 
 const ADD_HELP: &str = "\
 The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
-if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file.
+if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file. A user
+whose certificate has expired, or is one of a replaced CA, can be added again.
 
 Units run as root, so an operator can take over the cluster: roles prevent mistakes, not attacks.
 
@@ -110,18 +114,26 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
     );
     let users = client.users().await.context("Unable to list the users")?;
     ensure!(
-        users.iter().all(|user| user.name != *name),
+        users
+            .iter()
+            .all(|user| user.name != *name || user.needs_certificate),
         "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\""
     );
     let key_pair = KeyPair::generate()?;
     let request = UserRequest {
         role: options.role.into(),
         certificate_request: key_pair.certificate_request,
+        valid_seconds: options.expires,
     };
     let created = client
         .put_user(name, &request)
         .await
         .with_context(|| format!("Unable to add user {name}"))?;
+    if options.expires.is_some() && created.expires.is_none() {
+        let removed = client.remove_user(name).await;
+        removed.with_context(|| format!("Unable to remove user {name} again"))?;
+        bail!("Unable to add user {name}: this fleetd does not know --expires; upgrade it first");
+    }
     let file = UserFile {
         user: name.clone(),
         members: created.members,
@@ -134,7 +146,18 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         "User {name} added; fleetctl connects with {}: use --cluster, or copy it to ~/.config/fleetctl/",
         path.display()
     ));
+    if let Some(expires) = created.expires {
+        let time = timestamp::format(expires, false);
+        output::print(&format!("The certificate expires at {time}"));
+    }
     Ok(())
+}
+
+/// The command that gives a user a new certificate.
+pub(super) fn add_command(user: &User) -> String {
+    let (name, role) = (&user.name, role_name(user.role));
+    let expires = user.expires.map_or("", |_| " --expires TIME");
+    format!("fleetctl cluster user add {name} --role {role}{expires}")
 }
 
 async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
@@ -152,11 +175,35 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
         output::print_json(&users)?;
         return Ok(());
     }
-    let rows = users
-        .into_iter()
-        .map(|user| [user.name, role_name(user.role).to_owned()]);
-    output::print(&table::with_header(["USER", "ROLE"], rows));
+    let mut rows = vec![["USER", "ROLE", "EXPIRES"].map(str::to_owned).to_vec()];
+    rows.extend(users.iter().map(|user| {
+        vec![
+            user.name.clone(),
+            role_name(user.role).to_owned(),
+            expiry(user),
+        ]
+    }));
+    if users
+        .iter()
+        .all(|user| user.expires.is_none() && !user.needs_certificate)
+    {
+        // scripts read the two columns of earlier releases
+        rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    output::print(&table::render(&rows));
     Ok(())
+}
+
+fn expiry(user: &User) -> String {
+    let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    match (user.expires, user.needs_certificate) {
+        (Some(time), true) if time <= now => {
+            format!("{} (expired)", timestamp::format(time, false))
+        }
+        (_, true) => "ended with the old CA".to_owned(),
+        (Some(time), false) => timestamp::format(time, false),
+        (None, false) => "never".to_owned(),
+    }
 }
 
 fn role_name(role: Role) -> &'static str {

@@ -1,0 +1,130 @@
+//! Verifiers that let a refused machine or user learn the reason.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+
+use crate::Lineage;
+
+/// The server's certificate is of a later CA of the client's cluster.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster has replaced its CA, and certificates of the old one no longer count")]
+pub struct AuthorityReplaced;
+
+impl AuthorityReplaced {
+    /// Whether this is why a connection has failed.
+    pub fn has_caused(error: &io::Error) -> bool {
+        error
+            .get_ref()
+            .is_some_and(|cause| match cause.downcast_ref() {
+                Some(Error::Other(OtherError(other))) => other.is::<AuthorityReplaced>(),
+                _ => cause.is::<AuthorityReplaced>(),
+            })
+    }
+}
+
+/// Verifies a member as usual, and fails with [`AuthorityReplaced`] where that applies.
+#[derive(Debug)]
+pub(super) struct MemberVerifier {
+    pub(super) usual: Arc<WebPkiServerVerifier>,
+    pub(super) trusted: Vec<Lineage>,
+}
+
+impl ServerCertVerifier for MemberVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let is_later = |issuer: Lineage| self.trusted.iter().all(|it| issuer.succeeds(*it));
+        self.usual
+            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+            .map_err(|error| {
+                if Lineage::of_later_issuer(end_entity).is_some_and(is_later) {
+                    Error::Other(OtherError(Arc::new(AuthorityReplaced)))
+                } else {
+                    error
+                }
+            })
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, cert, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, cert, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
+
+/// Verifies a client as usual, but accepts an expired certificate. The server checks the expiry for
+/// each request, and can answer with more than a TLS alert.
+#[derive(Debug)]
+pub(super) struct IgnoreExpiry(pub(super) Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for IgnoreExpiry {
+    fn client_auth_mandatory(&self) -> bool {
+        self.0.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        // all certificates are valid from 1970 on
+        let beginning = UnixTime::since_unix_epoch(Duration::ZERO);
+        self.0
+            .verify_client_cert(end_entity, intermediates, beginning)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, cert, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, cert, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}

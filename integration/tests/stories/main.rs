@@ -9,6 +9,7 @@ mod addresses;
 mod applications;
 mod apply;
 mod busy_sockets;
+mod ca_replacement;
 mod configuration;
 mod conformance;
 mod container_engine;

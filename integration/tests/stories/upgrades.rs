@@ -66,6 +66,8 @@ fn three_releases_work_in_one_cluster() -> Result<()> {
         |cluster, _| {
             install(cluster, cluster.machine("m1")?, &present()?)?;
             install(cluster, cluster.machine("m2")?, &released(Version::V1_1)?)?;
+            let refused = cluster.try_fleetctl("cluster replace-ca --yes")?;
+            ensure_failed_with(&refused, "upgrade it first")?;
             ["m1", "m2", "m3"]
                 .into_iter()
                 .try_for_each(|leader| exercise(cluster, leader))

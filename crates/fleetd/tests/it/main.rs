@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod api;
+mod ca_replacement;
 mod check;
 mod cli;
 mod cluster;

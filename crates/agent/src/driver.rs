@@ -147,10 +147,14 @@ impl<S: Systemd> Driver<S> {
             if matches!(event, UnitEvent::Changed(_, Outcome::FinishedEarlier)) {
                 self.agent.publisher.set_finished(name);
             }
-            // systemd reports no change of a file, and the signal of a start may precede its reply
+            // systemd reports no change of a file, and the signal of a start may precede its reply.
+            // It may have restarted a unit while the journal was searched for the cause of its failure.
             if matches!(
                 event,
-                UnitEvent::Changed(..) | UnitEvent::StartQueued(_) | UnitEvent::RestartQueued
+                UnitEvent::Changed(..)
+                    | UnitEvent::StartQueued(_)
+                    | UnitEvent::RestartQueued
+                    | UnitEvent::StartEnded(StartResult::Failed(_))
             ) {
                 self.agent.systemd.changes().push(name.clone());
             }

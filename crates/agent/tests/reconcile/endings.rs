@@ -124,6 +124,20 @@ async fn restarts_by_systemd_are_counted_until_the_next_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_before_the_result_of_the_start_is_counted() {
+    let mut machine = TestMachine::start().await;
+    let web = unit("web.service");
+    machine.launch(&[("web.service", SLEEP)]).await;
+    while !machine.systemd.running().contains_key(&web) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    machine.systemd.crash_and_restart(&web);
+    machine
+        .wait_for("web.service", |state| state.restarts == 1)
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn units_that_depend_on_each_other_are_replaced_together() {
     let slow = "[Service]\nExecStart=/bin/sleep 100000\nExecStop=/bin/sleep 5\n";
     let mut machine = TestMachine::start().await;

@@ -122,9 +122,10 @@ impl Systemd for FakeSystemd {
         }
         tokio::time::sleep(START_FAILURE_WINDOW).await;
         let manager = self.reach("status").ok();
-        match manager.and_then(|manager| manager.units.get(name)?.failure) {
-            Some(_) => JobResult::Failed("exit-code".to_owned()),
-            None => result,
+        match manager.as_ref().and_then(|manager| manager.units.get(name)) {
+            Some(unit) if unit.failure.is_some() => JobResult::Failed("exit-code".to_owned()),
+            Some(unit) if unit.restarts > 0 => JobResult::Failed("restarted at once".to_owned()),
+            _ => result,
         }
     }
 

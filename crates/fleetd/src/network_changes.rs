@@ -94,6 +94,11 @@ pub(crate) fn set_member_address(
         detected: String::new(),
         port: member.port.number(),
         hostname: machine.hostname.clone(),
+        zone: config
+            .metadata
+            .get(&config.store_zone_key)
+            .cloned()
+            .unwrap_or_default(),
         unit_addresses: facts.unit_addresses.clone(),
     };
     let towards_members = member.connector.addresses().own().map(|it| it.to_string());

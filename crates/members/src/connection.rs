@@ -107,9 +107,11 @@ impl Connection {
     pub(super) async fn serve(self, stream: TlsStream<TcpStream>, closing: CancellationToken) {
         let protocol = stream.get_ref().1.alpn_protocol();
         let is_http2 = matches!(protocol, Some(HTTP2 | greeting::PROTOCOL));
-        let windows = match self.client {
-            Some(_) => CLIENT_WINDOWS,
-            None => MEMBER_WINDOWS,
+        let is_member = self.client.is_none();
+        let windows = if is_member {
+            MEMBER_WINDOWS
+        } else {
+            CLIENT_WINDOWS
         };
         let connection = Arc::new(self);
         let has_request = Arc::new(AtomicBool::new(false));
@@ -128,6 +130,10 @@ impl Connection {
                 .initial_stream_window_size(windows.stream)
                 .initial_connection_window_size(windows.connection)
                 .max_header_list_size(MAX_HEADER_BYTES);
+            if is_member {
+                // each watch of a client of the store is a stream, and must not delay its requests
+                http.max_concurrent_streams(None);
+            }
             let mut http = std::pin::pin!(http.serve_connection(stream, service));
             tokio::select! {
                 result = http.as_mut() => result,

@@ -1,6 +1,6 @@
 //! Notices a dead machine before its lease expires.
 //!
-//! The store's leader suspects a member that misses its heartbeats. It [probes](super::probe) the
+//! The store's leader suspects a member that has fallen silent. It [probes](super::probe) the
 //! machine, and asks other members to do the same. If all probes fail, the leader ends the
 //! machine's lease. Otherwise the lease lasts its full time.
 

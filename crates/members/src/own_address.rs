@@ -4,7 +4,7 @@ use address::{AddressFiles, Interfaces};
 
 use super::access_list::join_port;
 
-/// The address at which other machines reach this one, and its name.
+/// The address at which other machines reach this one, with its name and zone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OwnAddress {
     /// The option `public_ip`; empty if it is not set.
@@ -16,6 +16,8 @@ pub struct OwnAddress {
     pub port: u16,
     /// The name of this machine; empty if unknown.
     pub hostname: String,
+    /// The value of the metadata key `store_zone_key`; empty if the machine has none.
+    pub zone: String,
     /// Tell which addresses of this machine belong to units, and move with them.
     pub unit_addresses: AddressFiles,
 }

@@ -33,7 +33,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of connections of members. Users have a limit of their own, so that they cannot
 /// keep the members apart, and each of them another one.
-const MAX_MEMBER_CONNECTIONS: usize = 4096;
+const MAX_MEMBER_CONNECTIONS: usize = 16_384;
 const MAX_USER_CONNECTIONS: usize = 8192;
 
 /// Number of connections that the operating system keeps until they are accepted.

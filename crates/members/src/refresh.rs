@@ -10,7 +10,7 @@ use axum::http::Request;
 use fleet::MachineId;
 use futures_util::future::join_all;
 use http_body_util::Full;
-use registry::AccessList;
+use registry::{AccessList, random_u64};
 use tokio::time::{sleep, timeout};
 
 use super::access_list::SavedAccessList;
@@ -26,6 +26,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The least time between two refreshs: a removed machine may connect again and again.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The number of members that are asked at a time.
+const MAX_ASKED: usize = 4;
+
 /// Maximum size of the list.
 const MAX_BYTES: usize = 64 << 20;
 
@@ -33,7 +36,11 @@ const MAX_BYTES: usize = 64 << 20;
 pub(super) async fn refresh_when_outdated(list: &CurrentAccessList, connector: &MemberConnector) {
     loop {
         list.unknown_machine().await;
-        let members = list.other_members();
+        let mut members = list.other_members();
+        // the machine connects again if none of them knows it
+        let first = random_u64() as usize % members.len().max(1);
+        members.rotate_left(first);
+        members.truncate(MAX_ASKED);
         let requests = members.iter().map(|(id, address)| async move {
             let answer = timeout(TIMEOUT, fetch(connector, id, address)).await;
             match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {

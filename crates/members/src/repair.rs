@@ -1,7 +1,7 @@
 //! Repairs this machine's identity with what the cluster knows.
 //!
 //! The machine's copy of the records has the certificates of the CA and of every machine. Only the
-//! machine's private key exists nowhere else.
+//! machine's private key exists nowhere else. A client of the store has no copy, and must join again.
 
 use std::path::Path;
 use std::time::Duration;

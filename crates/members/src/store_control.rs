@@ -18,6 +18,9 @@ pub trait StoreControl: Send + Sync {
     /// Describes the store. This works without a leader.
     fn status(&self) -> StoreStatus;
 
+    /// Whether this machine has a copy of the records.
+    fn has_copy(&self) -> bool;
+
     /// See [`store::Store::silent_members`]. The names are machine IDs.
     fn silent_members(&self) -> watch::Receiver<Vec<String>>;
 
@@ -55,8 +58,10 @@ pub struct StoreStatus {
     pub is_writable: bool,
     /// How long there has been no leader; zero if there is one.
     pub without_leader: Duration,
-    /// The members by machine ID.
+    /// The members with a copy, by machine ID.
     pub members: BTreeMap<MachineId, StoreMember>,
+    /// In a cluster with more members than this, those without a copy are clients.
+    pub max_copies: usize,
     /// The address of a member of the cluster that continues after this machine was removed from it.
     pub removed_by: Option<String>,
     /// The records that this machine had before it joined again, because the cluster had continued
@@ -64,7 +69,7 @@ pub struct StoreStatus {
     pub previous_records: Option<PathBuf>,
 }
 
-/// A member of the replicated store.
+/// A member with a copy of the replicated store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreMember {
     /// Its part in the store.

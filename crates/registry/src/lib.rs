@@ -65,6 +65,7 @@ pub use deployments::DEPLOYMENT_KINDS;
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,
+    random_u64,
 };
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};

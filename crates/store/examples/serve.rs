@@ -29,7 +29,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         client_urls: vec![url],
         quota_bytes: store::DEFAULT_QUOTA_BYTES,
         cluster: peer_address.clone().map(|address| ClusterOptions {
-            address,
+            place: store::Place {
+                address,
+                ..Default::default()
+            },
             join: arguments.collect(),
             connect: peers::connect(),
             max_voters: 3,

@@ -1,18 +1,21 @@
-//! Several stores as one cluster: joining, removing members, and the status.
+//! Several stores as one cluster: joining, and removing members.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::timeout;
+use tonic::Status;
 
 use crate::incarnation::latest_first;
 use crate::members::{Members, PROTOCOL};
-use crate::node::{Node, Request};
+use crate::node::{Node, Request, random_id};
+use crate::parts::Server;
 use crate::peers::{Connect, register};
-use crate::proto::peerpb::{Member, MemberHealth};
+use crate::proto::peerpb::{Member, Registration, View};
 use crate::proto::storepb::Identity;
-use crate::{Store, members};
+use crate::replica::Replica;
+use crate::{Store, members, new_identity};
 
 /// The delay before the members are asked again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -26,17 +29,17 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How a store and others form a cluster.
 #[derive(Clone)]
 pub struct ClusterOptions {
-    /// The address at which the other members reach this one.
-    pub address: String,
+    /// Where this member is at the start.
+    pub place: Place,
     /// Addresses of members whose cluster a new store joins. If it is empty, the store is the first
     /// member of a new cluster.
     pub join: Vec<String>,
     /// Opens connections to members.
     pub connect: Connect,
-    /// The maximum number of members that vote: 3 or 5. The others are standbys.
+    /// The maximum number of members that vote: 3 or 5. See [`wanted_copies`](crate::wanted_copies).
     pub max_voters: usize,
-    /// The names and addresses of other members that the store itself may not know: they may belong
-    /// to a later incarnation of the cluster.
+    /// The names and addresses of the other members. The store itself lists only those with a copy
+    /// of its incarnation.
     pub others: KnownMembers,
     /// Maximum time for other members to answer before this one votes. One that starts asks them
     /// whether the cluster was recovered without it.
@@ -46,169 +49,83 @@ pub struct ClusterOptions {
 /// Returns the names and addresses of members.
 pub type KnownMembers = Arc<dyn Fn() -> Vec<(String, String)> + Send + Sync>;
 
-/// The members of a cluster, as one of them sees them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterStatus {
-    /// The name of the leader; `None` if there is none, and so no writes.
-    pub leader: Option<String>,
-    /// Whether there is a leader, and most voters answer it and have disks that take writes.
-    pub is_writable: bool,
-    /// For how long there has been no leader; zero if there is one.
-    pub without_leader: Duration,
-    /// The members by name.
-    pub members: Vec<MemberStatus>,
-    /// The address of a member that continues with a later incarnation of the cluster, which does
-    /// not admit this one.
-    pub superseded_by: Option<String>,
-}
-
-/// One member of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberStatus {
-    /// The name of the member.
-    pub name: String,
+/// Where a member is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Place {
     /// The address at which the other members reach it.
     pub address: String,
-    /// Whether it votes.
-    pub role: Role,
-    /// Whether the member answers the leader, its disk takes writes, and a voter keeps up; `None` if
-    /// there is no leader.
-    pub online: Option<bool>,
-    /// Whether the member answers, but does not save the entries in time.
-    pub is_behind: bool,
-    /// The number of entries that the member has not saved yet.
-    pub lag: u64,
-}
-
-/// The part of a member in the decisions of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// Writes need most of the voters.
-    Voter,
-    /// It has a full copy, and replaces a voter that fails.
-    Standby,
-    /// It is new, and has no copy yet.
-    Joining,
+    /// Members of one zone may fail together, so copies and votes are spread over the zones.
+    pub zone: String,
 }
 
 impl Store {
-    /// Describes the cluster. This works without a leader.
-    pub fn cluster_status(&self) -> ClusterStatus {
-        let node = &self.node;
-        let leadership = *node.leadership.borrow();
-        let members = node.members.borrow();
-        let roles = node.roles.borrow();
-        let health = node.health.borrow();
-        // while votes move, the previous voters are needed as well
-        let voters = if roles.voters_outgoing.is_empty() {
-            &roles.voters
-        } else {
-            &roles.voters_outgoing
-        };
-        let is_next_voter = |id: &u64| roles.voters.contains(id);
-        // a member without others does not check itself
-        let hangs_here = |id: u64| id == node.member.identity.member_id && node.disk_hangs();
-        let health_of = |id: u64| {
-            let known = health.members.iter().find(|known| known.id == id);
-            known.filter(|_| leadership.leader.is_some())
-        };
-        let saves = |id: &&u64| {
-            let saves = |it: &MemberHealth| (it.online || it.is_behind) && !it.disk_hangs;
-            health_of(**id).is_none_or(saves) && !hangs_here(**id)
-        };
-        let has_quorum =
-            voters.is_empty() || voters.iter().filter(saves).count() * 2 > voters.len();
-        let describe = |member: &Member| {
-            let known = health_of(member.id);
-            MemberStatus {
-                name: member.name.clone(),
-                address: member.address.clone(),
-                role: match member.id {
-                    id if voters.contains(&id) => Role::Voter,
-                    id if roles.learners.contains(&id) || is_next_voter(&id) => Role::Standby,
-                    _ => Role::Joining,
-                },
-                online: known.map(|known| known.online && !hangs_here(member.id)),
-                is_behind: known.is_some_and(|known| known.is_behind || hangs_here(member.id)),
-                lag: known.map_or(0, |known| known.lag),
-            }
-        };
-        let mut statuses: Vec<_> = members.values().map(describe).collect();
-        statuses.sort_by(|a, b| a.name.cmp(&b.name));
-        let leader = leadership.leader.and_then(|leader| members.get(&leader));
-        ClusterStatus {
-            leader: leader.map(|leader| leader.name.clone()),
-            is_writable: leader.is_some() && has_quorum,
-            without_leader: match leadership.leader {
-                Some(_) => Duration::ZERO,
-                None => leadership.since.elapsed(),
-            },
-            members: statuses,
-            superseded_by: node.superseded_by.borrow().clone(),
-        }
+    /// Tells the other members that this one is at another place from now on.
+    pub fn set_place(&self, place: Place) {
+        self.shared.place.send_replace(place);
+        self.shared.update_copy();
     }
 
-    /// The names of the members that have missed several heartbeats. Empty unless this member leads.
-    pub fn silent_members(&self) -> watch::Receiver<Vec<String>> {
-        self.node.silent_members.subscribe()
-    }
-
-    /// Waits until the leader is another one than `previous`, and returns its name: `None` if there
-    /// is none, an empty name if it is unknown.
-    pub async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
-        let mut leadership = self.node.leadership.subscribe();
-        let mut members = self.node.members.subscribe();
-        loop {
-            let leader = leadership.borrow_and_update().leader.map(|id| {
-                let members = members.borrow_and_update();
-                let leader = members.get(&id);
-                leader.map_or_else(String::new, |leader| leader.name.clone())
-            });
-            if leader.as_deref() != previous {
-                return leader;
-            }
-            // these fail only if the store is dropped, which `self` prevents
-            tokio::select! {
-                _ = leadership.changed() => {}
-                _ = members.changed() => {}
-            }
-        }
-    }
-
-    /// Tells the other members that they reach this one at another address from now on.
-    pub fn set_address(&self, address: &str) {
-        let is_new = self.node.registration.send_if_modified(|registration| {
-            let is_new = registration.address != address;
-            address.clone_into(&mut registration.address);
-            is_new
-        });
-        if is_new {
-            let registration = self.node.registration.borrow().clone();
-            self.node.peers.set_registration(&registration);
-        }
-    }
-
-    /// Removes a member. If it votes, a standby takes its place, or the cluster continues with
+    /// Removes a member's copy. If it votes, a standby takes its place, or the cluster continues with
     /// fewer voters.
     ///
     /// # Errors
     /// The members do not agree in time, for example because most voters are offline.
-    pub async fn remove_member(&self, name: &str) -> Result<(), tonic::Status> {
-        self.node.propose(members::remove(name)).await?;
+    pub async fn remove_member(&self, name: &str) -> Result<(), Status> {
+        match self.parts().server() {
+            Server::Copy(replica) => _ = replica.node.propose(members::remove(name)).await?,
+            Server::Client(client) => client.delete(members::removal(name)).await?,
+        }
         Ok(())
     }
-}
 
-impl Store {
-    /// Tells other members that this machine is being switched off: they must not hand their votes
-    /// over to it.
+    /// Tells other members that this machine is being switched off: they must neither hand their votes
+    /// over to it nor give it a copy.
     pub fn announce_departure(&self) {
-        self.node.leaving.cancel();
+        self.shared.leaving.cancel();
+        self.shared.update_copy();
     }
 
     /// Hands the vote over if no other member votes, so that the cluster continues when this member
     /// has stopped. Does nothing if no other one responds and is up to date.
     pub async fn hand_over_vote(&self) {
+        if let Some(replica) = self.replica() {
+            replica.hand_over_vote().await;
+        }
+    }
+
+    /// Makes this member the only one with a copy, so that its records can be replaced. Does nothing
+    /// without a leader.
+    ///
+    /// # Errors
+    /// The members do not agree in time.
+    pub async fn remove_others(&self) -> Result<(), Status> {
+        if self.cluster_status().leader.is_none() {
+            return Ok(());
+        }
+        let removed = async {
+            self.demand_copy().await.remove_others().await;
+        };
+        self.shared.is_replacing.store(true, Ordering::Relaxed);
+        timeout(REMOVAL_TIMEOUT, removed).await.map_err(|_| {
+            self.shared.is_replacing.store(false, Ordering::Relaxed);
+            Status::deadline_exceeded("the other members did not give up their votes in time")
+        })
+    }
+
+    /// Takes a copy, even if the cluster has enough of them.
+    async fn demand_copy(&self) -> Replica {
+        loop {
+            match self.parts().server() {
+                Server::Copy(replica) => return replica,
+                Server::Client(client) => client.invite_itself(),
+            }
+            _ = timeout(RETRY_DELAY, self.wait_for_copy()).await;
+        }
+    }
+}
+
+impl Replica {
+    async fn hand_over_vote(&self) {
         if !self.node.leadership.borrow().decides_alone {
             return;
         }
@@ -230,26 +147,11 @@ impl Store {
         }
     }
 
-    /// Removes all other members, so that the records of this one can be replaced. Does nothing
-    /// without a leader.
-    ///
-    /// # Errors
-    /// The members do not agree in time.
-    pub async fn remove_others(&self) -> Result<(), tonic::Status> {
+    async fn remove_others(&self) {
         let mut leadership = self.node.leadership.subscribe();
-        if leadership.borrow().leader.is_none() {
-            return Ok(());
-        }
-        let removed = async {
-            self.remove_all_but_this().await;
-            // fails only if the store has stopped
-            _ = leadership.wait_for(|it| it.decides_alone).await;
-        };
-        timeout(REMOVAL_TIMEOUT, removed).await.map_err(|_| {
-            tonic::Status::deadline_exceeded(
-                "the other members did not give up their votes in time",
-            )
-        })
+        self.remove_all_but_this().await;
+        // fails only if the store has stopped
+        _ = leadership.wait_for(|it| it.decides_alone).await;
     }
 
     /// Removes the other members in one step: a failure must not leave some of them out.
@@ -275,18 +177,51 @@ impl Store {
     }
 }
 
-/// Joins the cluster of one of the addresses. Retries until a member agrees.
-pub(crate) async fn join(name: &str, options: &ClusterOptions, new: Identity) -> Identity {
-    let member = Member {
-        id: new.member_id,
+/// What a new member has become.
+pub(crate) enum Joined {
+    Copy(Identity),
+    Client(View),
+}
+
+/// The record of a member with a copy.
+pub(crate) fn member(id: u64, name: &str, place: Place) -> Member {
+    Member {
+        id,
         name: name.to_owned(),
-        address: options.address.clone(),
+        address: place.address,
         protocol: PROTOCOL,
+        serves_clients: true,
+        zone: place.zone,
+    }
+}
+
+/// Up to `count` of these members, at random. What a member asks of others must not grow with the cluster.
+pub(crate) fn sample<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
+    if all.len() > count {
+        for index in 0..count {
+            let other = index + random_id().unsigned_abs() as usize % (all.len() - index);
+            all.swap(index, other);
+        }
+        all.truncate(count);
+    }
+    all
+}
+
+/// Joins the cluster of one of the addresses. Retries until a member agrees.
+pub(crate) async fn join(name: &str, options: &ClusterOptions) -> Joined {
+    let new = new_identity();
+    let registration = Registration {
+        member: Some(member(new.member_id, name, options.place.clone())),
+        may_be_client: true,
     };
     loop {
         for (name, address) in &latest_first(options).await {
-            match register(&member, (name, address), &options.connect).await {
-                Ok(cluster_id) => return Identity { cluster_id, ..new },
+            match register(registration.clone(), (name, address), &options.connect).await {
+                Ok(cluster) => {
+                    let cluster_id = cluster.cluster_id;
+                    let copy = Joined::Copy(Identity { cluster_id, ..new });
+                    return cluster.as_client.map_or(copy, Joined::Client);
+                }
                 Err(status) => {
                     let error = status.message().trim_start_matches("etcdserver: ");
                     tracing::warn!(
@@ -301,7 +236,7 @@ pub(crate) async fn join(name: &str, options: &ClusterOptions, new: Identity) ->
     }
 }
 
-/// Keeps the address of this member current, and adds the first member of a new cluster. A member
+/// Keeps the record of this member current, and adds the first member of a new cluster. A member
 /// that was removed does not return this way.
 pub(crate) async fn keep_registered(node: Arc<Node>) {
     let mut registration = node.registration.subscribe();

@@ -38,18 +38,19 @@ pub enum DiskTest {
 
 impl Store {
     /// Writes to the disk, and waits for up to `limit`. A write in progress serves as well. `None` if
-    /// the store starts, or has stopped for another reason.
+    /// the store starts, has no copy, or has stopped for another reason.
     pub async fn test_disk(&self, limit: Duration) -> Option<DiskTest> {
+        let replica = self.replica()?;
         let (done, written) = oneshot::channel();
         // fails if the store has stopped, and drops `done`
-        _ = self.node.request(Request::TestDisk(done));
+        _ = replica.node.request(Request::TestDisk(done));
         match timeout(limit, written).await {
             Ok(Ok(())) => Some(DiskTest::Written),
             Ok(Err(_)) => {
-                let error = self.closed().await.err()?;
+                let error = replica.closed().await.err()?;
                 matches!(*error, Error::File { .. }).then_some(DiskTest::Failed(error))
             }
-            Err(_) => self.node.write_duration().map(DiskTest::Pending),
+            Err(_) => replica.node.write_duration().map(DiskTest::Pending),
         }
     }
 }

@@ -101,6 +101,12 @@ pub enum Error {
         /// The message of the panic.
         reason: String,
     },
+    /// This member is a client, and gets no answer from a copy.
+    #[error("this machine has no copy of the store, and cannot read another machine's: {reason}")]
+    NoCopy {
+        /// Why the request has failed.
+        reason: String,
+    },
     /// A part of the store panicked.
     #[error("the store panicked: {reason}; this is a bug")]
     Panicked {

@@ -18,14 +18,16 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+use crate::cluster::sample;
 use crate::peers::{Connect, channel};
 use crate::proto::etcdserverpb::{PutRequest, RangeRequest};
 use crate::proto::peerpb::peer_client::PeerClient;
 use crate::proto::peerpb::{DescribeRequest, Description, IdentifyRequest};
 use crate::proto::storepb::command::Op;
+use crate::replica::Replica;
 use crate::roles::MAX_LAG;
 use crate::state::State;
-use crate::{ClusterOptions, HIDDEN_PREFIX, Reach, Store};
+use crate::{ClusterOptions, HIDDEN_PREFIX, Store, wanted_copies};
 
 /// The path of the request that machines may make after they were removed from the cluster: it tells
 /// them that the cluster continues without them.
@@ -35,18 +37,21 @@ pub const DESCRIBE_PATH: &str = "/peerpb.Peer/Describe";
 const KEY: &str = "store/incarnation";
 /// The file, beside the database, with the address of a member of a later incarnation. A member that
 /// has it never votes again.
-const SUPERSEDED_FILE: &str = "superseded-by";
+pub(crate) const SUPERSEDED_FILE: &str = "superseded-by";
 /// The interval at which a member asks others.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The same while this member has no leader. After a restore, it must find the new cluster before the
 /// leases of the machines end.
-const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before others are asked again by a member that waits to vote.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum time for an answer. The next round of questions waits for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of members that are asked at the same time.
 const CONCURRENT_QUESTIONS: usize = 64;
+/// The number of members without a copy that are asked in one round. Clients tell each other where the
+/// cluster continues, so a few of them know as much as all.
+const MAX_ASKED: usize = 8;
 
 /// A cluster that continues without this member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,7 +102,7 @@ fn key() -> String {
 /// Compares another cluster with this one. Each is an incarnation and an ID: if two members have
 /// both recovered the same cluster, the ID decides. Clusters that earlier releases have recovered
 /// have no incarnation and cannot be compared.
-fn compare(other: (i64, u64), own: (i64, u64)) -> Ordering {
+pub(crate) fn compare(other: (i64, u64), own: (i64, u64)) -> Ordering {
     match (other.0, own.0) {
         (0, 0) => Ordering::Equal,
         _ => other.cmp(&own),
@@ -109,16 +114,18 @@ fn compare(other: (i64, u64), own: (i64, u64)) -> Ordering {
 /// another machine that joins at the same time may answer in their place.
 pub(crate) async fn latest_first(options: &ClusterOptions) -> Vec<(String, String)> {
     let named = (options.others)();
-    let is_named = |address: &String| named.iter().any(|(_, known)| known == address);
-    let unnamed = options.join.iter().filter(|address| !is_named(address));
+    let addresses: BTreeSet<&String> = named.iter().map(|(_, address)| address).collect();
+    let unnamed = options.join.iter().filter(|it| !addresses.contains(it));
     let unnamed: Vec<_> = unnamed
         .map(|address| (String::new(), address.clone()))
         .collect();
-    let questions = named.into_iter().map(|(name, address)| async move {
-        let described = describe(&mut client(&name, &address, &options.connect)).await;
-        let cluster = described.ok().map(|it| (it.incarnation, it.cluster_id));
-        (Reverse(cluster), (name, address))
-    });
+    let questions = sample(named, MAX_ASKED)
+        .into_iter()
+        .map(|(name, address)| async move {
+            let described = describe(&mut client(&name, &address, &options.connect)).await;
+            let cluster = described.ok().map(|it| (it.incarnation, it.cluster_id));
+            (Reverse(cluster), (name, address))
+        });
     let answers = stream::iter(questions).buffer_unordered(CONCURRENT_QUESTIONS);
     let mut answers: Vec<_> = answers.collect().await;
     answers.sort();
@@ -126,11 +133,11 @@ pub(crate) async fn latest_first(options: &ClusterOptions) -> Vec<(String, Strin
     named.chain(unnamed).collect()
 }
 
-fn client(name: &str, address: &str, connect: &Connect) -> PeerClient<Channel> {
+pub(crate) fn client(name: &str, address: &str, connect: &Connect) -> PeerClient<Channel> {
     PeerClient::new(channel(name, address, connect))
 }
 
-async fn describe(client: &mut PeerClient<Channel>) -> Result<Description, Status> {
+pub(crate) async fn describe(client: &mut PeerClient<Channel>) -> Result<Description, Status> {
     let described = timeout(ANSWER_TIMEOUT, client.describe(DescribeRequest {})).await;
     match described {
         // an earlier release
@@ -138,6 +145,15 @@ async fn describe(client: &mut PeerClient<Channel>) -> Result<Description, Statu
         Ok(described) => Ok(described?.into_inner()),
         Err(_) => Err(Status::deadline_exceeded("no answer")),
     }
+}
+
+/// Logs that the member at an address does not accept this one.
+pub(crate) fn report_refusal(address: &str) {
+    tracing::error!(
+        address,
+        "the member refuses this machine's certificate: if the machine was removed from the cluster, run \
+         \"fleetctl cluster join\" to return"
+    );
 }
 
 /// Returns the address of a member that continues without the store that was in `dir`, if it was
@@ -154,18 +170,28 @@ impl Store {
     /// If the new cluster is open, this store must be [set aside](crate::set_aside), and a new one
     /// can join there. Otherwise the store must be opened again, and does not vote any more.
     pub async fn left_behind(&self) -> NewCluster {
-        let mut left_behind = self.left_behind.clone();
-        if let Ok(found) = left_behind.wait_for(Option::is_some).await
-            && let Some(cluster) = &*found
-        {
-            return cluster.clone();
-        }
-        // the store has stopped, or has no others
-        std::future::pending().await
+        found(self.shared.left_behind.subscribe()).await
     }
 
-    /// Asks other members for a cluster that continues without this one.
+    /// Asks other members for a cluster that continues without this one's copy.
     pub async fn find_new_cluster(&self) -> Option<NewCluster> {
+        self.replica()?.find_new_cluster().await
+    }
+}
+
+/// Waits until a new cluster is found.
+pub(crate) async fn found(mut left_behind: watch::Receiver<Option<NewCluster>>) -> NewCluster {
+    if let Ok(found) = left_behind.wait_for(Option::is_some).await
+        && let Some(cluster) = &*found
+    {
+        return cluster.clone();
+    }
+    // the store has stopped, or has no others
+    std::future::pending().await
+}
+
+impl Replica {
+    async fn find_new_cluster(&self) -> Option<NewCluster> {
         let answers = self.ask_others(self.is_leaderless()).await;
         answers.into_iter().find_map(|answer| match answer {
             Answer::Left(cluster) => Some(cluster),
@@ -250,8 +276,8 @@ impl Store {
     }
 
     /// The addresses and names of the other members. With a leader, only voters ask, and only those
-    /// that the leader misses.
-    fn others_to_ask(&self, reach: &Reach) -> BTreeMap<String, String> {
+    /// that the leader misses. Only the leader knows which clients it misses.
+    fn others_to_ask(&self, reach: &ClusterOptions) -> BTreeMap<String, String> {
         let node = &self.node;
         let members = node.members.borrow();
         let mut present = BTreeSet::from([node.member.name.clone()]);
@@ -266,9 +292,20 @@ impl Store {
         }
         let listed = members.values();
         let listed = listed.map(|member| (member.name.clone(), member.address.clone()));
-        let others = listed.chain((reach.others)());
-        let others = others.filter(|(name, _)| !present.contains(name));
-        let mut others: BTreeMap<_, _> = others.map(|(name, address)| (address, name)).collect();
+        let mut others: Vec<_> = listed.collect();
+        let leads = node.leadership.borrow().leads;
+        if leads || self.is_leaderless() || members.len() < wanted_copies(reach.max_voters) {
+            let has_copy = |name: &String| members.values().any(|member| member.name == *name);
+            let known = (reach.others)().into_iter();
+            let (copies, mut rest): (Vec<_>, Vec<_>) = known.partition(|(name, _)| has_copy(name));
+            if leads {
+                rest.retain(|(name, _)| !node.clients.is_heard(name));
+            }
+            others.extend(copies.into_iter().chain(sample(rest, MAX_ASKED)));
+        }
+        others.retain(|(name, _)| !present.contains(name));
+        let others = others.into_iter().map(|(name, address)| (address, name));
+        let mut others: BTreeMap<_, _> = others.collect();
         if members.is_empty() && others.is_empty() {
             // it has joined, but received nothing yet
             let join = reach.join.iter();
@@ -320,11 +357,7 @@ impl Store {
                 Answer::Left(NewCluster { address, is_open })
             }
             Err(status) if status.code() == Code::Unauthenticated => {
-                tracing::error!(
-                    address,
-                    "the member refuses this machine's certificate: if the machine was removed from the \
-                     cluster, run \"fleetctl cluster join\" to return"
-                );
+                report_refusal(&address);
                 if has_leader {
                     return Answer::Removed { address };
                 }

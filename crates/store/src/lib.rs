@@ -2,8 +2,9 @@
 //!
 //! [`Store::open`] keeps the data in a directory, [`Store::in_memory`] does not. Both run the same
 //! code: raft commits a command, the log makes it durable, and then it is applied and acknowledged.
-//! With [`Options::cluster`], several stores form a cluster: each is a member with a full copy, and
-//! serves all requests.
+//! With [`Options::cluster`], several stores form a cluster: each is a member, and serves all
+//! requests. A few members have a copy of the records. The others are their clients, and pass the
+//! requests on.
 //!
 //! Keys that begin with [`HIDDEN_PREFIX`] are reserved. Only [`Store::service`] gives access to
 //! them.
@@ -13,13 +14,19 @@
 //! | `state` | the replicated state machine: revisions of keys, transactions, leases; pure |
 //! | `raft_node` | raft as a function from inputs to outputs; pure |
 //! | `roles` | which members vote; pure |
+//! | `copies` | which members have a copy; pure |
 //! | `links` | which voter should lead when a link is broken; pure |
 //! | `disk` | what a member does when its disk hangs |
 //! | `log` | the database file with the raft log and the state |
 //! | `raft_loop` | the loop that moves requests through raft and the log to the state |
-//! | `members` | the list of members, which is part of the state |
+//! | `members` | the list of the members with a copy, which is part of the state |
 //! | `peers` | the connections to the other members |
-//! | `cluster` | joining and leaving a cluster, and its status |
+//! | `replica` | a member while it has a copy |
+//! | `client` | a member while it has none |
+//! | `attendance` | what a copy does for its clients |
+//! | `parts` | changes a member from one to the other |
+//! | `cluster` | joining and leaving a cluster |
+//! | `status` | what a member knows of the cluster |
 //! | `recovery` | backups, and new clusters from what is left |
 //! | `incarnation` | stands down if the cluster continues without this member |
 //! | `quota` | refuses writes when the data takes too much memory |
@@ -29,7 +36,10 @@
 //! | `grpc` | etcd's services |
 //! | `serve` | listeners, and connections within the process |
 
+mod attendance;
+mod client;
 mod cluster;
+mod copies;
 mod disk;
 mod error;
 mod grpc;
@@ -39,20 +49,24 @@ mod links;
 mod log;
 mod members;
 mod node;
+mod parts;
 mod peers;
 mod proto;
 mod quota;
 mod raft_loop;
 mod raft_node;
 mod recovery;
+mod replica;
 mod roles;
 mod serve;
 #[cfg(test)]
 mod simulation;
 mod state;
+mod status;
 mod watch;
 
-pub use cluster::{ClusterOptions, ClusterStatus, KnownMembers, MemberStatus, Role};
+pub use cluster::{ClusterOptions, KnownMembers, Place};
+pub use copies::wanted_copies;
 pub use disk::DiskTest;
 pub use error::Error;
 pub use incarnation::{DESCRIBE_PATH, NewCluster, superseded_by};
@@ -60,20 +74,21 @@ pub use log::MemoryLog;
 pub use peers::{Connect, Connection};
 pub use recovery::{check_backup, copy_records, last_set_aside, recover, restore, set_aside};
 pub use serve::Service;
+pub use status::{ClusterStatus, MemberStatus, Role};
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::watch as latch;
 
-use error::panic_message;
-use log::{DiskLog, Log, NewFile, run_blocking};
-use node::{Leadership, LocalMember, Node, Retention, random_id};
-use peers::{GrpcPeers, NoPeers, Peers};
+use cluster::Joined;
+use log::{DiskLog, Log, run_blocking};
+use node::{LocalMember, Retention, random_id};
+use parts::{Parts, Shared};
+use peers::NoPeers;
 use proto::storepb::Identity;
-use raft_loop::RaftLoop;
 use raft_node::InitialState;
-use state::State;
+use replica::Replica;
 
 /// The default of [`Options::quota_bytes`]: 1 GiB.
 pub const DEFAULT_QUOTA_BYTES: usize = 1 << 30;
@@ -85,19 +100,7 @@ pub const HIDDEN_PREFIX: &str = "\0";
 /// disk fails, even if all handles are dropped.
 #[derive(Clone)]
 pub struct Store {
-    node: Arc<Node>,
-    end: latch::Receiver<Option<End>>,
-    left_behind: latch::Receiver<Option<NewCluster>>,
-    /// How to reach other members, if there may be any.
-    reach: Option<Reach>,
-}
-
-/// How to reach other members, see [`ClusterOptions`].
-#[derive(Clone)]
-struct Reach {
-    connect: Connect,
-    join: Vec<String>,
-    others: KnownMembers,
+    shared: Arc<Shared>,
 }
 
 /// Options of [`Store::open`].
@@ -133,47 +136,24 @@ impl Store {
     pub async fn open(options: Options) -> Result<Self, Error> {
         let dir = options.dir.clone();
         let existing = run_blocking(move || DiskLog::open(&dir)).await?;
-        let disk = match existing {
-            Some(disk) => disk,
-            None => create(&options).await?,
+        let disk = match (existing, &options.cluster) {
+            (Some(disk), _) => disk,
+            (None, Some(cluster)) if !cluster.join.is_empty() => {
+                let joined = match client::saved_view(&options.dir).await {
+                    Some(view) => Joined::Client(view),
+                    None => cluster::join(&options.name, cluster).await,
+                };
+                match joined {
+                    Joined::Client(view) => return Ok(Self::as_client(&options, cluster, view)),
+                    Joined::Copy(identity) => {
+                        replica::create(&options.dir, identity, InitialState::default()).await?
+                    }
+                }
+            }
+            (None, _) => create_first(&options).await?,
         };
-        let identity = disk.identity()?;
-        let log = Log::Disk(Arc::new(disk));
-        let cluster = options.cluster.as_ref();
-        let member = LocalMember {
-            identity,
-            name: options.name.clone(),
-            address: cluster.map_or_else(String::new, |cluster| cluster.address.clone()),
-            client_urls: options.client_urls,
-            file: log.path().map(Into::into),
-            quota_bytes: options.quota_bytes,
-            max_voters: cluster.map_or(1, |cluster| cluster.max_voters),
-            asks_first: cluster.is_some_and(|cluster| !cluster.join.is_empty()),
-            retention: Retention::default(),
-        };
-        let Some(cluster) = options.cluster else {
-            return Self::start(member, log, Arc::new(NoPeers)).await;
-        };
-        let ClusterOptions { connect, join, .. } = cluster;
-        let peers = GrpcPeers::new(
-            identity.cluster_id,
-            member.registration(),
-            Arc::clone(&connect),
-        );
-        let store = Self::start(member, log, Arc::new(peers)).await?;
-        tokio::spawn(cluster::keep_registered(Arc::clone(&store.node)));
-        let (sender, left_behind) = latch::channel(None);
-        let store = Self {
-            left_behind,
-            reach: Some(Reach {
-                connect,
-                join,
-                others: cluster.others,
-            }),
-            ..store
-        };
-        tokio::spawn(store.clone().follow_incarnations(cluster.patience, sender));
-        Ok(store)
+        let replica = Replica::open(&options, options.place(), disk).await?;
+        Ok(Self::with_copy(Some(options), replica))
     }
 
     /// Starts a store without a file, for tests. It also works with a paused tokio clock.
@@ -183,7 +163,8 @@ impl Store {
     pub async fn in_memory() -> Result<Self, Error> {
         let identity = new_identity();
         let log = Log::None(identity.member_id);
-        Self::start(in_memory(identity), log, Arc::new(NoPeers)).await
+        let replica = Replica::start(in_memory(identity), log, Arc::new(NoPeers)).await?;
+        Ok(Self::with_copy(None, replica))
     }
 
     /// Starts a store on a log in memory, with the data of an earlier store on that log: for tests
@@ -193,7 +174,8 @@ impl Store {
     /// None in practice. Only one store may use a log at a time.
     pub async fn on(log: &MemoryLog) -> Result<Self, Error> {
         let member = in_memory(log.identity());
-        Self::start(member, Log::Memory(log.clone()), Arc::new(NoPeers)).await
+        let replica = Replica::start(member, Log::Memory(log.clone()), Arc::new(NoPeers)).await?;
+        Ok(Self::with_copy(None, replica))
     }
 
     /// Stops the store: ends streams, refuses queued requests, writes a checkpoint and closes the
@@ -202,7 +184,7 @@ impl Store {
     /// # Errors
     /// The error that stopped the store before this call.
     pub async fn close(&self) -> Result<(), Arc<Error>> {
-        self.node.closing.cancel();
+        self.shared.closing.cancel();
         self.closed().await
     }
 
@@ -212,109 +194,72 @@ impl Store {
     /// The error that stopped the store. After a failed write the content of the disk is unknown,
     /// so the store must be opened again.
     pub async fn closed(&self) -> Result<(), Arc<Error>> {
-        let mut end = self.end.clone();
-        match end.wait_for(Option::is_some).await {
-            Ok(end) => end.clone().unwrap_or(Ok(())),
-            // the sender is dropped without a value only when the runtime shuts down
-            Err(_) => Err(Arc::new(Error::Panicked {
-                reason: "its runtime has shut down".to_owned(),
-            })),
-        }
+        ended(self.shared.end.subscribe()).await
     }
 
     /// Reports whether writes are refused because the quota is exceeded, and each change of that.
     pub fn quota_exceeded(&self) -> latch::Receiver<bool> {
-        self.node.quota.exceeded()
+        self.shared.quota_exceeded.subscribe()
     }
 
-    /// Replays the log and starts the store.
-    async fn start(member: LocalMember, log: Log, peers: Arc<dyn Peers>) -> Result<Self, Error> {
-        let (node, raft_loop) = loop {
-            let (recovered, state) = log.recover().await?;
-            let protocol = members::protocol_of_others(&members::read(&state), &member.name);
-            if protocol > members::PROTOCOL {
-                return Err(Error::Protocol {
-                    found: protocol,
-                    known: members::PROTOCOL,
-                });
-            }
-            let (node, queue) = Node::new(member.clone(), state, Arc::clone(&peers));
-            match RaftLoop::start(Arc::clone(&node), log.clone(), recovered, queue).await {
-                // the next attempt skips it
-                Err(Error::Entry { index, reason }) => {
-                    tracing::error!(index, reason, "skipping a log entry that cannot be applied");
-                }
-                started => break (node, started?),
-            }
-        };
-        let (sender, end) = latch::channel(None);
-        tokio::spawn(run(Arc::clone(&node), raft_loop.run(), sender));
-        Ok(Self {
-            node,
-            end,
-            left_behind: latch::channel(None).1,
-            reach: None,
-        })
+    /// Whether this member has a copy of the records.
+    pub fn has_copy(&self) -> bool {
+        self.replica().is_some()
+    }
+
+    /// Waits until this member has a copy of the records, and serves requests from it.
+    pub async fn wait_for_copy(&self) {
+        let mut parts = self.shared.parts.subscribe();
+        // fails only if the sender is dropped, which `self` owns
+        _ = parts
+            .wait_for(|parts| matches!(parts, Parts::Copy(_)))
+            .await;
+    }
+
+    fn parts(&self) -> Parts {
+        self.shared.parts.borrow().clone()
+    }
+
+    fn replica(&self) -> Option<Replica> {
+        self.shared.parts.borrow().replica().cloned()
+    }
+
+    #[cfg(test)]
+    fn node(&self) -> Arc<node::Node> {
+        self.replica().expect("the member has a copy").node
     }
 }
 
-/// Creates the file of a new cluster, or of a new member.
-async fn create(options: &Options) -> Result<DiskLog, Error> {
+impl Options {
+    fn place(&self) -> Place {
+        let cluster = self.cluster.as_ref();
+        cluster.map(|it| it.place.clone()).unwrap_or_default()
+    }
+}
+
+/// Creates the file of a new cluster.
+async fn create_first(options: &Options) -> Result<DiskLog, Error> {
     let identity = new_identity();
-    let (identity, log) = match &options.cluster {
-        Some(cluster) if !cluster.join.is_empty() => {
-            let joined = cluster::join(&options.name, cluster, identity).await;
-            (joined, InitialState::default())
-        }
-        _ => (identity, InitialState::genesis(identity.member_id)),
-    };
-    let dir = options.dir.clone();
-    run_blocking(move || {
-        let state = &State::default();
-        let content = NewFile {
-            identity,
-            log,
-            state,
-        };
-        DiskLog::open_or_create(&dir, content)
-    })
-    .await
+    let log = InitialState::genesis(identity.member_id);
+    replica::create(&options.dir, identity, log).await
 }
 
-/// Runs the raft loop and reports how it ended. A panic is reported as an error, because it must
-/// not look like an orderly stop.
-async fn run(
-    node: Arc<Node>,
-    raft_loop: impl Future<Output = Result<(), Error>> + Send + 'static,
-    end: latch::Sender<Option<End>>,
-) {
-    let ended = match tokio::spawn(raft_loop).await {
-        Ok(ended) => ended,
-        Err(died) => Err(Error::Panicked {
-            reason: died.try_into_panic().map_or_else(
-                |died| died.to_string(),
-                |panic| panic_message(panic.as_ref()),
-            ),
-        }),
-    };
-    let ended = ended.map_err(Arc::new);
-    if let Err(error) = &ended {
-        tracing::error!(
-            error = error.as_ref() as &dyn std::error::Error,
-            "the store has stopped"
-        );
-        node.leadership.send_replace(Leadership::unknown());
+/// Waits until the end is known.
+async fn ended(mut end: latch::Receiver<Option<End>>) -> End {
+    match end.wait_for(Option::is_some).await {
+        Ok(end) => end.clone().unwrap_or(Ok(())),
+        // the sender is dropped without a value only when the runtime shuts down
+        Err(_) => Err(Arc::new(Error::Panicked {
+            reason: "its runtime has shut down".to_owned(),
+        })),
     }
-    node.closing.cancel();
-    node.stopped.cancel();
-    end.send_replace(Some(ended));
 }
 
 fn in_memory(identity: Identity) -> LocalMember {
     LocalMember {
         identity,
         name: "memory".to_owned(),
-        address: String::new(),
+        place: Place::default(),
         client_urls: Vec::new(),
         file: None,
         quota_bytes: DEFAULT_QUOTA_BYTES,
@@ -351,12 +296,13 @@ mod tests {
                 name: id.to_string(),
                 address: "10.0.0.1:7443".to_owned(),
                 protocol,
+                ..Member::default()
             };
-            store.node.propose(members::put(&member)).await.unwrap();
+            store.node().propose(members::put(&member)).await.unwrap();
         }
         store.close().await.unwrap();
         let store = Store::on(&log).await.unwrap();
-        store.node.propose(members::remove("8")).await.unwrap();
+        store.node().propose(members::remove("8")).await.unwrap();
         store.close().await.unwrap();
         let refused = Store::on(&log).await.map(drop).unwrap_err();
         assert!(

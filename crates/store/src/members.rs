@@ -1,4 +1,4 @@
-//! The list of members, which the store keeps among its own keys.
+//! The list of the members with a copy, which the store keeps among its own keys.
 
 use std::collections::BTreeMap;
 
@@ -65,19 +65,26 @@ pub(crate) fn put(member: &Member) -> Op {
 
 /// Removes the member with this name.
 pub(crate) fn remove(name: &str) -> Op {
-    Op::DeleteRange(DeleteRangeRequest {
+    Op::DeleteRange(removal(name))
+}
+
+/// The request that removes the member with this name.
+pub(crate) fn removal(name: &str) -> DeleteRangeRequest {
+    DeleteRangeRequest {
         key: key(name).into(),
         ..Default::default()
-    })
+    }
+}
+
+/// Whether the cluster may have clients. Releases before 1.2.0 serve none, and cannot find them.
+pub(crate) fn all_serve_clients(members: &Members) -> bool {
+    members.values().all(|member| member.serves_clients)
 }
 
 /// Removes the members with these names.
 pub(crate) fn remove_all(names: &[String]) -> Op {
     let delete = |name: &String| RequestOp {
-        request: Some(Request::RequestDeleteRange(DeleteRangeRequest {
-            key: key(name).into(),
-            ..Default::default()
-        })),
+        request: Some(Request::RequestDeleteRange(removal(name))),
     };
     Op::Txn(TxnRequest {
         success: names.iter().map(delete).collect(),

@@ -7,6 +7,7 @@ mod leadership;
 mod leases;
 
 pub(crate) use leadership::Leadership;
+pub(crate) use leases::REPEAT_AFTER;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
@@ -16,12 +17,14 @@ use std::time::Duration;
 
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Message};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::attendance::Clients;
+use crate::cluster::{self, Place};
 use crate::lease_queue::LeaseQueue;
-use crate::members::{Members, PROTOCOL};
+use crate::members::Members;
 use crate::peers::Peers;
 use crate::proto::etcdserverpb::{LeaseGrantRequest, ResponseHeader};
 use crate::proto::peerpb::{Health, Member, peer_message};
@@ -37,7 +40,7 @@ const MAX_REQUEST_BYTES: usize = 3 << 19;
 /// The maximum size of queued commands in bytes. Further proposals wait.
 const MAX_WAITING_BYTES: usize = 64 << 20;
 /// Maximum time for the members to agree on a request, as in etcd.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The shared data of a member.
 pub(crate) struct Node {
@@ -45,7 +48,7 @@ pub(crate) struct Node {
     pub(crate) watchers: WatcherGroup,
     pub(crate) quota: Quota,
     pub(crate) peers: Arc<dyn Peers>,
-    /// This member as the others know it. Its address may change.
+    /// This member as the others know it. Its place may change.
     pub(crate) registration: watch::Sender<Member>,
     /// Cancelled when the member must stop.
     pub(crate) closing: CancellationToken,
@@ -63,8 +66,11 @@ pub(crate) struct Node {
     pub(crate) roles: watch::Sender<ConfState>,
     /// What the leader has last told about the members.
     pub(crate) health: watch::Sender<Health>,
-    /// See [`Store::silent_members`](crate::Store::silent_members).
+    /// The names of the copies that have missed several heartbeats. Empty unless this member leads.
     pub(crate) silent_members: watch::Sender<Vec<String>>,
+    pub(crate) clients: Clients,
+    /// Notified when the leader asks this member to become a client.
+    pub(crate) dismissed: Notify,
     /// When the write in progress began.
     pub(crate) writing_since: watch::Sender<Option<Instant>>,
     state: RwLock<State>,
@@ -80,8 +86,8 @@ pub(crate) struct Node {
 pub(crate) struct LocalMember {
     pub(crate) identity: Identity,
     pub(crate) name: String,
-    /// The address for other members at the start; empty if there are none.
-    pub(crate) address: String,
+    /// Where the member is at the start. The address is empty if there are no others.
+    pub(crate) place: Place,
     pub(crate) client_urls: Vec<String>,
     /// The database file, if there is one.
     pub(crate) file: Option<PathBuf>,
@@ -154,6 +160,8 @@ pub(crate) enum ReadKind {
     State,
     /// Only the leadership, which needs no disk.
     Leadership,
+    /// The leadership, which the next heartbeat confirms: the read causes no messages of its own.
+    NextHeartbeat,
 }
 
 /// A snapshot of another member.
@@ -205,12 +213,7 @@ pub(crate) enum ProposeError {
 impl LocalMember {
     /// This member as the others know it.
     pub(crate) fn registration(&self) -> Member {
-        Member {
-            id: self.identity.member_id,
-            name: self.name.clone(),
-            address: self.address.clone(),
-            protocol: PROTOCOL,
-        }
+        cluster::member(self.identity.member_id, &self.name, self.place.clone())
     }
 }
 
@@ -245,6 +248,8 @@ impl Node {
             roles: watch::Sender::default(),
             health: watch::Sender::default(),
             silent_members: watch::Sender::default(),
+            clients: Clients::default(),
+            dismissed: Notify::new(),
             writing_since: watch::Sender::default(),
             state: RwLock::new(state),
             lease_queue: Mutex::new(lease_queue),

@@ -10,12 +10,14 @@ use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
 
 use crate::log::{DiskLog, NewFile, run_blocking};
+use crate::node::Node;
+use crate::parts::Server;
 use crate::proto::etcdserverpb::CompactionRequest;
 use crate::proto::storepb::Command;
 use crate::proto::storepb::command::Op;
 use crate::raft_node::InitialState;
 use crate::state::State;
-use crate::{Error, MemoryLog, Store, incarnation, members, new_identity};
+use crate::{Error, MemoryLog, Store, client, incarnation, members, new_identity};
 
 /// The number of revisions that a new cluster skips, like etcd's `--bump-revision`.
 const SKIPPED_REVISIONS: i64 = 1_000_000_000;
@@ -29,13 +31,24 @@ impl Store {
     /// Without a leader, the latest writes may be missing.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// The file cannot be written, or this member is a client and reaches no copy.
     pub async fn backup(&self, path: &Path) -> Result<(), Error> {
-        // fails without a leader
-        _ = self.node.linearize().await;
-        let state = self.node.state().clone();
+        let state = match self.parts().server() {
+            Server::Copy(replica) => replica.node.latest_state().await,
+            Server::Client(client) => client.export().await.map_err(|status| Error::NoCopy {
+                reason: status.message().to_owned(),
+            })?,
+        };
         let path = path.to_owned();
         run_blocking(move || DiskLog::write_backup(&path, new_cluster(&state))).await
+    }
+}
+
+impl Node {
+    /// The state with all acknowledged writes; without a leader, with those that this member has.
+    pub(crate) async fn latest_state(&self) -> State {
+        _ = self.linearize().await;
+        self.state().clone()
     }
 }
 
@@ -178,6 +191,7 @@ fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
     // a store that cannot be read does not count
     let replaced = DiskLog::open(dir).ok().flatten();
     let replaced = replaced.and_then(|disk| disk.revision().ok());
+    let replaced = replaced.max(client::read_view(dir).map(|view| view.incarnation));
     let revision = state.revision().max(replaced.unwrap_or(0)) + SKIPPED_REVISIONS;
     state.restore_revision(revision);
     // no watch can continue across the gap

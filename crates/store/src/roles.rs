@@ -2,8 +2,8 @@
 //!
 //! A cluster of one or two members has one voter, because two voters could not lose either of them.
 //! When that voter is switched off, it hands its vote over first. From three members on there are
-//! three voters, or five if that is configured. All other members
-//! are standbys with a full copy. A vote moves only to a standby that is online and up to date,
+//! three voters, or five if that is configured. The other members with a
+//! [copy](crate::copies) are standbys. The votes are spread over the zones. A vote moves only to a standby that is online and up to date,
 //! and members that are off keep their votes until there is one: a shutdown of the whole cluster
 //! changes nothing.
 
@@ -16,8 +16,9 @@ pub(crate) const MAX_LAG: u64 = 100;
 
 /// A registered member, as the leader sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Candidate {
+pub(crate) struct Candidate<'a> {
     pub(crate) id: u64,
+    pub(crate) zone: &'a str,
     /// Whether the leader has heard from the member lately.
     pub(crate) is_online: bool,
     /// Whether the member has received nearly all entries.
@@ -36,7 +37,7 @@ pub(crate) enum RoleChange {
 /// Compares the roles with what they should be. `members` are the registered ones.
 pub(crate) fn next_change(
     leader: u64,
-    members: &[Candidate],
+    members: &[Candidate<'_>],
     roles: &ConfState,
     max_voters: usize,
 ) -> Option<RoleChange> {
@@ -64,20 +65,14 @@ pub(crate) fn next_change(
 /// The voters, if there are enough members for a complete set.
 fn wanted_voters(
     leader: u64,
-    members: &[Candidate],
+    members: &[Candidate<'_>],
     voters: &BTreeSet<u64>,
     max_voters: usize,
 ) -> Option<BTreeSet<u64>> {
-    let by_preference = |member: &&Candidate| {
-        let votes = voters.contains(&member.id);
-        let is_ready = member.is_online && (votes || member.is_current);
-        (!is_ready, member.id != leader, !votes, member.id)
-    };
-    let mut eligible: Vec<&Candidate> = members
+    let mut eligible: Vec<&Candidate<'_>> = members
         .iter()
         .filter(|member| voters.contains(&member.id) || (member.is_online && member.is_current))
         .collect();
-    eligible.sort_by_key(by_preference);
     let most = match members.len() {
         0..=2 => 1,
         3..=4 => 3,
@@ -87,12 +82,26 @@ fn wanted_voters(
     let fewest = most.min(voters.len());
     let mut counts = (fewest..=most).rev().filter(|count| count % 2 == 1);
     let count = counts.find(|count| *count <= eligible.len())?;
+    for chosen in 0..count {
+        let (earlier, rest) = eligible.split_at_mut(chosen);
+        rest.sort_by_key(|member| {
+            let in_zone = earlier.iter().filter(|it| it.zone == member.zone).count();
+            let votes = voters.contains(&member.id);
+            (
+                !member.is_online,
+                in_zone,
+                member.id != leader,
+                !votes,
+                member.id,
+            )
+        });
+    }
     Some(eligible[..count].iter().map(|member| member.id).collect())
 }
 
 fn changes(
     leader: u64,
-    members: &[Candidate],
+    members: &[Candidate<'_>],
     roles: &ConfState,
     wanted: &BTreeSet<u64>,
 ) -> Vec<ConfChangeSingle> {
@@ -141,12 +150,13 @@ fn role_change(id: u64, kind: ConfChangeType) -> ConfChangeSingle {
 mod tests {
     use super::*;
 
-    /// `+` is online and up to date, `~` online and behind, `-` off.
-    fn members(text: &str) -> Vec<Candidate> {
-        let member = |word: &str| Candidate {
-            id: word[..word.len() - 1].parse().unwrap_or(0),
-            is_online: !word.ends_with('-'),
-            is_current: word.ends_with('+'),
+    /// `+` is online and up to date, `~` online and behind, `-` off. The zone follows.
+    fn members(text: &'static str) -> Vec<Candidate<'static>> {
+        let member = |word: &'static str| Candidate {
+            id: word[..1].parse().unwrap_or(0),
+            zone: &word[2..],
+            is_online: !word.contains('-'),
+            is_current: word.contains('+'),
         };
         text.split_whitespace().map(member).collect()
     }
@@ -160,7 +170,7 @@ mod tests {
     }
 
     /// The next change, such as `+2 ~3 -4`: a new voter, a standby, and a removed member.
-    fn change(text: &str, voters: &[u64], learners: &[u64]) -> String {
+    fn change(text: &'static str, voters: &[u64], learners: &[u64]) -> String {
         match next_change(1, &members(text), &roles(voters, learners), 3) {
             None => "none".to_owned(),
             Some(RoleChange::Transfer(id)) => format!("transfer {id}"),
@@ -197,6 +207,17 @@ mod tests {
         assert_eq!(change("1+ 2+ 3- 4~", &[1, 2, 3], &[4]), "none");
         assert_eq!(change("1+ 2+ 3- 4+", &[1, 2, 3], &[4]), "~3 +4");
         assert_eq!(change("1+ 2+ 3+ 4+", &[1, 2, 4], &[3]), "none");
+    }
+
+    #[test]
+    fn votes_move_only_as_far_as_that_spreads_them_over_the_zones() {
+        let change = |text| change(text, &[1, 2, 3], &[4, 5]);
+        assert_eq!(change("1+a 2+a 3+a 4+b 5+c"), "~2 ~3 +4 +5");
+        assert_eq!(change("1+a 2+a 3+b 4+b 5+c"), "~2 +5");
+        assert_eq!(change("1+a 2+a 3+b 4+b 5+a"), "none");
+        assert_eq!(change("1+a 2+b 3+c 4+d 5+e"), "none");
+        // a zone that is off gives its vote up
+        assert_eq!(change("1+a 2+b 3-c 4+b 5-c"), "~3 +4");
     }
 
     #[test]

@@ -3,26 +3,29 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream, UnixListenerStream};
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, Layer as _, ServiceExt as _};
+use tower::{BoxError, Layer as _, Service as _, ServiceExt as _};
 
 use crate::grpc::{Access, UnimplementedLayer, peer_routes, routes};
 use crate::node::Node;
+use crate::parts::{self, Parts};
 use crate::{Error, Store};
 
 /// The buffer size of a connection within the process.
@@ -54,7 +57,7 @@ impl Store {
                 _ = connection.set_nodelay(true);
             }
         });
-        serve(tcp_server(), Arc::clone(&self.node), incoming, shutdown)
+        serve(tcp_server(), self.clone(), incoming, shutdown)
     }
 
     /// Like [`serve`](Self::serve), on a unix socket.
@@ -67,12 +70,7 @@ impl Store {
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         let incoming = UnixListenerStream::new(listener);
-        serve(
-            Server::builder(),
-            Arc::clone(&self.node),
-            incoming,
-            shutdown,
-        )
+        serve(Server::builder(), self.clone(), incoming, shutdown)
     }
 
     /// An HTTP/2 channel to the store without a socket, for `etcd_client::Client::from_channel`. It
@@ -80,8 +78,8 @@ impl Store {
     pub fn channel(&self) -> Channel {
         let (listener, connections) = mpsc::unbounded_channel();
         let incoming = UnboundedReceiverStream::new(connections);
-        let (node, never) = (Arc::clone(&self.node), std::future::pending());
-        tokio::spawn(serve(Server::builder(), node, incoming, never));
+        let (store, never) = (self.clone(), std::future::pending());
+        tokio::spawn(serve(Server::builder(), store, incoming, never));
         let connector = tower::service_fn(move |_: Uri| {
             let connection = connect(&listener).map(TokioIo::new);
             async move { connection }
@@ -94,28 +92,82 @@ impl Store {
     ///
     /// It also gives access to the keys with [`HIDDEN_PREFIX`](crate::HIDDEN_PREFIX).
     pub fn service(&self) -> Service {
-        self.etcd_service(Access::All)
+        self.etcd_service(Access::All, self.shared.closing.clone())
     }
 
     /// Like [`service`](Self::service), without the hidden keys: for clients of other processes.
     pub fn public_service(&self) -> Service {
-        self.etcd_service(Access::Public)
+        self.etcd_service(Access::Public, self.shared.closing.clone())
     }
 
     /// Answers the requests of other members. It gives access to everything, so that only members
-    /// may use it. Their paths begin with `/peerpb.Peer/`.
+    /// may use it. Their paths begin with `/peerpb.`.
     pub fn peer_service(&self) -> Service {
-        let routes = peer_routes(Arc::clone(&self.node));
-        answer_until(self.node.stopped.clone(), routes)
+        self.follow_parts(|parts, _| match parts {
+            Parts::Copy(replica) | Parts::Both(replica, _) => peer_service(&replica.node),
+            Parts::Client(client) => answer_until(client.closing.clone(), client.peer_routes()),
+        })
     }
 
-    fn etcd_service(&self, access: Access) -> Service {
-        let closing = self.node.closing.child_token();
-        answer_until(
-            closing.clone(),
-            routes(Arc::clone(&self.node), closing, access),
-        )
+    /// The streams of the service end when `closing` is cancelled, or when another part answers.
+    fn etcd_service(&self, access: Access, closing: CancellationToken) -> Service {
+        self.follow_parts(move |parts, replaced| match parts.server() {
+            parts::Server::Client(client) => client.proxy(access),
+            parts::Server::Copy(replica) => {
+                let ended = closing.child_token();
+                let (ending, node) = (ended.clone(), Arc::clone(&replica.node));
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = ending.cancelled() => {}
+                        () = node.closing.cancelled() => ending.cancel(),
+                        () = replaced.cancelled() => ending.cancel(),
+                    }
+                });
+                answer_until(ended.clone(), routes(replica.node, ended, access))
+            }
+        })
     }
+
+    /// A service that `create` makes again whenever the parts have changed. Its token is cancelled then.
+    fn follow_parts(
+        &self,
+        create: impl Fn(&Parts, CancellationToken) -> Service + Send + Sync + 'static,
+    ) -> Service {
+        let shared = Arc::clone(&self.shared);
+        let cache = Mutex::new(None::<(CancellationToken, Service)>);
+        let current = Arc::new(move || {
+            let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
+            cache.take_if(|(replaced, _)| replaced.is_cancelled());
+            let (_, service) = cache.get_or_insert_with(|| {
+                let (parts, replaced) = shared.current_parts();
+                (replaced.clone(), create(&parts, replaced))
+            });
+            service.clone()
+        });
+        BoxCloneSyncService::new(tower::service_fn(move |request| current().oneshot(request)))
+    }
+}
+
+/// The protocol between members, and etcd's API for clients.
+fn peer_service(node: &Arc<Node>) -> Service {
+    let peers = answer_until(node.stopped.clone(), peer_routes(Arc::clone(node)));
+    let for_clients = [Access::All, Access::Public].map(|access| {
+        let routes = routes(Arc::clone(node), node.closing.clone(), access);
+        (access.path(), answer_until(node.closing.clone(), routes))
+    });
+    BoxCloneSyncService::new(tower::service_fn(move |mut request: Request<Body>| {
+        let passed_on = for_clients.iter().find_map(|(prefix, service)| {
+            Some((
+                request.uri().path().strip_prefix(prefix)?.parse().ok()?,
+                service,
+            ))
+        });
+        let Some((path, service)) = passed_on else {
+            return peers.clone().oneshot(request);
+        };
+        *request.uri_mut() = path;
+        service.clone().oneshot(request)
+    }))
 }
 
 fn answer_until(closing: CancellationToken, routes: Routes) -> Service {
@@ -149,7 +201,7 @@ fn refused() -> io::Error {
 
 async fn serve<I, C>(
     server: Server,
-    node: Arc<Node>,
+    store: Store,
     incoming: I,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), Error>
@@ -157,12 +209,16 @@ where
     I: Stream<Item = io::Result<C>> + Send + 'static,
     C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
-    let closing = node.closing.child_token();
+    let closing = store.shared.closing.child_token();
     let stop = stop(closing.clone(), shutdown);
-    let server = server
-        .layer(UnimplementedLayer)
-        .add_routes(routes(node, closing, Access::Public));
-    Ok(server.serve_with_incoming_shutdown(incoming, stop).await?)
+    let service = store.etcd_service(Access::Public, closing);
+    let service = tower::service_fn(move |request| {
+        let unavailable = |error: BoxError| Status::unavailable(error.to_string()).into_http();
+        let answer: BoxFuture<'static, _> = service.clone().call(request);
+        answer.map(move |answer| Ok::<_, Infallible>(answer.unwrap_or_else(unavailable)))
+    });
+    let served = server.serve_with_incoming_shutdown(service, incoming, stop);
+    Ok(served.await?)
 }
 
 /// Waits until the store or this server must stop, and closes the server's streams.

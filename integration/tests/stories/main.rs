@@ -63,6 +63,7 @@ mod setup_machine;
 mod ssh;
 mod ssh_tunnel;
 mod store_access;
+mod store_clients;
 mod store_outages;
 mod support;
 mod system_faults;

@@ -197,14 +197,17 @@ pub struct Member {
     /// The version of its fleetd; empty while the machine is not registered, and without a leader.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// The part that the machine has in the store; `None` with an external etcd.
+    /// The part that the machine's copy has in the store; `None` if it has no copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_role: Option<StoreRole>,
+    /// Whether the machine uses the copies of others. It is no role: earlier releases reject unknown ones.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub store_client: bool,
     /// Whether this machine leads the store.
     #[serde(skip_serializing_if = "Not::not")]
     pub leader: bool,
     /// Whether the machine answers the leader, its disk takes writes, and a voter keeps up with the
-    /// records. Without a leader: whether the machine accepts connections. `None` if the answering
+    /// records; whether a client is registered. Without a leader: whether the machine accepts connections. `None` if the answering
     /// machine does not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online: Option<bool>,

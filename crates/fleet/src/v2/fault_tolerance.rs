@@ -130,6 +130,7 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
     }
     let (online, missing): (Vec<&Member>, Vec<&Member>) = members
         .iter()
+        .filter(|member| member.online.is_some() || !member.store_client)
         .partition(|member| member.online == Some(true));
     let necessary = ids(&votes.necessary(status), name);
     match (votes.spare(status), members.len()) {

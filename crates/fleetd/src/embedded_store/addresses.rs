@@ -9,6 +9,7 @@ use store::Store;
 use tokio::sync::watch;
 
 use super::EmbeddedStore;
+use super::members::place;
 
 impl EmbeddedStore {
     /// Tells the store where other members reach this machine, and the search for members whether there
@@ -51,7 +52,7 @@ async fn follow_own_address(
         let published = published.map_or_else(String::new, |member| member.address);
         let address = own_address.borrow_and_update().clone();
         if !address.choose(&published).is_empty() {
-            store.set_address(&address.host_and_port(&published));
+            store.set_place(place(&address, &published));
         }
         let changed = tokio::select! {
             changed = list.changed() => changed,

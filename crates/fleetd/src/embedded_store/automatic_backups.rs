@@ -140,6 +140,8 @@ pub(super) async fn run(store: Store, target: Target) {
     loop {
         target.encrypt_earlier().await;
         sleep(pause).await;
+        // all records would have to be sent to each client
+        store.wait_for_copy().await;
         pause = match back_up(&store, &target, Timestamp::now()).await {
             Ok(path) => {
                 tracing::info!(path = %path.display(), "backed up the cluster's store");

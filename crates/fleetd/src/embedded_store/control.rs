@@ -24,6 +24,7 @@ use super::{EmbeddedStore, automatic_backups};
 struct Control {
     store: Store,
     dir: PathBuf,
+    max_copies: usize,
     has_new_records: CancellationToken,
     previous_records: Option<PathBuf>,
     /// Held while a backup is written: all have the same temporary name.
@@ -36,6 +37,7 @@ impl EmbeddedStore {
         Control {
             store: self.store.clone(),
             dir: self.dir.clone(),
+            max_copies: self.max_copies,
             has_new_records: self.has_new_records.clone(),
             backup_file: Mutex::default(),
             previous_records: self.previous_records.clone(),
@@ -55,9 +57,14 @@ impl StoreControl for Control {
             members: members
                 .filter_map(|member| Some((parse(&member.name)?, describe(member))))
                 .collect(),
+            max_copies: self.max_copies,
             removed_by: status.superseded_by,
             previous_records: self.previous_records.clone(),
         }
+    }
+
+    fn has_copy(&self) -> bool {
+        self.store.has_copy()
     }
 
     fn silent_members(&self) -> watch::Receiver<Vec<String>> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet::MachineId;
-use members::ThisMember;
-use store::{ClusterOptions, Connect, Connection, KnownMembers};
+use members::{OwnAddress, ThisMember};
+use store::{ClusterOptions, Connect, Connection, KnownMembers, Place};
 
 /// Describes the cluster for the store. `patience` is the time for the others to answer before this
 /// member votes.
@@ -26,7 +26,7 @@ pub fn cluster_options(
     let published = member.access_list.host(machine);
     let reachable = published.or_else(|| join.iter().find_map(|other| address_towards(other)));
     ClusterOptions {
-        address: address.host_and_port(&reachable.unwrap_or_default()),
+        place: place(&address, &reachable.unwrap_or_default()),
         join,
         connect: connect(member),
         max_voters,
@@ -35,8 +35,16 @@ pub fn cluster_options(
     }
 }
 
-/// The other members in the access list: after a recovery, the store does not know those that were
-/// given up.
+/// Where this machine is. `published` is the address that other members use so far.
+pub(super) fn place(address: &OwnAddress, published: &str) -> Place {
+    Place {
+        address: address.host_and_port(published),
+        zone: address.zone.clone(),
+    }
+}
+
+/// The other members in the access list: the store knows neither clients, nor the members that a
+/// recovery has given up.
 fn others(member: &ThisMember) -> KnownMembers {
     let list = member.access_list.clone();
     Arc::new(move || {

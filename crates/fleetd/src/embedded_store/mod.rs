@@ -1,7 +1,7 @@
 //! The embedded store, which keeps the cluster's records on its machines, so that no etcd is needed.
 //!
-//! fleetd uses its own store within the process, and the stores of all members replicate the
-//! records. `etcdctl` uses a unix socket that only root can open: anyone who can write to the store
+//! fleetd uses its own store within the process, and the stores of a few members replicate
+//! the records. `etcdctl` uses a unix socket that only root can open: anyone who can write to the store
 //! can run any unit as root on every machine.
 
 mod addresses;
@@ -31,6 +31,8 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct EmbeddedStore {
     store: Store,
     dir: PathBuf,
+    /// The number of members with a copy in a large cluster.
+    max_copies: usize,
     initial_revision: i64,
     closing: CancellationToken,
     /// Cancelled when fleetd must start again, because the records were replaced.
@@ -134,6 +136,7 @@ impl EmbeddedStore {
         Ok(EmbeddedStore {
             store,
             dir,
+            max_copies: store::wanted_copies(config.store_voters),
             initial_revision,
             closing,
             has_new_records: CancellationToken::new(),

@@ -29,7 +29,7 @@ use crate::proto::peerpb::peer_server::PeerServer;
 const MAX_MESSAGE_BYTES: usize = 2 << 20;
 
 /// The maximum size of a message between members: a batch of raft messages.
-const MAX_PEER_MESSAGE_BYTES: usize = 256 << 20;
+pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 256 << 20;
 
 /// The gRPC services of a member.
 #[derive(Clone)]
@@ -47,6 +47,16 @@ pub(crate) enum Access {
     All,
     /// All keys without [`HIDDEN_PREFIX`](crate::HIDDEN_PREFIX).
     Public,
+}
+
+impl Access {
+    /// What a client puts before the path of a request that it passes on.
+    pub(crate) fn path(self) -> &'static str {
+        match self {
+            Access::All => "/peerpb.AllKeys",
+            Access::Public => "/peerpb.PublicKeys",
+        }
+    }
 }
 
 /// The routes of the protocol between members.

@@ -66,6 +66,11 @@ impl DiskLog {
         }
     }
 
+    /// Deletes the file in `dir`.
+    pub(crate) fn delete(dir: &Path) -> std::io::Result<()> {
+        std::fs::remove_file(dir.join(file::NAME))
+    }
+
     /// Writes a batch. It is durable when this returns.
     pub(crate) fn commit(&self, batch: &Batch) -> Result<(), Error> {
         self.write(batch)

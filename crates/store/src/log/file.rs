@@ -18,7 +18,7 @@ use crate::state::State;
 /// The format version of the file.
 pub(super) const FORMAT: u32 = 1;
 /// The file name.
-const NAME: &str = "store.redb";
+pub(super) const NAME: &str = "store.redb";
 /// The file name during creation.
 const NEW_NAME: &str = "store.redb.new";
 /// redb's cache. It is small, because the file is read only at the start.
@@ -57,7 +57,7 @@ pub(super) fn create(dir: &Path, content: NewFile<'_>) -> Result<(), Error> {
     publish(&new, &dir.join(NAME)).map_err(in_dir)
 }
 
-fn make_dir(dir: &Path) -> io::Result<()> {
+pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)

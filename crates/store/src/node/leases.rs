@@ -12,7 +12,7 @@ use crate::proto::peerpb::{LeaseRequest, LeaseResponse, peer_message};
 
 /// After this time without an answer, a question to the leader is repeated. A late answer still
 /// counts: the holder measures its lease from before the first question.
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
+pub(crate) const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// The questions to the leader that have no answer yet.
 #[derive(Debug, Default)]
@@ -79,6 +79,21 @@ impl Node {
         }
     }
 
+    /// Renews the leases of a client. There are many, so they share the heartbeats of the leader.
+    pub(crate) async fn renew_for_client(
+        &self,
+        leases: Vec<i64>,
+    ) -> Result<Vec<i64>, ProposeError> {
+        let leads = self.leadership.borrow().leads;
+        if leads
+            && !self.gives_up_leases()
+            && let Some(seconds) = self.renew_known(&leases, ReadKind::NextHeartbeat).await?
+        {
+            return Ok(seconds);
+        }
+        self.lease_seconds(leases, true).await
+    }
+
     /// Answers another member's question, if this member leads.
     pub(crate) async fn answer_lease_request(self: Arc<Self>, from: u64, request: LeaseRequest) {
         let answer = self.own_lease_seconds(&request.leases, request.renew);
@@ -108,18 +123,28 @@ impl Node {
         leases: &[i64],
         renew: bool,
     ) -> Result<Option<Vec<i64>>, ProposeError> {
-        if renew {
-            // the holder is alive: its lease must not expire during the confirmation
-            self.unconfirmed_lease_seconds(leases, renew);
-            self.confirm(ReadKind::Leadership).await?;
-            let seconds = self.unconfirmed_lease_seconds(leases, renew);
-            // an unknown lease may be granted by an entry that is not applied yet
-            if seconds.as_ref().is_none_or(|it| !it.contains(&0)) {
-                return Ok(seconds);
-            }
+        if renew && let Some(seconds) = self.renew_known(leases, ReadKind::Leadership).await? {
+            return Ok(Some(seconds));
+        }
+        if renew && !self.leadership.borrow().leads {
+            return Ok(None);
         }
         self.linearize().await?;
         Ok(self.unconfirmed_lease_seconds(leases, renew))
+    }
+
+    /// Renews leases. `None` if this member does not lead, or does not know one of them: it may be
+    /// granted by an entry that is not applied yet.
+    async fn renew_known(
+        &self,
+        leases: &[i64],
+        confirmation: ReadKind,
+    ) -> Result<Option<Vec<i64>>, ProposeError> {
+        // the holder is alive: its lease must not expire during the confirmation
+        self.unconfirmed_lease_seconds(leases, true);
+        self.confirm(confirmation).await?;
+        let seconds = self.unconfirmed_lease_seconds(leases, true);
+        Ok(seconds.filter(|seconds| !seconds.contains(&0)))
     }
 
     fn unconfirmed_lease_seconds(&self, leases: &[i64], renew: bool) -> Option<Vec<i64>> {

@@ -62,7 +62,7 @@ impl PeerConnection {
         message: &Message,
         state: &State,
     ) -> BoxFuture<'static, bool> {
-        let parts = snapshot_parts(self.route.clone(), message.encode_to_vec(), state);
+        let parts = snapshot_parts(Some(self.route.clone()), message.encode_to_vec(), state);
         let (mut client, member) = (self.client.clone(), self.member.name.clone());
         Box::pin(async move {
             let sent = client.install_snapshot(tokio_stream::iter(parts)).await;
@@ -77,12 +77,22 @@ impl PeerConnection {
 
 /// A channel to a member. It connects when it is used.
 pub(crate) fn channel(name: &str, address: &str, connect: &Connect) -> Channel {
+    endpoint_channel(name, address, connect, |endpoint| endpoint)
+}
+
+/// Like [`channel`], with further settings.
+pub(crate) fn endpoint_channel(
+    name: &str,
+    address: &str,
+    connect: &Connect,
+    configure: impl FnOnce(Endpoint) -> Endpoint,
+) -> Channel {
     let (name, address, connect) = (name.to_owned(), address.to_owned(), connect.clone());
     let connector = tower::service_fn(move |_: Uri| {
         let connection = connect(name.clone(), address.clone());
         async move { connection.await.map(TokioIo::new) }
     });
-    Endpoint::from_static("http://member")
+    configure(Endpoint::from_static("http://member"))
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)

@@ -16,9 +16,10 @@ use crate::members::Members;
 use crate::proto::peerpb::{Member, peer_message};
 use crate::state::State;
 
-pub(crate) use connection::channel;
+pub(crate) use connection::{channel, endpoint_channel};
 pub(crate) use grpc::GrpcPeers;
-pub(crate) use service::{PeerService, register};
+pub(crate) use service::{PeerService, ResponseStream, register};
+pub(crate) use snapshot::add_part;
 
 /// Sends messages to other members. A message may be lost; raft repeats what matters.
 pub(crate) trait Peers: Send + Sync {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use prost_raft::Message as _;
 use raft::eraftpb::Message;
 use tokio_util::sync::CancellationToken;
@@ -9,16 +10,19 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Connect;
 use super::connection::channel;
-use super::snapshot::add_part;
+use super::snapshot::{add_part, snapshot_parts};
 use crate::node::{self, Node, ReceivedSnapshot};
 use crate::proto::peerpb::peer_client::PeerClient;
 use crate::proto::peerpb::peer_server::Peer;
 use crate::proto::peerpb::{
-    Batch, Cluster, DescribeRequest, Description, IdentifyRequest, Member, Received, Registration,
-    Route, SnapshotPart,
+    Batch, Beat, Cluster, DescribeRequest, Description, ExportRequest, IdentifyRequest, Member,
+    Pulse, Received, Registration, Route, SnapshotPart,
 };
 use crate::state::State;
-use crate::{incarnation, members};
+use crate::{attendance, members};
+
+/// The answers to one request.
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;
 
 /// The server of the protocol between members.
 pub(crate) struct PeerService {
@@ -29,6 +33,9 @@ pub(crate) struct PeerService {
 
 #[tonic::async_trait]
 impl Peer for PeerService {
+    type AttachStream = ResponseStream<Pulse>;
+    type ExportStream = ResponseStream<SnapshotPart>;
+
     async fn deliver(
         &self,
         request: Request<Streaming<Batch>>,
@@ -71,7 +78,10 @@ impl Peer for PeerService {
     }
 
     async fn register(&self, request: Request<Registration>) -> Result<Response<Cluster>, Status> {
-        let member = request.into_inner().member;
+        let Registration {
+            member,
+            may_be_client,
+        } = request.into_inner();
         let member = member.ok_or_else(|| Status::invalid_argument("there is no member"))?;
         if member.id == 0 || member.name.is_empty() || member.address.is_empty() {
             return Err(Status::invalid_argument(
@@ -86,8 +96,15 @@ impl Peer for PeerService {
                 member.protocol
             )));
         }
-        self.node.propose(members::put(&member)).await?;
-        Ok(Response::new(self.cluster()))
+        // machines that join at the same time must not all get a copy
+        let _turn = self.node.clients.admission.lock().await;
+        let mut cluster = self.cluster();
+        if may_be_client && self.node.has_enough_copies_without(&member.name) {
+            cluster.as_client = Some(self.node.view());
+        } else {
+            self.node.propose(members::put(&member)).await?;
+        }
+        Ok(Response::new(cluster))
     }
 
     async fn identify(
@@ -107,12 +124,35 @@ impl Peer for PeerService {
     }
 
     async fn describe(&self, _: Request<DescribeRequest>) -> Result<Response<Description>, Status> {
+        let view = self.node.view();
         Ok(Response::new(Description {
-            cluster_id: self.node.member.identity.cluster_id,
-            incarnation: incarnation::read(&self.node.state()),
+            cluster_id: view.cluster_id,
+            incarnation: view.incarnation,
             has_leader: self.node.leadership.borrow().leader.is_some(),
             is_leaving: self.node.leaving.is_cancelled(),
+            view: Some(view),
         }))
+    }
+
+    async fn attach(
+        &self,
+        request: Request<Streaming<Beat>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
+        let pulses = attendance::attach(Arc::clone(&self.node), request.into_inner());
+        Ok(Response::new(pulses.map(Ok).boxed()))
+    }
+
+    async fn leave(&self, request: Request<Member>) -> Result<Response<Received>, Status> {
+        self.node.release(&request.into_inner()).await?;
+        Ok(Response::new(Received {}))
+    }
+
+    async fn export(
+        &self,
+        _: Request<ExportRequest>,
+    ) -> Result<Response<Self::ExportStream>, Status> {
+        let parts = snapshot_parts(None, Vec::new(), &self.node.latest_state().await);
+        Ok(Response::new(stream::iter(parts).map(Ok).boxed()))
     }
 }
 
@@ -120,7 +160,7 @@ impl PeerService {
     fn cluster(&self) -> Cluster {
         Cluster {
             cluster_id: self.node.member.identity.cluster_id,
-            is_removed: false,
+            ..Cluster::default()
         }
     }
 
@@ -154,17 +194,12 @@ fn stopped() -> Status {
     Status::unavailable("the store has stopped")
 }
 
-/// Asks the member `name` at `address` to make `member` a member. With an empty name, any member may
-/// answer. Returns the ID of the cluster.
+/// Asks the member `name` at `address` to admit a member. With an empty name, any member may answer.
 pub(crate) async fn register(
-    member: &Member,
+    registration: Registration,
     (name, address): (&str, &str),
     connect: &Connect,
-) -> Result<u64, Status> {
-    let registration = Registration {
-        member: Some(member.clone()),
-    };
+) -> Result<Cluster, Status> {
     let mut client = PeerClient::new(channel(name, address, connect));
-    let registered = client.register(registration).await?;
-    Ok(registered.into_inner().cluster_id)
+    Ok(client.register(registration).await?.into_inner())
 }

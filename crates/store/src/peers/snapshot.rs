@@ -11,12 +11,12 @@ const PART_BYTES: usize = 256 << 10;
 
 /// The parts of a snapshot. The first has the encoded message of raft that announces it.
 pub(super) fn snapshot_parts(
-    route: Route,
+    route: Option<Route>,
     message: Vec<u8>,
     state: &State,
 ) -> impl Iterator<Item = SnapshotPart> + Send + use<> {
     let first = SnapshotPart {
-        route: Some(route),
+        route,
         raft: message.into(),
         changes: vec![StateChange {
             kind: Some(Kind::Revision(state.revision())),
@@ -38,7 +38,7 @@ pub(super) fn snapshot_parts(
 }
 
 /// Applies the changes of a part to the new state.
-pub(super) fn add_part(state: &mut State, part: SnapshotPart) {
+pub(crate) fn add_part(state: &mut State, part: SnapshotPart) {
     for change in part.changes.into_iter().filter_map(|change| change.kind) {
         match change {
             Kind::Revision(revision) => state.restore_revision(revision),

@@ -275,6 +275,7 @@ impl RaftLoop {
             }
             peer_message::Kind::Health(health) => _ = self.node.health.send_replace(health),
             peer_message::Kind::DiskHangs(_) => self.upkeep.note_hanging_disk(from),
+            peer_message::Kind::Dismissal(_) => self.node.dismissed.notify_waiters(),
             peer_message::Kind::LinkTest(test) => self.receive_link_test(test),
         }
         Ok(())

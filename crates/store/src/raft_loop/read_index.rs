@@ -17,6 +17,8 @@ pub(super) struct ReadIndex {
     last_round: u64,
     /// Reads for the next round.
     waiting: Vec<Read>,
+    /// Reads that start no round before the next heartbeat.
+    patient: Vec<Read>,
     /// The rounds without an answer, oldest first. A repeated round stays: in a slow network, every
     /// answer arrives after the repetition.
     rounds: VecDeque<Round>,
@@ -37,13 +39,22 @@ impl ReadIndex {
             // an answer to an earlier process must not confirm a round of this one
             last_round: random_id().unsigned_abs(),
             waiting: Vec::new(),
+            patient: Vec::new(),
             rounds: VecDeque::new(),
             confirmed: Vec::new(),
         }
     }
 
     pub(super) fn add(&mut self, read: Read) {
-        self.waiting.push(read);
+        match read.kind {
+            ReadKind::NextHeartbeat => self.patient.push(read),
+            ReadKind::State | ReadKind::Leadership => self.waiting.push(read),
+        }
+    }
+
+    /// A heartbeat is being sent, so that a round costs no further packets.
+    pub(super) fn note_heartbeat(&mut self) {
+        self.waiting.append(&mut self.patient);
     }
 
     /// Starts the next round if there is none in progress, and repeats one without an answer.
@@ -82,7 +93,7 @@ impl ReadIndex {
     /// Ends the confirmed reads that need no entry after `applied`.
     pub(super) fn applied(&mut self, applied: u64) {
         let ready = self.confirmed.extract_if(.., |(index, read)| {
-            *index <= applied || read.kind == ReadKind::Leadership
+            *index <= applied || read.kind != ReadKind::State
         });
         for (_, read) in ready {
             // the caller may have gone
@@ -122,6 +133,18 @@ mod tests {
         reads.applied(7);
         assert!(late.try_recv().is_ok());
         assert_eq!(reads.next_round(start + REPEAT_AFTER * 3), None);
+    }
+
+    #[test]
+    fn renewals_of_clients_share_the_round_of_the_next_heartbeat() {
+        let (mut reads, now) = (ReadIndex::new(1), Instant::now());
+        let mut renewals = [(); 3].map(|()| add(&mut reads, ReadKind::NextHeartbeat));
+        assert_eq!(reads.next_round(now), None);
+        reads.note_heartbeat();
+        let round = reads.next_round(now).unwrap();
+        reads.confirm(&round, 7);
+        reads.applied(6);
+        assert!(renewals.iter_mut().all(|it| it.try_recv().is_ok()));
     }
 
     #[test]

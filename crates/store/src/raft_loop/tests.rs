@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::sync::Arc;
-
 use prost::Message as _;
 use raft::eraftpb::Entry;
 
@@ -58,7 +56,7 @@ async fn keys(store: &Store) -> Vec<String> {
         range_end: b"\0"[..].into(),
         ..Default::default()
     };
-    let found = store.node.state().range(&all).unwrap().kvs;
+    let found = store.node().state().range(&all).unwrap().kvs;
     let text = |kv: crate::proto::mvccpb::KeyValue| String::from_utf8(kv.key.to_vec()).unwrap();
     found.into_iter().map(text).collect()
 }
@@ -82,12 +80,12 @@ async fn an_entry_that_panics_is_skipped_at_the_next_start() {
     let store = Store::on(&log).await.unwrap();
     assert_eq!(keys(&store).await, ["a", "b", "c"]);
 
-    assert!(store.node.propose(put("defect")).await.is_err());
+    assert!(store.node().propose(put("defect")).await.is_err());
     let ended = store.closed().await.unwrap_err();
     assert!(matches!(*ended, Error::Entry { .. }), "{ended}");
     let store = Store::on(&log).await.unwrap();
     assert_eq!(keys(&store).await, ["a", "b", "c"]);
-    store.node.propose(put("d")).await.unwrap();
+    store.node().propose(put("d")).await.unwrap();
     store.close().await.unwrap();
     let store = Store::on(&log).await.unwrap();
     assert_eq!(keys(&store).await, ["a", "b", "c", "d"]);
@@ -126,9 +124,8 @@ async fn a_replay_reads_nothing() {
 async fn a_panic_of_the_store_is_reported_as_an_error() {
     let store = Store::in_memory().await.unwrap();
     let (sender, end) = tokio::sync::watch::channel(None);
-    let node = Arc::clone(&store.node);
-    crate::run(node, async { panic!("on purpose") }, sender).await;
-    let store = Store { end, ..store };
-    let ended = store.closed().await.unwrap_err();
+    let node = store.node();
+    crate::replica::run(node, async { panic!("on purpose") }, sender).await;
+    let ended = crate::ended(end).await.unwrap_err();
     assert!(matches!(*ended, Error::Panicked { .. }), "{ended}");
 }

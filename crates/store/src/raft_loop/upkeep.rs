@@ -1,6 +1,7 @@
 //! What the loop does at fixed intervals: raft's clock, the roles of the members, their health.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft::eraftpb::{Message, MessageType};
@@ -10,13 +11,13 @@ use super::RaftLoop;
 use crate::Error;
 use crate::links::View;
 use crate::proto::peerpb::{DiskHangs, Health, MemberHealth, peer_message};
-use crate::raft_node::{HEARTBEAT_TICKS, Input};
+use crate::raft_node::Input;
 use crate::roles::{self, Candidate, MAX_LAG, RoleChange};
 
 /// The unit of raft's timeouts.
 const TICK: Duration = Duration::from_millis(100);
-/// The number of ticks between two checks of the members.
-const CHECK_TICKS: u64 = 5;
+/// The number of heartbeats from one check of the members to the next.
+const CHECK_HEARTBEATS: u64 = 3;
 /// A member is offline if it has not answered the leader for this time.
 const OFFLINE_AFTER: Duration = Duration::from_secs(5);
 /// A voter does not keep up if it has not saved, for this time, what the leader had one check before.
@@ -29,7 +30,7 @@ const MEMBER_SILENT: Duration = Duration::from_secs(1);
 /// The clock, and when each member was heard from.
 pub(super) struct Upkeep {
     next_tick: Option<Instant>,
-    ticks: u64,
+    heartbeats: u64,
     /// Whether the next tick must check the members, because their list has changed.
     has_new_members: bool,
     started: Instant,
@@ -51,7 +52,7 @@ impl Upkeep {
         let now = Instant::now();
         Self {
             next_tick: Some(now),
-            ticks: 0,
+            heartbeats: 0,
             has_new_members: false,
             started: now,
             last_heard: HashMap::new(),
@@ -132,18 +133,23 @@ impl RaftLoop {
         }
         let has_others = self.node.members.borrow().len() > 1 || !self.raft_node.is_sole_voter();
         self.upkeep.next_tick = has_others.then(|| Instant::now() + TICK);
-        self.upkeep.ticks += 1;
         self.drive(Input::Tick)?;
         self.report_silent_members();
         self.report_hanging_disk();
-        if self.raft_node.leads() && self.upkeep.ticks.is_multiple_of(HEARTBEAT_TICKS as u64) {
-            self.check_links()?;
+        // what is sent together with the heartbeats needs no packets of its own
+        let is_at_heartbeat = self.raft_node.is_at_heartbeat();
+        if is_at_heartbeat {
+            self.upkeep.heartbeats += 1;
+            self.reads.note_heartbeat();
+            if self.raft_node.leads() {
+                self.check_links()?;
+            }
         }
         if self.raft_node.leader().is_some() {
             let waiting = std::mem::take(&mut self.unproposed);
             self.propose(waiting)?;
         }
-        let is_due = self.upkeep.ticks.is_multiple_of(CHECK_TICKS);
+        let is_due = is_at_heartbeat && self.upkeep.heartbeats.is_multiple_of(CHECK_HEARTBEATS);
         if !is_due && !std::mem::take(&mut self.upkeep.has_new_members) {
             return Ok(());
         }
@@ -229,13 +235,15 @@ impl RaftLoop {
             self.node.member.identity.member_id,
             self.node.member.max_voters,
         );
+        let members = Arc::clone(&self.node.members.borrow());
         let candidates: Vec<_> = health
             .members
             .iter()
             .map(|member| Candidate {
                 id: member.id,
+                zone: members.get(&member.id).map_or("", |it| &it.zone),
                 is_online: member.online,
-                is_current: member.lag <= MAX_LAG && self.raft_node.matched(member.id) > 0,
+                is_current: member.has_copy && member.lag <= MAX_LAG,
             })
             .collect();
         for member in &health.members {
@@ -284,6 +292,7 @@ impl RaftLoop {
                     lag: 0,
                     is_behind: disk_hangs,
                     disk_hangs,
+                    has_copy: true,
                 };
             }
             let (answers, disk_hangs) = (self.upkeep.answers(*id), self.upkeep.disk_hangs(*id));
@@ -295,6 +304,7 @@ impl RaftLoop {
                 lag: last - self.raft_node.matched(*id),
                 is_behind,
                 disk_hangs,
+                has_copy: self.raft_node.matched(*id) > 0,
             }
         });
         Health {

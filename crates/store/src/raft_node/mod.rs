@@ -21,7 +21,7 @@ use log_cache::LogCache;
 /// number is random between this and twice as many.
 const ELECTION_TICKS: usize = 8;
 /// The number of ticks between two heartbeats.
-pub(crate) const HEARTBEAT_TICKS: usize = 2;
+const HEARTBEAT_TICKS: usize = 2;
 /// The maximum size of a message with entries, in bytes.
 const MAX_APPEND_BYTES: u64 = 1 << 20;
 
@@ -281,6 +281,11 @@ impl RaftNode {
     /// Whether the node is the leader and has committed all earlier entries.
     pub(crate) fn leads(&self) -> bool {
         self.node.raft.state == StateRole::Leader && self.node.raft.commit_to_current_term()
+    }
+
+    /// Whether the last tick has sent the heartbeats. A member that does not lead waits for none.
+    pub(crate) fn is_at_heartbeat(&self) -> bool {
+        self.node.raft.state != StateRole::Leader || self.node.raft.heartbeat_elapsed() == 0
     }
 
     /// The current roles of the members.

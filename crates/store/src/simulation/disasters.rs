@@ -118,7 +118,7 @@ impl Simulation {
         if self.rng.percent(50) {
             self.change_addresses(&[lost, &[survivor]].concat(), PATIENCE / 2);
         }
-        let cluster_id = |store: Store| store.node.member.identity.cluster_id;
+        let cluster_id = |store: Store| store.node().member.identity.cluster_id;
         let recovered = self.store(survivor).map(cluster_id);
         for &index in lost {
             self.site.power_on(index);
@@ -127,7 +127,7 @@ impl Simulation {
             while Instant::now() < next_boot {
                 sleep(POLL_INTERVAL).await;
                 let stores = lost.iter().filter_map(|index| self.store(*index));
-                let mut leaders = stores.filter(|store| store.node.leadership.borrow().leads);
+                let mut leaders = stores.filter(|store| store.node().leadership.borrow().leads);
                 if leaders.any(|store| Some(cluster_id(store)) != recovered) {
                     return Err("the earlier cluster has elected a leader".to_owned());
                 }
@@ -210,7 +210,7 @@ impl Simulation {
             range_end: "key0".into(),
             ..Default::default()
         };
-        let found = store.node.state().range(&request).unwrap_or_default();
+        let found = store.node().state().range(&request).unwrap_or_default();
         match found.kvs.len() {
             count if count == self.written => Ok(()),
             count => Err(format!("m{index} has {count} of {} keys", self.written)),
@@ -226,7 +226,7 @@ impl Simulation {
         eventually(async || {
             let store = self.store(index).ok_or(format!("m{index} has no store"))?;
             store
-                .node
+                .node()
                 .propose(put.clone())
                 .await
                 .map(drop)

@@ -14,7 +14,7 @@ use crate::node::{LocalMember, Node, Retention};
 use crate::proto::storepb::Identity;
 use crate::raft_loop::RaftLoop;
 use crate::raft_node::InitialState;
-use crate::{DEFAULT_QUOTA_BYTES, Error, MemoryLog, cluster};
+use crate::{DEFAULT_QUOTA_BYTES, Error, MemoryLog, Place, cluster};
 
 /// A member with its disk.
 #[derive(Clone)]
@@ -47,7 +47,10 @@ impl Member {
             options: LocalMember {
                 identity,
                 name: name.to_owned(),
-                address: name.to_owned(),
+                place: Place {
+                    address: name.to_owned(),
+                    ..Place::default()
+                },
                 client_urls: Vec::new(),
                 file: None,
                 quota_bytes: DEFAULT_QUOTA_BYTES,

@@ -19,7 +19,7 @@ use tonic::body::Body;
 use tower::ServiceExt as _;
 
 use super::recorder::Recorder;
-use crate::{ClusterOptions, Connection, DEFAULT_QUOTA_BYTES, Options, Store};
+use crate::{ClusterOptions, Connection, DEFAULT_QUOTA_BYTES, Options, Place, Store};
 
 /// How long fleetd lets a store wait for the others after a boot.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ impl Machine {
     pub(super) fn set_address(&mut self, address: String, search_time: Duration) {
         self.disconnect();
         if let Some(store) = &self.store {
-            store.set_address(&address);
+            store.set_place(place(&address));
         }
         self.address = address;
         self.found_at = Some(Instant::now() + search_time);
@@ -107,11 +107,7 @@ impl Site {
 
     /// Creates the store of a new cluster on a machine that is off.
     pub(super) async fn init(self: &Arc<Self>, index: usize) {
-        let options = Options {
-            cluster: None,
-            ..self.options(index)
-        };
-        crate::create(&options).await.unwrap();
+        crate::create_first(&self.options(index)).await.unwrap();
     }
 
     /// Switches a machine on, unless it runs.
@@ -145,7 +141,7 @@ impl Site {
     async fn run_fleetd(self: Arc<Self>, index: usize) {
         loop {
             let store = Store::open(self.options(index)).await.unwrap();
-            store.set_address(&self.machine(index).address);
+            store.set_place(place(&self.machine(index).address));
             self.machine(index).store = Some(store.clone());
             let cluster = store.left_behind().await;
             self.recorder.event(format!("m{index} finds {cluster:?}"));
@@ -167,7 +163,7 @@ impl Site {
         };
         let site = Arc::clone(self);
         let cluster = ClusterOptions {
-            address: self.machine(index).address.clone(),
+            place: place(&self.machine(index).address),
             join: others().into_iter().map(|(_, address)| address).collect(),
             connect: Arc::new(move |name, address| {
                 let site = Arc::clone(&site);
@@ -208,6 +204,13 @@ impl Site {
         let [from, to] = [from, to].map(|end| self.machine(end).connections.clone());
         tokio::spawn(from.run_until_cancelled_owned(to.run_until_cancelled_owned(serving)));
         Some(Box::new(client))
+    }
+}
+
+fn place(address: &str) -> Place {
+    Place {
+        address: address.to_owned(),
+        ..Place::default()
     }
 }
 

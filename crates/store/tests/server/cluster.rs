@@ -1,6 +1,7 @@
 //! Several stores as one cluster, with real files and connections.
 
 mod answers;
+mod clients;
 #[allow(dead_code)]
 #[path = "../../examples/bench/servers.rs"]
 mod etcds;

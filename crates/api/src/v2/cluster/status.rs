@@ -101,7 +101,7 @@ async fn missing_copies(api: &Api) -> Option<Vec<ManifestCopies>> {
 async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
     let has_leader = status.members.iter().any(|member| member.leader);
     if can_read_records(status) {
-        add_versions(api, status).await;
+        add_registrations(api, status).await;
     } else if cluster.store.is_some() && !has_leader {
         // only a leader hears from all members
         let members = status.members.iter_mut();
@@ -139,8 +139,8 @@ async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStat
     }
 }
 
-/// Adds the versions of the machines that are registered, and whether they are unstable.
-async fn add_versions(api: &Api, status: &mut ClusterStatus) {
+/// Adds which clients are registered, and the versions and instability of all machines that are.
+async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
     let Ok(records) = api
         .read_records(&[RecordKind::Losses, RecordKind::Machines])
         .await
@@ -148,7 +148,11 @@ async fn add_versions(api: &Api, status: &mut ClusterStatus) {
         return;
     };
     for member in &mut status.members {
-        if let Some(machine) = records.machines.get(member.machine_id.as_str()) {
+        let machine = records.machines.get(member.machine_id.as_str());
+        if member.store_client {
+            member.online = Some(machine.is_some());
+        }
+        if let Some(machine) = machine {
             member.version.clone_from(&machine.version);
             member.unstable = Instability::of(&records, &machine.id, clock::unix_time());
         }
@@ -169,9 +173,11 @@ pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) 
                 ..Member::default()
             }),
     );
+    let has_clients = members.len() > status.max_copies;
     for member in &mut members {
         let in_store = status.members.get(member.machine_id.as_str());
         member.store_role = in_store.map(|in_store| in_store.role);
+        member.store_client = has_clients && in_store.is_none();
         member.online = in_store.and_then(|in_store| in_store.online);
         member.behind = in_store.is_some_and(|in_store| in_store.is_behind);
         member.lag = in_store.map_or(0, |in_store| in_store.lag);

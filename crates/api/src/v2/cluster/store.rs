@@ -77,6 +77,14 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
     if let Some(address) = cluster.identity.later_authority() {
         return Err(ApiError::conflict(missed_ca_replacement(&address)));
     }
+    if !store.has_copy() {
+        let name = |id: &MachineId| cluster.access_list.host(id).unwrap_or(id.to_string());
+        let copies = Vec::from_iter(status.members.keys().map(name)).join(", ");
+        return Err(ApiError::conflict(format!(
+            "this machine has no copy of the cluster's store: run the command on one of {copies}. If all of \
+             them are lost, use \"fleetctl cluster restore\" with a backup"
+        )));
+    }
     if let Some(cluster) = store.find_new_cluster().await {
         let address = cluster.address;
         return Err(ApiError::conflict(if cluster.is_open {

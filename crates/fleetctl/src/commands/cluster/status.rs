@@ -29,6 +29,7 @@ Roles:
   leader, voter   their votes count: most of them must be online
   standby         has a copy of the cluster's store, and replaces a voter that fails
   joining         is receiving its copy
+  client          has no copy, and takes one when a machine with a copy fails
 
 Example:
   fleetctl cluster status";
@@ -117,6 +118,7 @@ fn role(member: &Member) -> &'static str {
         Some(StoreRole::Voter) => "voter",
         Some(StoreRole::Standby) => "standby",
         Some(StoreRole::Joining) => "joining",
+        None if member.store_client => "client",
         None => "-",
     }
 }

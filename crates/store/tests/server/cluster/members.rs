@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use etcd_client::{Client, Error, GetResponse};
-use store::{ClusterOptions, ClusterStatus, Options, Role, Store};
+use store::{ClusterOptions, ClusterStatus, Options, Place, Role, Store};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -73,6 +73,35 @@ impl Members {
         members
     }
 
+    /// A cluster in which the members from the sixth on are clients.
+    pub(crate) async fn with_clients(count: usize) -> Self {
+        let mut members = Self::new().await;
+        for _ in 1..count {
+            members.add().await;
+        }
+        members.wait_for_copies().await;
+        members
+    }
+
+    /// Waits until three voters and two standbys are online, and no other running member has a copy.
+    /// Returns the five.
+    pub(crate) async fn wait_for_copies(&self) -> Vec<usize> {
+        let with_copy = || {
+            let running = self.members.iter().enumerate();
+            let running = running.filter_map(|(index, it)| Some((index, it.running.as_ref()?)));
+            Vec::from_iter(running.filter(|it| it.1.store.has_copy()).map(|it| it.0))
+        };
+        let is_done = |status: &ClusterStatus| {
+            let online = status.members.iter().filter(|it| it.online == Some(true));
+            let names = with_copy().into_iter().map(|index| format!("m{index}"));
+            let count = |role| online.clone().filter(|it| it.role == role).count();
+            (count(Role::Voter), count(Role::Standby)) == (3, 2)
+                && online.map(|it| it.name.clone()).eq(names)
+        };
+        self.wait_for("five copies", is_done).await;
+        with_copy()
+    }
+
     pub(crate) async fn add(&mut self) {
         let reserved = std::net::TcpListener::bind((self.ip, 0)).unwrap();
         let address = reserved.local_addr().unwrap().to_string();
@@ -87,17 +116,25 @@ impl Members {
     pub(crate) async fn restart(&mut self, member: usize) {
         let others = self.members.iter().filter(|other| other.running.is_some());
         let join = others.map(|other| other.address.clone()).collect();
+        let known = self.members.iter().enumerate();
+        let known = known.filter(|(index, _)| *index != member);
+        let known: Vec<_> = known
+            .map(|(index, it)| (format!("m{index}"), it.address.clone()))
+            .collect();
         let options = Options {
             dir: self.directory(member),
             name: format!("m{member}"),
             client_urls: vec![],
             quota_bytes: store::DEFAULT_QUOTA_BYTES,
             cluster: Some(ClusterOptions {
-                address: self.members[member].address.clone(),
+                place: Place {
+                    address: self.members[member].address.clone(),
+                    zone: String::new(),
+                },
                 join,
                 connect: connect(),
                 max_voters: 3,
-                others: Arc::new(Vec::new),
+                others: Arc::new(move || known.clone()),
                 patience: Duration::from_secs(2),
             }),
         };

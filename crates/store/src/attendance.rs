@@ -1,0 +1,281 @@
+//! What a copy does for its clients: it renews their leases and tells them who leads. The leader also
+//! notices which of them fall silent, and asks for the changes that [`copies`] decides.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
+
+use crate::client::MAX_PAUSE;
+use crate::copies::{self, CopyChange, CopyState, Holder, Volunteer, wanted_copies};
+use crate::node::{Node, ProposeError, REQUEST_TIMEOUT};
+use crate::parts::Shared;
+use crate::proto::peerpb::{
+    Beat, Dismissal, LeaseRequest, LeaseResponse, Member, Pulse, peer_message,
+};
+use crate::roles::MAX_LAG;
+use crate::{ClusterOptions, members};
+
+/// A client is silent after this time without a beat.
+const SILENT_AFTER: Duration = MAX_PAUSE.saturating_add(Duration::from_millis(300));
+/// The interval at which the leader checks the clients and the copies.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of pulses that may wait for a slow client.
+const MAX_PULSES: usize = 16;
+
+/// The clients of a copy.
+#[derive(Default)]
+pub(crate) struct Clients {
+    by_name: Mutex<BTreeMap<String, Attached>>,
+    /// Notified when a client arrives.
+    arrived: Notify,
+    /// Held while a new member is admitted.
+    pub(crate) admission: tokio::sync::Mutex<()>,
+}
+
+struct Attached {
+    /// Its zone, unless it declines a copy.
+    zone: Option<String>,
+    heard: Instant,
+    /// Also tells a client's latest connection from earlier ones.
+    invitation: Arc<Notify>,
+}
+
+impl Attached {
+    fn is_heard(&self, now: Instant) -> bool {
+        now <= self.heard + SILENT_AFTER
+    }
+}
+
+impl Clients {
+    /// Whether a client with this name has sent a beat lately.
+    pub(crate) fn is_heard(&self, name: &str) -> bool {
+        let clients = self.lock();
+        clients
+            .get(name)
+            .is_some_and(|it| it.is_heard(Instant::now()))
+    }
+
+    fn note(&self, beat: Beat, invitation: &Arc<Notify>) {
+        let client = Attached {
+            zone: (!beat.declines_copy).then_some(beat.zone),
+            heard: Instant::now(),
+            invitation: Arc::clone(invitation),
+        };
+        let mut clients = self.lock();
+        clients.insert(beat.name, client);
+        if clients.len() == 1 {
+            self.arrived.notify_one();
+        }
+    }
+
+    fn forget(&self, name: &str, invitation: &Arc<Notify>) {
+        let mut clients = self.lock();
+        if clients
+            .get(name)
+            .is_some_and(|it| Arc::ptr_eq(&it.invitation, invitation))
+        {
+            clients.remove(name);
+        }
+    }
+
+    /// The names of the clients that are heard, and those of them that could take a copy.
+    fn heard(&self) -> (Vec<String>, Vec<Volunteer>) {
+        let (clients, now) = (self.lock(), Instant::now());
+        let heard = || clients.iter().filter(|(_, client)| client.is_heard(now));
+        let volunteers = heard().filter_map(|(name, client)| {
+            let (name, zone) = (name.clone(), client.zone.clone()?);
+            Some(Volunteer { name, zone })
+        });
+        (
+            heard().map(|it| it.0.clone()).collect(),
+            volunteers.collect(),
+        )
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Attached>> {
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Answers the beats of a client.
+pub(crate) fn attach(node: Arc<Node>, beats: Streaming<Beat>) -> ReceiverStream<Pulse> {
+    let (pulses, stream) = mpsc::channel(MAX_PULSES);
+    tokio::spawn(async move {
+        let (mut name, invitation) = (String::new(), Arc::default());
+        let answer = answer_beats(&node, beats, &pulses, &mut name, &invitation);
+        node.closing.run_until_cancelled(answer).await;
+        node.clients.forget(&name, &invitation);
+    });
+    ReceiverStream::new(stream)
+}
+
+/// Returns when the client has gone.
+async fn answer_beats(
+    node: &Node,
+    mut beats: Streaming<Beat>,
+    pulses: &mpsc::Sender<Pulse>,
+    name: &mut String,
+    invitation: &Arc<Notify>,
+) {
+    let mut leadership = node.leadership.subscribe();
+    let mut renewals = FuturesUnordered::new();
+    let mut known_view = None;
+    loop {
+        let mut pulse = Pulse::default();
+        tokio::select! {
+            beat = beats.message() => {
+                let Ok(Some(mut beat)) = beat else { return };
+                let renewal = beat.renewal.take();
+                name.clone_from(&beat.name);
+                node.clients.note(beat, invitation);
+                if let Some(request) = renewal {
+                    renewals.push(renew(node, request));
+                    continue;
+                }
+            }
+            // the client repeats a renewal that has failed
+            Some(renewed) = renewals.next() => pulse.renewal = Result::ok(renewed),
+            () = invitation.notified() => pulse.is_invitation = true,
+            _ = leadership.changed() => {}
+        }
+        pulse.is_invitation |= !members::all_serve_clients(&node.members.borrow());
+        pulse.revision = node.state().revision();
+        let view = Some(node.view());
+        if view != known_view {
+            known_view.clone_from(&view);
+            pulse.view = view;
+        }
+        if pulses.send(pulse).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn renew(node: &Node, request: LeaseRequest) -> Result<LeaseResponse, ProposeError> {
+    let (id, seconds) = (request.id, node.renew_for_client(request.leases).await?);
+    Ok(LeaseResponse { id, seconds })
+}
+
+/// While this member leads, reports the silent members and keeps the right number of copies.
+pub(crate) async fn look_after_members(
+    node: &Node,
+    cluster: &ClusterOptions,
+    shared: &Shared,
+) -> Infallible {
+    let mut leadership = node.leadership.subscribe();
+    let mut members = node.members.subscribe();
+    let mut silent_copies = node.silent_members.subscribe();
+    // the clients that were heard at the previous check, and the members that were missing then
+    let mut missing: Option<(Vec<String>, Vec<String>)> = None;
+    loop {
+        let leads = leadership.borrow_and_update().leads;
+        let copies = Arc::clone(&members.borrow_and_update());
+        let mut silent = silent_copies.borrow_and_update().clone();
+        let mut may_change = false;
+        if leads {
+            let (heard, volunteers) = node.clients.heard();
+            missing.take_if(|(earlier, _)| *earlier != heard);
+            let (_, missing) = missing.get_or_insert_with(|| {
+                let others = (cluster.others)().into_iter().map(|(name, _)| name);
+                let others = others.filter(|name| heard.binary_search(name).is_err());
+                let others = others.filter(|name| copies.values().all(|copy| copy.name != *name));
+                (heard.clone(), others.collect())
+            });
+            silent.extend_from_slice(missing);
+            may_change = !node.clients.lock().is_empty() || copies.len() > node.wanted_copies();
+            if may_change && !shared.is_replacing.load(Ordering::Relaxed) {
+                node.change_copies(&volunteers);
+            }
+        }
+        if *shared.silent_members.borrow() != silent {
+            shared.silent_members.send_replace(silent);
+        }
+        // these fail only if the node is dropped
+        tokio::select! {
+            _ = leadership.changed() => missing = None,
+            _ = members.changed() => missing = None,
+            _ = silent_copies.changed() => {}
+            () = node.clients.arrived.notified(), if leads && !may_change => {}
+            () = sleep(CHECK_INTERVAL), if may_change => {}
+        }
+    }
+}
+
+impl Node {
+    fn wanted_copies(&self) -> usize {
+        wanted_copies(self.member.max_voters)
+    }
+
+    /// Whether a new member with this name should be a client.
+    pub(crate) fn has_enough_copies_without(&self, name: &str) -> bool {
+        let members = self.members.borrow();
+        members.len() >= self.wanted_copies()
+            && members::all_serve_clients(&members)
+            && members.values().all(|member| member.name != name)
+    }
+
+    /// Removes a standby, and waits until raft does not count on it any more.
+    pub(crate) async fn release(&self, member: &Member) -> Result<(), Status> {
+        self.linearize().await?;
+        if self.members.borrow().contains_key(&member.id) {
+            if self.roles.borrow().voters.contains(&member.id) {
+                return Err(Status::failed_precondition("the member votes"));
+            }
+            self.propose(members::remove(&member.name)).await?;
+        }
+        let mut roles = self.roles.subscribe();
+        let is_out = roles.wait_for(|roles| {
+            let all = [&roles.voters, &roles.voters_outgoing, &roles.learners];
+            all.iter().all(|ids| !ids.contains(&member.id))
+        });
+        let is_out = timeout(REQUEST_TIMEOUT, is_out).await.is_ok();
+        is_out.then_some(()).ok_or(ProposeError::TimedOut.into())
+    }
+
+    fn change_copies(&self, volunteers: &[Volunteer]) {
+        let members = Arc::clone(&self.members.borrow());
+        // a leader that was removed only hands over
+        let is_listed = members.contains_key(&self.member.identity.member_id);
+        if !is_listed || !members::all_serve_clients(&members) {
+            return;
+        }
+        let holders = members.values().map(|member| Holder {
+            name: &member.name,
+            zone: &member.zone,
+            state: self.copy_state(member.id),
+        });
+        match copies::next_change(&Vec::from_iter(holders), volunteers, self.wanted_copies()) {
+            Some(CopyChange::Invite(name)) => {
+                if let Some(client) = self.clients.lock().get(name) {
+                    client.invitation.notify_one();
+                }
+            }
+            Some(CopyChange::Dismiss(name)) => {
+                if let Some(member) = members.values().find(|member| member.name == name) {
+                    let dismissal = peer_message::Kind::Dismissal(Dismissal {});
+                    self.peers.send(member.id, vec![dismissal]);
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn copy_state(&self, id: u64) -> CopyState {
+        let (roles, health) = (self.roles.borrow(), self.health.borrow());
+        match health.members.iter().find(|member| member.id == id) {
+            Some(health) if !health.online => CopyState::Offline,
+            Some(_) if roles.voters.contains(&id) => CopyState::Voter,
+            Some(health) if health.has_copy && health.lag <= MAX_LAG => CopyState::Standby,
+            _ => CopyState::Receiving,
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! A member without a copy. It passes all requests on to a member with one.
+//!
+//! At rest, a client has one connection, to the leader. When that is late, the client connects to all
+//! copies: they tell it who leads, and any of them can renew its leases.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `link` | the connection to one copy |
+//! | `choice` | which copy to use; pure |
+//! | `search` | opens and closes links, and finds copies that are not known yet |
+//! | `proxy` | passes the requests of etcd's API on |
+//! | `peer` | answers other members |
+//! | `saved_view` | the copies that a client tries after a restart |
+
+mod choice;
+mod link;
+mod peer;
+mod proxy;
+mod saved_view;
+mod search;
+
+pub(crate) use link::MAX_PAUSE;
+pub(crate) use saved_view::{delete_view, read_view, saved_view};
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::grpc::MAX_PEER_MESSAGE_BYTES;
+use crate::node::REQUEST_TIMEOUT;
+use crate::peers::add_part;
+use crate::proto::peerpb::peer_client::PeerClient;
+use crate::proto::peerpb::{Beat, ExportRequest, Member, View};
+use crate::state::State;
+use crate::{ClusterOptions, ClusterStatus, Place};
+use link::Link;
+
+/// A running client.
+pub(crate) struct Client {
+    /// Cancelled when the client must stop.
+    pub(crate) closing: CancellationToken,
+    profile: Profile,
+    cluster: ClusterOptions,
+    known: watch::Sender<Known>,
+    links: watch::Sender<Links>,
+    /// Notified when a link has news.
+    changed: Notify,
+}
+
+/// What a client tells the copies about itself.
+pub(crate) struct Profile {
+    name: String,
+    place: watch::Receiver<Place>,
+    leaving: CancellationToken,
+    interest: watch::Sender<Interest>,
+}
+
+/// Whether a client takes a copy.
+enum Interest {
+    Declines,
+    Accepts,
+    /// By the member with this name and address.
+    Invited(String, String),
+}
+
+/// What a client knows of the cluster.
+struct Known {
+    /// That of the copy in use; without a leader if there is no such copy.
+    view: View,
+    leaderless_since: Instant,
+    /// The address of a copy that refuses this member, while no other one answers.
+    refused_by: Option<String>,
+}
+
+/// The links to the copies of the latest incarnation.
+#[derive(Default)]
+struct Links {
+    /// The one for requests.
+    chosen: Option<Arc<Link>>,
+    all: Vec<Arc<Link>>,
+}
+
+impl Profile {
+    pub(crate) fn new(
+        name: &str,
+        place: watch::Receiver<Place>,
+        leaving: CancellationToken,
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            place,
+            leaving,
+            interest: watch::Sender::new(Interest::Declines),
+        }
+    }
+
+    fn accepts_copy(&self) -> bool {
+        matches!(*self.interest.borrow(), Interest::Accepts) && !self.leaving.is_cancelled()
+    }
+
+    fn invite(&self, host: &Link) {
+        if self.accepts_copy() {
+            let invited = Interest::Invited(host.name.clone(), host.address.clone());
+            self.interest.send_replace(invited);
+        }
+    }
+
+    fn beat(&self) -> Beat {
+        Beat {
+            name: self.name.clone(),
+            zone: self.place.borrow().zone.clone(),
+            declines_copy: !self.accepts_copy(),
+            renewal: None,
+        }
+    }
+}
+
+impl Client {
+    /// Starts a client of the copies in `view`. It keeps later views in `dir`.
+    pub(crate) fn start(
+        profile: Profile,
+        cluster: ClusterOptions,
+        dir: PathBuf,
+        view: View,
+    ) -> Arc<Self> {
+        let client = Arc::new(Self {
+            closing: CancellationToken::new(),
+            profile,
+            cluster,
+            known: watch::Sender::new(Known {
+                view: without_leader(view),
+                leaderless_since: Instant::now(),
+                refused_by: None,
+            }),
+            links: watch::Sender::default(),
+            changed: Notify::new(),
+        });
+        let running = Arc::clone(&client);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = running.closing.cancelled() => {}
+                never = search::run(&running) => match never {},
+                never = saved_view::follow(running.known.subscribe(), dir) => match never {},
+            }
+            running.links.send_replace(Links::default());
+        });
+        client
+    }
+
+    /// Tells the leader from now on that this member can take a copy.
+    pub(crate) fn accept_copy(&self) {
+        self.profile.interest.send_replace(Interest::Accepts);
+    }
+
+    /// Waits until this member is to take a copy. Returns the name and address of the member that says so.
+    pub(crate) async fn invitation(&self) -> (String, String) {
+        let mut interest = self.profile.interest.subscribe();
+        loop {
+            if let Interest::Invited(name, address) = &*interest.borrow_and_update() {
+                return (name.clone(), address.clone());
+            }
+            // fails only if the sender is dropped, which `self` owns
+            _ = interest.changed().await;
+        }
+    }
+
+    /// Acts as if the copy in use had invited this member.
+    pub(crate) fn invite_itself(&self) {
+        if let Some(link) = &self.links.borrow().chosen {
+            self.profile.invite(link);
+        }
+    }
+
+    pub(crate) fn cluster_status(&self) -> ClusterStatus {
+        let known = self.known.borrow();
+        ClusterStatus {
+            leader: known.view.leader.clone(),
+            is_writable: known.view.is_writable,
+            without_leader: match known.view.leader {
+                Some(_) => Duration::ZERO,
+                None => known.leaderless_since.elapsed(),
+            },
+            members: known.view.copies.iter().map(Into::into).collect(),
+            superseded_by: known.refused_by.clone(),
+        }
+    }
+
+    /// See [`Store::leader_after`](crate::Store::leader_after).
+    pub(crate) async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
+        let mut known = self.known.subscribe();
+        let known = known
+            .wait_for(|it| it.view.leader.as_deref() != previous)
+            .await;
+        known.ok().and_then(|known| known.view.leader.clone())
+    }
+
+    /// Removes the copy that this member has had.
+    pub(crate) async fn leave(&self, member: Member) -> Result<(), Status> {
+        self.peer().await?.leave(member).await.map(drop)
+    }
+
+    /// Reads the state of a copy.
+    pub(crate) async fn export(&self) -> Result<State, Status> {
+        let exported = self.peer().await?.export(ExportRequest {}).await?;
+        let (mut parts, mut state) = (exported.into_inner(), State::default());
+        while let Some(part) = parts.message().await? {
+            add_part(&mut state, part);
+        }
+        Ok(state)
+    }
+
+    async fn peer(&self) -> Result<PeerClient<Channel>, Status> {
+        let peer = PeerClient::new(self.channel().await?);
+        Ok(peer.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
+    }
+
+    /// The channel to the copy in use. Waits for one as long as a copy would wait for a leader.
+    async fn channel(&self) -> Result<Channel, Status> {
+        let mut links = self.links.subscribe();
+        let chosen = async {
+            let links = links.wait_for(|links| links.chosen.is_some()).await.ok()?;
+            Some(links.chosen.as_ref()?.channel.clone())
+        };
+        let chosen = timeout(REQUEST_TIMEOUT, self.closing.run_until_cancelled(chosen)).await;
+        chosen.ok().flatten().flatten().ok_or_else(no_copy)
+    }
+}
+
+fn no_copy() -> Status {
+    Status::unavailable("etcdserver: no machine with a copy of the store answers")
+}
+
+/// What remains true of a view when its copy does not answer.
+fn without_leader(mut view: View) -> View {
+    (view.term, view.leader, view.is_writable) = (0, None, false);
+    for copy in &mut view.copies {
+        (copy.online, copy.is_behind, copy.lag) = (None, false, 0);
+    }
+    view
+}

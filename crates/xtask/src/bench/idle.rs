@@ -27,13 +27,7 @@ pub(crate) struct Options {
 
 /// Starts the units, waits until the cluster is idle, and measures.
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
-    println!("Starting {} units", options.units);
-    cluster.write_unit(
-        "idle@.service",
-        "[Service]\nExecStart=/bin/sleep infinity\n",
-    )?;
-    let names: Vec<String> = (1..=options.units).map(|n| format!("idle@{n}")).collect();
-    cluster.fleetctl(&format!("start {}", names.join(" ")))?;
+    start_units(cluster, options.units)?;
     measure(cluster, options, "")?;
     if options.browsers == 0 {
         return Ok(());
@@ -62,6 +56,18 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         options,
         &format!(", the web page open in {} browsers", options.browsers),
     )
+}
+
+/// Starts units that do nothing. Returns their names as a pattern of the shell.
+pub(super) fn start_units(cluster: &Cluster, count: usize) -> Result<String> {
+    println!("Starting {count} units");
+    cluster.write_unit(
+        "idle@.service",
+        "[Service]\nExecStart=/bin/sleep infinity\n",
+    )?;
+    let names: Vec<String> = (1..=count).map(|n| format!("idle@{n}")).collect();
+    cluster.fleetctl(&format!("start {}", names.join(" ")))?;
+    Ok(format!("idle@{{1..{count}}}"))
 }
 
 fn measure(cluster: &Cluster, options: &Options, condition: &str) -> Result<()> {
@@ -101,6 +107,6 @@ pub(super) fn fleetd_pid(machine: &Machine) -> Result<i32> {
     Ok(process.pid)
 }
 
-fn fleetd_cpu_time(machine: &Machine) -> Result<Duration> {
+pub(super) fn fleetd_cpu_time(machine: &Machine) -> Result<Duration> {
     cpu_time(fleetd_pid(machine)?).context("reading the processor time of fleetd")
 }

@@ -2,6 +2,7 @@
 
 mod address;
 mod apply;
+mod cluster;
 mod containers;
 mod cpu;
 mod detect;
@@ -49,6 +50,8 @@ pub(crate) struct Options {
 enum Benchmark {
     /// Time to start one unit, and 300 units on three machines, compared with systemctl
     Start(start::Options),
+    /// Start, processor time, traffic and memory of 3 and of 24 machines with 100 units each
+    Cluster(cluster::Options),
     /// Time and memory to apply directories of 1,000 and 10,000 files, changed and unchanged
     Apply(apply::Options),
     /// Time without an answer while a container gets a large image, compared with systemctl restart
@@ -92,9 +95,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             deps::ensure()?;
             deps::ensure_releases()?;
             containers::run(
-                &boot_in(Lab::unique("bench")?.with_podman()?, options)?,
+                &boot_in(Lab::unique("bench")?.with_podman()?, 3, options)?,
                 own_options,
             )
+        }
+        Benchmark::Cluster(own_options) => {
+            deps::ensure()?;
+            let boot = |machines| boot_in(Lab::unique("bench")?, machines, options);
+            cluster::run(boot, own_options)
         }
         Benchmark::Store => store::run(),
         Benchmark::Detect(detect_options) => detect::run(&boot_cluster(options)?, detect_options),
@@ -133,10 +141,10 @@ fn programs() -> Result<Fleet> {
 /// Boots three machines.
 fn boot_cluster(options: &Options) -> Result<Cluster> {
     deps::ensure()?;
-    boot_in(Lab::unique("bench")?, options)
+    boot_in(Lab::unique("bench")?, 3, options)
 }
 
-fn boot_in(lab: Lab, options: &Options) -> Result<Cluster> {
+fn boot_in(lab: Lab, machines: usize, options: &Options) -> Result<Cluster> {
     let fleet = options.conf.iter().fold(programs()?, Fleet::conf);
     let backing = if options.etcd {
         Backing::Etcd
@@ -144,8 +152,8 @@ fn boot_in(lab: Lab, options: &Options) -> Result<Cluster> {
         Backing::EmbeddedStore
     };
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    println!("Booting three machines with {backing} on {cores} cores");
-    Cluster::boot(lab, 3, backing, &fleet)
+    println!("Booting {machines} machines with {backing} on {cores} cores");
+    Cluster::boot(lab, machines, backing, &fleet)
 }
 
 fn median(mut times: Vec<Duration>) -> Duration {

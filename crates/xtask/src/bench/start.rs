@@ -72,16 +72,7 @@ fn start_one_unit(cluster: &Cluster, repetitions: usize) -> Result<()> {
 }
 
 fn start_many_units(cluster: &Cluster, options: &Options) -> Result<()> {
-    let (mut fleet_times, mut systemctl_times) = (Vec::new(), Vec::new());
-    println!(
-        "\n{} units on three machines, {} rounds",
-        options.units, options.rounds
-    );
-    for round in 0..options.rounds {
-        fleet_times.push(start_with_fleet(cluster, round, options.units)?);
-        systemctl_times.push(start_with_systemctl(cluster, round, options.units)?);
-    }
-    let (fleet_median, systemctl_median) = (median(fleet_times), median(systemctl_times));
+    let (fleet_median, systemctl_median) = compare(cluster, options.units, options.rounds)?;
     println!(
         "  fleetctl start, median                        {:7.0} ms",
         millis(fleet_median)
@@ -95,6 +86,22 @@ fn start_many_units(cluster: &Cluster, options: &Options) -> Result<()> {
         ratio(fleet_median, systemctl_median)
     );
     Ok(())
+}
+
+/// The median times to start many units with fleetctl, and with systemctl.
+pub(super) fn compare(
+    cluster: &Cluster,
+    units: usize,
+    rounds: usize,
+) -> Result<(Duration, Duration)> {
+    let (mut fleet_times, mut systemctl_times) = (Vec::new(), Vec::new());
+    let machines = cluster.lab.machines().len();
+    println!("\n{units} units on {machines} machines, {rounds} rounds");
+    for round in 0..rounds {
+        fleet_times.push(start_with_fleet(cluster, round, units)?);
+        systemctl_times.push(start_with_systemctl(cluster, round, units)?);
+    }
+    Ok((median(fleet_times), median(systemctl_times)))
 }
 
 /// Starts all units with one `fleetctl start`, then removes them.
@@ -123,9 +130,9 @@ fn start_with_fleet(cluster: &Cluster, round: usize, units: usize) -> Result<Dur
     Ok(duration)
 }
 
-/// Starts a third of the units on each machine with systemctl, without fleetd, then removes them.
+/// Starts an equal share of the units on each machine with systemctl, without fleetd, then removes them.
 fn start_with_systemctl(cluster: &Cluster, round: usize, units: usize) -> Result<Duration> {
-    let names = (0..units / 3)
+    let names = (0..units / cluster.lab.machines().len())
         .map(|number| format!("loop{round}x{number}.service"))
         .collect::<Vec<_>>()
         .join(" ");

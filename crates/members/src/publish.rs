@@ -8,12 +8,17 @@ use fleet::UnknownFields;
 use identity::{Lineage, MachineIdentity};
 use registry::{AuthorityRecord, Backoff, MemberRecord, Membership};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 use super::{ClusterHandle, OwnAddress, reissue};
 
 /// Delay before the records are written again after a failure. It grows with every further one.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
+
+/// Saving the access list takes time for each member. Changes are collected for so long afterwards, so
+/// that many joins cost a machine the same share of its time in a cluster of any size.
+const PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
 
 /// Why this machine's identity cannot be published.
 #[derive(Debug, thiserror::Error)]
@@ -71,10 +76,17 @@ async fn follow_access_list(cluster: &ClusterHandle) -> Infallible {
     let mut watch = cluster.records.watch_access_list();
     let current = cluster.access_list.subscribe();
     let is_member = || current.borrow().members.contains_key(&cluster.machine);
+    let mut pause_end = Instant::now();
     loop {
         let was_member = is_member();
-        let list = watch.changed().await;
+        watch.changed().await;
+        while Instant::now() < pause_end {
+            _ = timeout_at(pause_end, watch.changed()).await;
+        }
+        let list = watch.list();
         cluster.access_list.replace(list).await;
+        let members = u32::try_from(list.members.len()).unwrap_or(u32::MAX);
+        pause_end = Instant::now() + PAUSE_PER_MEMBER * members;
         if was_member && !is_member() {
             tracing::error!(
                 "this machine was removed from the cluster: run \"fleetctl cluster join\" to join again"

@@ -66,6 +66,11 @@ impl IdentityRecords {
 }
 
 impl AccessListWatch {
+    /// The list after the latest change.
+    pub fn list(&self) -> &AccessList {
+        &self.list
+    }
+
     /// Waits for a change, through any outage, and returns the new list. Cancel safe.
     pub async fn changed(&mut self) -> &AccessList {
         match self.watch.next().await {

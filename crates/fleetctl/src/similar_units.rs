@@ -85,7 +85,7 @@ fn similar_names(name: &str, units: &[String]) -> Option<String> {
         |unit: &str| typed.len() >= MIN_LENGTH && strsim::osa_distance(typed, prefix(unit)) == 1;
     let similar: Vec<&str> = units
         .iter()
-        .filter(|unit| unit.contains(stem) || is_mistyped(unit))
+        .filter(|unit| unit.contains(stem) || (is_mistyped(unit) && !is_template(unit)))
         .map(String::as_str)
         .take(MAX_SUGGESTIONS)
         .collect();

@@ -3,7 +3,7 @@
 //! Only settled states and restarts because of `Restart=` lead to events. For a unit that changes its
 //! state all the time, the number of events is limited.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use unitfile::UnitName;
@@ -24,6 +24,8 @@ const UNCLEAN_STOP: &str = "exited with an error or was killed after TimeoutStop
 #[derive(Debug, Default)]
 pub struct UnitEventRecorder {
     units: BTreeMap<UnitName, RecordedUnit>,
+    /// Jobs that are about to be finished without a run. Until then they may have no state.
+    finished_earlier: BTreeSet<UnitName>,
 }
 
 /// The state of a unit when its last event was derived.
@@ -57,13 +59,20 @@ enum Phase {
 impl UnitEventRecorder {
     /// Sets the state of a unit that was found when the agent started, without an event.
     pub fn set_baseline(&mut self, unit: &UnitName, state: Option<&UnitState>) {
+        self.take_finished(unit, state);
         let recorded = self.units.entry(unit.clone()).or_default();
         recorded.update(state);
     }
 
     /// Notes that a job has finished before it came here, so that its end is no event.
     pub fn set_finished(&mut self, unit: &UnitName) {
-        self.units.entry(unit.clone()).or_default().phase = Phase::Exited;
+        self.finished_earlier.insert(unit.clone());
+    }
+
+    /// Whether this state is the one that [`Self::set_finished`] has announced.
+    fn take_finished(&mut self, unit: &UnitName, state: Option<&UnitState>) -> bool {
+        let phase = Phase::of(state).filter(|it| !matches!(it, Phase::Absent | Phase::Loaded));
+        phase.is_some() && self.finished_earlier.remove(unit) && phase == Some(Phase::Exited)
     }
 
     /// The number of active units.
@@ -83,8 +92,9 @@ impl UnitEventRecorder {
         cause: Option<&str>,
         now: Duration,
     ) -> Option<Event> {
+        let has_not_run = self.take_finished(unit, state);
         let recorded = self.units.entry(unit.clone()).or_default();
-        let derived = recorded.derive_event(state, cause);
+        let derived = recorded.derive_event(state, cause).filter(|_| !has_not_run);
         recorded.update(state);
         let event = derived.and_then(|(kind, reason)| {
             let reason = recorded.rate_limit.admit(reason, now)?;

@@ -63,6 +63,7 @@ fn a_job_that_has_finished_elsewhere_has_no_event() {
         event.map(|event| event.kind)
     };
     recorder.set_finished(&unit());
+    assert_eq!(record(&mut recorder, None), None);
     assert_eq!(record(&mut recorder, finished.as_ref()), None);
     assert_eq!(record(&mut recorder, None), None);
     let after_run = record(&mut recorder, finished.as_ref());

@@ -181,6 +181,7 @@ impl Process {
                 peers: store.peer_service(),
             });
             embedded_store.follow_addresses(member, &machine.id);
+            embedded_store.back_up_new_authorities(member.access_list.subscribe());
         }
         Ok(embedded_store)
     }

@@ -40,6 +40,8 @@ stories! {
         cluster.start("fenced.service", &format!("{}Fence=yes\n", on("m1")))?;
         cluster.start("web.service", &format!("{}Address=10.99.200.50/16\n", on("m2")))?;
         let before = running_units(cluster)?;
+        let backups = || m1.read(["sh", "-c", "ls /var/lib/fleet/backups; true"]);
+        let old_backups = backups()?;
 
         let replaced = cluster.try_fleetctl("--cluster alice.json cluster replace-ca --yes")?;
         let output = String::from_utf8_lossy(&replaced.stdout);
@@ -54,6 +56,7 @@ stories! {
         m3.boot()?;
         if !status.contains("store is etcd") {
             join_again(cluster, m3)?;
+            wait_for_text(&["true"], || Ok((backups()? != old_backups).to_string()))?;
         }
         ensure!(cluster.wait_active("db.service")? == "m3");
         wait_for_text(&["secret"], || m3.read(["cat", "/run/credentials/db.service/password"]))?;

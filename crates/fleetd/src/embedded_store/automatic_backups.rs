@@ -14,15 +14,20 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use backup::{Output, Recipient};
+use fleet::ca_replacement::Phase;
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
+use registry::AccessList;
 use store::Store;
-use tokio::time::sleep;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 
+use super::EmbeddedStore;
 use crate::config::Config;
 
 /// The interval between two backups.
@@ -132,14 +137,14 @@ async fn write_and_check(store: &Store, path: &Path) -> Result<(), store::Error>
     store::check_backup(path).await
 }
 
-/// Backs up a store, whenever the last backup is old enough.
-pub(super) async fn run(store: Store, target: Target) {
+/// Backs up a store, whenever the last backup is old enough or one is `due`.
+pub(super) async fn run(store: Store, target: Target, due: Arc<Notify>) {
     // fleetd may have crashed during a backup
     target.remove_temporary_files();
     let mut pause = time_left(&list(&target.directory, Timestamp::now()), Timestamp::now());
     loop {
         target.encrypt_earlier().await;
-        sleep(pause).await;
+        _ = timeout(pause, due.notified()).await;
         // all records would have to be sent to each client
         store.wait_for_copy().await;
         pause = match back_up(&store, &target, Timestamp::now()).await {
@@ -155,6 +160,25 @@ pub(super) async fn run(store: Store, target: Target) {
                 RETRY_DELAY
             }
         }
+    }
+}
+
+impl EmbeddedStore {
+    /// Backs up the store whenever the CA has been replaced: a restore of an earlier backup brings the old
+    /// one back.
+    pub fn back_up_new_authorities(&self, mut lists: watch::Receiver<AccessList>) {
+        let finished = |list: &AccessList| {
+            let replacement = list.ca_replacement.as_ref()?;
+            (replacement.phase == Phase::Finished).then_some(replacement.generation)
+        };
+        let (due, mut latest) = (self.backup_due.clone(), finished(&lists.borrow()));
+        let follow = async move {
+            while let Ok(list) = lists.wait_for(|list| finished(list) > latest).await {
+                latest = finished(&list);
+                due.notify_one();
+            }
+        };
+        tokio::spawn(self.closing.clone().run_until_cancelled_owned(follow));
     }
 }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 use fleet::MachineId;
 use registry::{Channel, Registry};
 use store::{ClusterOptions, Options, Store};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
@@ -39,6 +40,8 @@ pub struct EmbeddedStore {
     has_new_records: CancellationToken,
     /// The records that this machine had before it joined again.
     previous_records: Option<PathBuf>,
+    /// Notified when an automatic backup must not wait for its time.
+    backup_due: Arc<Notify>,
 }
 
 /// Why the store cannot be used.
@@ -129,7 +132,11 @@ impl EmbeddedStore {
             current_revision(&store).await
         };
         let closing = CancellationToken::new();
-        let backups = automatic_backups::run(store.clone(), automatic_backups::Target::new(config));
+        let (target, backup_due) = (
+            automatic_backups::Target::new(config),
+            Arc::<Notify>::default(),
+        );
+        let backups = automatic_backups::run(store.clone(), target, backup_due.clone());
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));
@@ -141,6 +148,7 @@ impl EmbeddedStore {
             closing,
             has_new_records: CancellationToken::new(),
             previous_records,
+            backup_due,
         })
     }
 

@@ -189,6 +189,8 @@ fn print_what_is_left(status: &ClusterStatus, users: &[User]) {
         tasks.push(format!("Give {} a new file: {command}", user.name));
     }
     tasks.push("Change the secrets that have leaked: fleetctl credential set NAME".to_owned());
-    tasks.push("Make a new backup: a restore of an older one brings the old CA back.".to_owned());
+    tasks.push(
+        "Copy a new backup elsewhere: a restore of an older one brings the old CA back.".to_owned(),
+    );
     output::print(&format!("\nLeft to do:\n- {}", tasks.join("\n- ")));
 }

@@ -5,6 +5,7 @@
 
 mod own_part;
 mod phases;
+mod restore;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use fleet::v2::CaReplacement;
 use identity::CertificateOwner;
 use registry::{AccessList, CaReplacementRecord, MemberRecord, Registry, Renewal};
 
+pub use self::restore::keep_present_authority;
 use super::ClusterHandle;
 
 /// Delay before a failed step is repeated. It grows with every further one.

@@ -111,10 +111,10 @@ impl CurrentIdentity {
 
     /// Notes that the member at an address has a CA that this machine has missed.
     pub(super) fn note_later_authority(&self, address: &str) {
-        if self.later_authority().is_none() {
+        let previous = lock(&self.refusal).replace((address.to_owned(), Instant::now()));
+        if previous.is_none_or(|(_, time)| time.elapsed() >= REFUSAL_LIFETIME) {
             tracing::error!("{}", missed_ca_replacement(address));
         }
-        *lock(&self.refusal) = Some((address.to_owned(), Instant::now()));
     }
 
     /// The address of a member with a CA that this machine has missed, if it has met one lately.

@@ -70,7 +70,9 @@ mod this_member;
 
 pub use access_list::{CurrentAccessList, host_and_port};
 pub use address_book::AddressBook;
-pub use ca_replacement::{describe_ca_replacement, follow_ca_replacements, is_left_out};
+pub use ca_replacement::{
+    describe_ca_replacement, follow_ca_replacements, is_left_out, keep_present_authority,
+};
 pub use caller::{Caller, Denied};
 pub use client_limits::{
     AdmittedRequest, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT,

@@ -16,6 +16,19 @@ fn on(machine: &str) -> String {
     format!("{SLEEP}[X-Fleet]\nMachineMetadata=name={machine}\n")
 }
 
+/// Makes members of machines that share an external etcd. Returns false if they are members already.
+fn use_certificates(cluster: &Cluster) -> Result<bool> {
+    if private_key(cluster.machine("m1")?).is_ok() {
+        return Ok(false);
+    }
+    let output = cluster.fleetctl("cluster init")?;
+    let join = output.lines().last().unwrap_or_default();
+    for name in ["m2", "m3"] {
+        cluster.machine(name)?.read(["sh", "-c", join])?;
+    }
+    Ok(true)
+}
+
 /// With the embedded store, a machine that was off needs a token.
 fn join_again(cluster: &Cluster, machine: &Machine) -> Result<()> {
     let told = ["was off when the cluster replaced its CA", "cluster token"];
@@ -28,6 +41,7 @@ fn join_again(cluster: &Cluster, machine: &Machine) -> Result<()> {
 stories! {
     a_new_ca_stops_no_unit_and_a_machine_that_was_off_returns(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
+        let has_etcd = use_certificates(cluster)?;
         let keys = || cluster.lab.machines().iter().map(private_key).collect::<Result<Vec<_>>>();
         let (m1, m3, old_keys) = (cluster.machine("m1")?, cluster.machine("m3")?, keys()?);
         m1.write_file("/root/password", "secret")?;
@@ -54,7 +68,7 @@ stories! {
         ensure_failed_with(&refused, "the cluster has replaced its CA")?;
 
         m3.boot()?;
-        if !status.contains("store is etcd") {
+        if !has_etcd {
             join_again(cluster, m3)?;
             wait_for_text(&["true"], || Ok((backups()? != old_backups).to_string()))?;
         }
@@ -66,5 +80,38 @@ stories! {
         let events = cluster.fleetctl("events")?;
         ensure!(events.contains("ca-replaced") && !events.contains("address-lost"), "{events}");
         Ok(())
+    }
+}
+
+mod long {
+    use anyhow::{Result, ensure};
+    use integration::Backing;
+
+    use crate::support::{SLEEP, run_story, start_test_unit};
+
+    #[test]
+    fn a_restore_does_not_bring_the_old_ca_back() -> Result<()> {
+        run_story("old-ca-s", 3, Backing::EmbeddedStore, |cluster| {
+            let m1 = cluster.machine("m1")?;
+            m1.write_file("/root/password", "secret")?;
+            cluster.fleetctl("credential set password /root/password")?;
+            cluster.fleetctl("cluster user add alice --role admin")?;
+            cluster.fleetctl("cluster backup old.backup")?;
+            cluster.fleetctl("--cluster alice.json cluster replace-ca --yes")?;
+            let ca = m1.read_file("/var/lib/fleet/identity/ca.pem")?;
+            cluster.fleetctl("credential delete password")?;
+
+            cluster.fleetctl("cluster restore --yes old.backup")?;
+            cluster.wait_for_members(3)?;
+            cluster.wait_for_votes()?;
+            start_test_unit(cluster, "first.service")?;
+            cluster.start("db.service", &format!("{SLEEP}LoadCredential=password\n"))?;
+            let machine = cluster.machine(&cluster.wait_active("db.service")?)?;
+            ensure!(machine.read(["cat", "/run/credentials/db.service/password"])? == "secret");
+            ensure!(m1.read_file("/var/lib/fleet/identity/ca.pem")? == ca);
+            cluster
+                .fleetctl("--cluster alice.json list-units")
+                .map(drop)
+        })
     }
 }

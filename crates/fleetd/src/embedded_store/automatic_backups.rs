@@ -164,8 +164,8 @@ pub(super) async fn run(store: Store, target: Target, due: Arc<Notify>) {
 }
 
 impl EmbeddedStore {
-    /// Backs up the store whenever the CA has been replaced: a restore of an earlier backup brings the old
-    /// one back.
+    /// Backs up the store whenever the CA has been replaced: a new cluster would get the old one from
+    /// an earlier backup.
     pub fn back_up_new_authorities(&self, mut lists: watch::Receiver<AccessList>) {
         let finished = |list: &AccessList| {
             let replacement = list.ca_replacement.as_ref()?;

@@ -9,9 +9,10 @@ use fleet::MachineId;
 use fleet::v2::{DiskState, StoreRole};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use members::{StoreControl, StoreMember, StoreStatus};
+use members::{StoreControl, StoreMember, StoreStatus, keep_present_authority};
+use registry::IdentityRecords;
 use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
-use tempfile::{NamedTempFile, TempPath};
+use tempfile::{NamedTempFile, TempDir, TempPath};
 use tokio::fs::File;
 use tokio::io::{AsyncWriteExt, BufWriter};
 use tokio::sync::{Mutex, watch};
@@ -110,9 +111,14 @@ impl StoreControl for Control {
         automatic_backups::latest_age(&automatic_backups::directory(&self.dir))
     }
 
-    fn restore(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<()>> {
+    fn restore(
+        &self,
+        backup: Body,
+        present: Option<IdentityRecords>,
+    ) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
-            let path = receive(backup, self.dir.parent().unwrap_or(&self.dir)).await?;
+            let directory = self.dir.parent().unwrap_or(&self.dir);
+            let path = receive(backup, directory).await?;
             store::check_backup(&path)
                 .await
                 .map_err(|error| match error {
@@ -121,6 +127,10 @@ impl StoreControl for Control {
                     }
                     other => other.into(),
                 })?;
+            if let Some(present) = present {
+                let scratch = TempDir::with_prefix_in("upload-", directory)?;
+                Box::pin(keep_present_authority(&present, &path, scratch.path())).await?;
+            }
             // otherwise they would go on with the present records; they join again by themselves
             self.store
                 .remove_others()

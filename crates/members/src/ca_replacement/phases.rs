@@ -113,7 +113,7 @@ async fn participants(
 }
 
 /// Encrypts all versions of all credentials with the key of the new CA.
-async fn encrypt_credentials_again(records: &IdentityRecords) -> anyhow::Result<()> {
+pub(super) async fn encrypt_credentials_again(records: &IdentityRecords) -> anyhow::Result<()> {
     let authority = records.authority().await?.context("the store has no CA")?;
     let cipher = CredentialCipher::new(&authority.key, &authority.retired_credential_keys)?;
     for (name, version) in records.all_credential_versions().await? {

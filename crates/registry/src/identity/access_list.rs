@@ -57,7 +57,7 @@ impl IdentityRecords {
     }
 
     /// The range contains the join tokens as well, but not the CA.
-    fn access_list_range(&self) -> Range {
+    pub(super) fn access_list_range(&self) -> Range {
         Range {
             start: format!("{}member/", self.prefix).into(),
             end: Range::prefix(&self.user_key("")).end,

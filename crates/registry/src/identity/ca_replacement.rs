@@ -1,12 +1,12 @@
 //! Begins and advances the replacement of the cluster's CA.
 
 use etcd::{Error, txn_records};
-use etcd_client::{Txn, TxnOp};
+use etcd_client::{DeleteOptions, Txn, TxnOp};
 use fleet::ca_replacement::Phase;
 use fleet::{Event, EventKind, MachineId};
 
 use super::{AuthorityRecord, CaReplacementRecord, IdentityRecords, UserRecord, decode, put};
-use crate::{EventBatch, Registry, compare};
+use crate::{EventBatch, MAX_TXN_OPS, Registry, compare};
 
 /// What is written when a replacement begins.
 #[derive(Debug)]
@@ -26,6 +26,43 @@ impl IdentityRecords {
     /// Fails if etcd does not answer in time.
     pub async fn ca_replacement(&self) -> Result<Option<CaReplacementRecord>, Error> {
         self.read("reading the CA", self.replacement_key()).await
+    }
+
+    /// Replaces the CA, the members and the users with those of `source`, and deletes the join tokens.
+    /// That takes several transactions, so no cluster may use these records meanwhile.
+    ///
+    /// # Errors
+    /// Fails if either store does not answer in time.
+    pub async fn copy_identity_from(&self, source: &IdentityRecords) -> Result<(), Error> {
+        const COPYING: &str = "copying the identity records";
+        let (list, authority) = (source.read_access_list().await?, source.authority().await?);
+        let range = self.access_list_range();
+        let delete = TxnOp::delete(
+            range.start,
+            Some(DeleteOptions::new().with_range(range.end)),
+        );
+        self.etcd
+            .txn(COPYING, Txn::new().and_then([delete]))
+            .await?;
+        let mut writes = Vec::from_iter(authority.map(|it| put(self.authority_key(), &it)));
+        writes.extend(
+            list.ca_replacement
+                .map(|it| put(self.replacement_key(), &it)),
+        );
+        writes.extend(
+            list.members
+                .iter()
+                .map(|(id, it)| put(self.member_key(id), it)),
+        );
+        writes.extend(
+            list.users
+                .iter()
+                .map(|(name, it)| put(self.user_key(name), it)),
+        );
+        for batch in writes.chunks(MAX_TXN_OPS) {
+            self.etcd.txn(COPYING, Txn::new().and_then(batch)).await?;
+        }
+        Ok(())
     }
 }
 

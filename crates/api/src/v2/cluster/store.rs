@@ -31,8 +31,15 @@ pub(crate) async fn restore(
     State(api): State<Arc<Api>>,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    store(api.cluster()?)?
-        .restore(body)
+    let cluster = api.cluster()?;
+    let has_new_ca = cluster
+        .access_list
+        .subscribe()
+        .borrow()
+        .ca_replacement
+        .is_some();
+    store(cluster)?
+        .restore(body, has_new_ca.then(|| cluster.records.clone()))
         .await
         .map_err(|error| failed("restoring a backup", &error))?;
     Ok(StatusCode::NO_CONTENT)

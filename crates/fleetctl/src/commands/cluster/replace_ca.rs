@@ -189,8 +189,6 @@ fn print_what_is_left(status: &ClusterStatus, users: &[User]) {
         tasks.push(format!("Give {} a new file: {command}", user.name));
     }
     tasks.push("Change the secrets that have leaked: fleetctl credential set NAME".to_owned());
-    tasks.push(
-        "Copy a new backup elsewhere: a restore of an older one brings the old CA back.".to_owned(),
-    );
+    tasks.push("Copy a new backup elsewhere: the older ones have the old CA.".to_owned());
     output::print(&format!("\nLeft to do:\n- {}", tasks.join("\n- ")));
 }

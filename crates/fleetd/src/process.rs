@@ -10,7 +10,7 @@ use agent::Directories;
 use anyhow::Context;
 use fleet::{Machine, MachineId};
 use identity::MachineIdentity;
-use members::{ClusterHandle, StoreServices, ThisMember, memory, repair_identity};
+use members::{ClusterHandle, CurrentIdentity, StoreServices, ThisMember, memory, repair_identity};
 use registry::Registry;
 use systemd::{Bus, DbusSystemd, OwnJob, ShutdownInhibitor, Tools};
 use tokio::sync::watch;
@@ -86,6 +86,9 @@ impl Process {
             EmbeddedStore::discard_records(&config.store_dir)?;
             MachineIdentity::remove_new_member_mark(&member.directory)?;
         }
+        let _left_out = member.as_ref().map(|member| {
+            AbortOnDropHandle::new(tokio::spawn(ready_if_left_out(member.identity.clone())))
+        });
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
         // the store of a new member starts when it has found another one
@@ -351,6 +354,13 @@ async fn machine_id_changed(id: &MachineId) {
     while !facts.machine_id().is_ok_and(|current| current != *id) {
         sleep(MACHINE_ID_CHECK_INTERVAL).await;
     }
+}
+
+/// Lets the boot continue if the cluster has replaced its CA without this machine: only an operator can
+/// return it.
+async fn ready_if_left_out(identity: Arc<CurrentIdentity>) {
+    identity.met_later_authority().await;
+    notify::ready();
 }
 
 /// Waits until a member has told this machine that it is a copy. fleetd must restart then, to stay out.

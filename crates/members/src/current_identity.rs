@@ -1,7 +1,7 @@
 //! The certificate that this machine uses now. It changes while fleetd runs if the CA is replaced.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fleet::v2::missed_ca_replacement;
@@ -24,7 +24,7 @@ pub struct CurrentIdentity {
     /// Held while the files change.
     files: Mutex<()>,
     /// The member with a later CA that this machine has met last, and when.
-    refusal: Mutex<Option<(String, Instant)>>,
+    refusal: watch::Sender<Option<(String, Instant)>>,
 }
 
 /// The identity at one time. Connections keep the certificate with which they began.
@@ -60,7 +60,7 @@ impl CurrentIdentity {
             directory: directory.to_owned(),
             loaded: watch::Sender::new(Arc::new(Loaded::new(identity, directory)?)),
             files: Mutex::default(),
-            refusal: Mutex::default(),
+            refusal: watch::Sender::new(None),
         })
     }
 
@@ -85,7 +85,7 @@ impl CurrentIdentity {
     ) -> Result<(), Error> {
         let this = self.clone();
         let changed = tokio::task::spawn_blocking(move || {
-            let _exclusive = lock(&this.files);
+            let _exclusive = this.files.lock().unwrap_or_else(PoisonError::into_inner);
             change(&this.directory)?;
             if let Some(identity) = MachineIdentity::load(&this.directory)? {
                 let loaded = Loaded::new(identity, &this.directory)?;
@@ -111,7 +111,9 @@ impl CurrentIdentity {
 
     /// Notes that the member at an address has a CA that this machine has missed.
     pub(super) fn note_later_authority(&self, address: &str) {
-        let previous = lock(&self.refusal).replace((address.to_owned(), Instant::now()));
+        let previous = self
+            .refusal
+            .send_replace(Some((address.to_owned(), Instant::now())));
         if previous.is_none_or(|(_, time)| time.elapsed() >= REFUSAL_LIFETIME) {
             tracing::error!("{}", missed_ca_replacement(address));
         }
@@ -119,11 +121,13 @@ impl CurrentIdentity {
 
     /// The address of a member with a CA that this machine has missed, if it has met one lately.
     pub fn later_authority(&self) -> Option<String> {
-        let (address, time) = lock(&self.refusal).clone()?;
+        let (address, time) = self.refusal.borrow().clone()?;
         (time.elapsed() < REFUSAL_LIFETIME).then_some(address)
     }
-}
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Waits until this machine has met a member with a CA that it has missed.
+    pub async fn met_later_authority(&self) {
+        // fails only if the sender is dropped, which `self` owns
+        _ = self.refusal.subscribe().wait_for(Option::is_some).await;
+    }
 }

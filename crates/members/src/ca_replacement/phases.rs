@@ -98,7 +98,9 @@ async fn participants(
     for (id, member) in &list.members {
         described.push(async move {
             let stage = reported_stage(member, replacement);
-            let is_awaited = stage < replacement.phase.goal();
+            // a machine that does not trust the new CA cannot answer once this one has switched
+            let can_answer = stage > Stage::Old || replacement.phase == Phase::Preparing;
+            let is_awaited = can_answer && stage < replacement.phase.goal();
             Participant {
                 stage,
                 // after an outage of the store, machines register one after the other

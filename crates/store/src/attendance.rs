@@ -21,7 +21,7 @@ use crate::parts::Shared;
 use crate::proto::peerpb::{
     Beat, Dismissal, LeaseRequest, LeaseResponse, Member, Pulse, peer_message,
 };
-use crate::roles::MAX_LAG;
+use crate::roles::{MAX_LAG, has_role};
 use crate::{ClusterOptions, members};
 
 /// A client is silent after this time without a beat.
@@ -233,10 +233,7 @@ impl Node {
             self.propose(members::remove(&member.name)).await?;
         }
         let mut roles = self.roles.subscribe();
-        let is_out = roles.wait_for(|roles| {
-            let all = [&roles.voters, &roles.voters_outgoing, &roles.learners];
-            all.iter().all(|ids| !ids.contains(&member.id))
-        });
+        let is_out = roles.wait_for(|roles| !has_role(roles, member.id));
         let is_out = timeout(REQUEST_TIMEOUT, is_out).await.is_ok();
         is_out.then_some(()).ok_or(ProposeError::TimedOut.into())
     }

@@ -87,7 +87,7 @@ impl LeaseQueue {
         }
     }
 
-    /// Starts anew with these leases and their TTLs in seconds, all of them renewed.
+    /// Starts again with these leases and their TTLs in seconds, all of them renewed.
     pub(crate) fn reset(&mut self, leases: impl Iterator<Item = (i64, i64)>, now: Instant) {
         *self = Self::default();
         leases.for_each(|(id, ttl)| self.grant(id, ttl, now));

@@ -125,6 +125,12 @@ fn changes(
     all.into_iter().filter_map(change).collect()
 }
 
+/// Whether raft counts on a member.
+pub(crate) fn has_role(roles: &ConfState, id: u64) -> bool {
+    let all = [&roles.voters, &roles.voters_outgoing, &roles.learners];
+    all.iter().any(|ids| ids.contains(&id))
+}
+
 /// Gives the only vote to a standby. The leader then hands over to it, see [`next_change`].
 pub(crate) fn hand_over(from: u64, to: u64) -> ConfChangeV2 {
     let changes = vec![

@@ -163,7 +163,9 @@ impl Link {
     }
 
     fn set_state(&self, client: &Client, state: LinkState) {
-        if std::mem::replace(&mut *self.lock(), state.clone()) != state {
+        let mut known = self.lock();
+        if *known != state {
+            *known = state;
             client.changed.notify_one();
         }
     }

@@ -159,9 +159,10 @@ impl<'a> Search<'a> {
     }
 
     fn close_links(&mut self, closes: impl Fn(&Arc<Link>) -> bool) {
-        for (_, link) in self.links.extract_if(.., |_, link| closes(link)) {
+        for link in self.links.values().filter(|link| closes(link)) {
             link.closing.cancel();
         }
+        self.links.retain(|_, link| !link.closing.is_cancelled());
     }
 
     fn open_missing_links<'v>(&mut self, views: impl Iterator<Item = &'v View>, now: Instant) {

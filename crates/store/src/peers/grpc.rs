@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
-use raft::eraftpb::Message;
+use raft::eraftpb::{ConfState, Message};
 
 use super::connection::PeerConnection;
 use super::{Connect, Peers};
 use crate::members::Members;
 use crate::proto::peerpb::{Member, Route, peer_message};
+use crate::roles::has_role;
 use crate::state::State;
 
 /// The connections by member ID.
@@ -67,9 +68,9 @@ impl Peers for GrpcPeers {
         }
     }
 
-    fn set_members(&self, members: &Members) {
+    fn set_members(&self, members: &Members, roles: &ConfState) {
         let mut connections = self.connections();
-        connections.retain(|id, _| members.contains_key(id));
+        connections.retain(|id, _| members.contains_key(id) || has_role(roles, *id));
         for (id, member) in members {
             let is_open = connections
                 .get(id)

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use raft::eraftpb::Message;
+use raft::eraftpb::{ConfState, Message};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::members::Members;
@@ -27,8 +27,9 @@ pub(crate) trait Peers: Send + Sync {
     fn send(&self, to: u64, messages: Vec<peer_message::Kind>);
     /// Sends a snapshot and the message that announces it. Returns whether it has arrived.
     fn send_snapshot(&self, to: u64, message: Message, state: State) -> BoxFuture<'static, bool>;
-    /// Changes the known members and their addresses.
-    fn set_members(&self, members: &Members);
+    /// Changes the known members and their addresses. Those that were removed stay known while they
+    /// have a role: most of the voters must agree to the end of their own votes.
+    fn set_members(&self, members: &Members, roles: &ConfState);
     /// Learns the address of a member that has sent something.
     fn learn(&self, member: &Member);
     /// Tells the others that this member has another address.
@@ -45,7 +46,7 @@ impl Peers for NoPeers {
         Box::pin(std::future::ready(false))
     }
 
-    fn set_members(&self, _: &Members) {}
+    fn set_members(&self, _: &Members, _: &ConfState) {}
 
     fn learn(&self, _: &Member) {}
 }

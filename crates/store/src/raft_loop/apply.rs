@@ -123,7 +123,9 @@ impl RaftLoop {
     fn update_members(&mut self, state: &State) {
         self.upkeep.members_changed();
         let members = members::read(state);
-        self.node.peers.set_members(&members);
+        self.node
+            .peers
+            .set_members(&members, self.raft_node.roles());
         self.node.members.send_replace(Arc::new(members));
     }
 }

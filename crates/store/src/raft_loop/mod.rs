@@ -96,7 +96,8 @@ impl RaftLoop {
         let applied = recovered.applied;
         let skipped = log.skipped().await?;
         let member = node.member.identity.member_id;
-        node.peers.set_members(&node.members.borrow());
+        node.peers
+            .set_members(&node.members.borrow(), &recovered.roles);
         let mut raft_loop = Self {
             raft_node: RaftNode::recover(member, recovered, node.member.retention.log_entries)?,
             log,
@@ -349,11 +350,13 @@ impl RaftLoop {
             decides_alone,
             since: Instant::now(),
         };
-        self.node.roles.send_if_modified(|roles| {
-            let has_changed = roles != self.raft_node.roles();
-            roles.clone_from(self.raft_node.roles());
-            has_changed
-        });
+        let roles = self.raft_node.roles();
+        if *self.node.roles.borrow() != *roles {
+            self.node
+                .peers
+                .set_members(&self.node.members.borrow(), roles);
+            self.node.roles.send_replace(roles.clone());
+        }
         let previous = *self.node.leadership.borrow();
         if (Leadership {
             since: previous.since,

@@ -106,7 +106,7 @@ pub(crate) struct Committed {
 /// What must be durable before `messages` are sent.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Save {
-    /// The log starts anew after this snapshot.
+    /// The log starts again after this snapshot.
     pub(crate) snapshot: Option<Snapshot>,
     /// New entries. They replace those from the same index on.
     pub(crate) entries: Vec<Entry>,

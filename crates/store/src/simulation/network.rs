@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use raft::eraftpb::Message;
+use raft::eraftpb::{ConfState, Message};
 use testkit::Rng;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -14,6 +14,7 @@ use crate::members::Members;
 use crate::node::{Node, ReceivedSnapshot, Request};
 use crate::peers::Peers;
 use crate::proto::peerpb::{Member, peer_message};
+use crate::roles::has_role;
 use crate::state::State;
 
 /// The network. Clones refer to the same one.
@@ -239,9 +240,10 @@ impl Peers for SimulatedPeers {
         })
     }
 
-    fn set_members(&self, members: &Members) {
+    fn set_members(&self, members: &Members, roles: &ConfState) {
         if let Some(known) = self.known().as_mut() {
-            *known = members.keys().copied().collect();
+            known.retain(|id| has_role(roles, *id));
+            known.extend(members.keys());
             known.remove(&self.local.id);
         }
     }

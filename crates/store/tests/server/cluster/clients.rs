@@ -45,8 +45,9 @@ async fn a_client_takes_the_place_of_a_lost_copy_until_that_returns() {
     assert_eq!(members.get(client, "key").await.count(), 1);
 
     // it starts again without any other member, and has neither a copy nor a leader
-    for member in 0..6 {
-        members.stop(member).await;
+    members.stop(client).await;
+    for member in &copies {
+        members.kill(*member).await;
     }
     members.restart(client).await;
     let store = members.store(client);

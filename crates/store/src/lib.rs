@@ -138,19 +138,23 @@ impl Store {
         let existing = run_blocking(move || DiskLog::open(&dir)).await?;
         let disk = match (existing, &options.cluster) {
             (Some(disk), _) => disk,
-            (None, Some(cluster)) if !cluster.join.is_empty() => {
+            (None, None) => create_first(&options).await?,
+            (None, Some(cluster)) => {
                 let joined = match client::saved_view(&options.dir).await {
-                    Some(view) => Joined::Client(view),
-                    None => cluster::join(&options.name, cluster).await,
+                    Some(view) => Some(Joined::Client(view)),
+                    None if cluster.join.is_empty() => None,
+                    None => Some(cluster::join(&options.name, cluster).await),
                 };
                 match joined {
-                    Joined::Client(view) => return Ok(Self::as_client(&options, cluster, view)),
-                    Joined::Copy(identity) => {
+                    Some(Joined::Client(view)) => {
+                        return Ok(Self::as_client(&options, cluster, view));
+                    }
+                    Some(Joined::Copy(identity)) => {
                         replica::create(&options.dir, identity, InitialState::default()).await?
                     }
+                    None => create_first(&options).await?,
                 }
             }
-            (None, _) => create_first(&options).await?,
         };
         let replica = Replica::open(&options, options.place(), disk).await?;
         Ok(Self::with_copy(Some(options), replica))

@@ -54,8 +54,8 @@ impl RaftLoop {
         }
     }
 
-    fn send_link_test(&self, to: u64, test: LinkTest) {
+    fn send_link_test(&mut self, to: u64, test: LinkTest) {
         let message = peer_message::Kind::LinkTest(test);
-        self.node.peers.send(to, vec![message]);
+        self.outbox.add(to, message);
     }
 }

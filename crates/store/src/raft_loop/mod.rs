@@ -7,6 +7,7 @@
 
 mod apply;
 mod link_tests;
+mod outbox;
 mod read_index;
 mod responses;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use crate::raft_node::{InitialState, Input, Output, Proposal, RaftNode};
 use crate::state::State;
 use crate::{Error, members, roles};
 use apply::Unsaved;
+use outbox::Outbox;
 use read_index::ReadIndex;
 use responses::Responses;
 use upkeep::Upkeep;
@@ -53,6 +55,8 @@ pub(crate) struct RaftLoop {
     queue: mpsc::UnboundedReceiver<Request>,
     responses: Responses,
     reads: ReadIndex,
+    /// Sent whenever the loop is about to wait.
+    outbox: Outbox,
     /// Proposals that wait for a leader.
     unproposed: Vec<Proposal>,
     /// The write in progress.
@@ -104,6 +108,7 @@ impl RaftLoop {
             queue,
             responses: Responses::default(),
             reads: ReadIndex::new(member),
+            outbox: Outbox::default(),
             unproposed: Vec::new(),
             saving: None,
             disk_tests: Vec::new(),
@@ -184,6 +189,7 @@ impl RaftLoop {
 
     /// Waits for the next event. No event is lost if this is cancelled.
     async fn next_event(&mut self) -> Event {
+        self.outbox.send(&*self.node.peers);
         let lease_ends = if self.raft_node.leads() {
             self.node.lease_queue().next()
         } else {
@@ -314,14 +320,11 @@ impl RaftLoop {
     }
 
     /// Sends messages of raft. A snapshot is followed by the state that it announces.
-    fn send(&self, messages: Vec<Message>) {
+    fn send(&mut self, messages: Vec<Message>) {
         for mut message in messages {
             let to = message.to;
             if message.msg_type() != MessageType::MsgSnapshot {
-                let encoded = message.encode_to_vec().into();
-                self.node
-                    .peers
-                    .send(to, vec![peer_message::Kind::Raft(encoded)]);
+                self.outbox.add_raft(&message);
                 continue;
             }
             message.set_snapshot(self.raft_node.snapshot());
@@ -416,13 +419,15 @@ impl RaftLoop {
 
     /// Writes until nothing is left.
     async fn save_all(&mut self) -> Result<(), Error> {
-        self.start_save();
-        while self.saving.is_some() {
+        loop {
+            self.start_save();
+            self.outbox.send(&*self.node.peers);
+            if self.saving.is_none() {
+                return Ok(());
+            }
             let result = saved(&mut self.saving).await;
             self.saved(result)?;
-            self.start_save();
         }
-        Ok(())
     }
 
     /// Lets another voter lead, so that the cluster accepts writes without waiting for an election.

@@ -206,7 +206,7 @@ impl RaftLoop {
         }
         if let Some(leader) = self.raft_node.leader().filter(|_| hangs) {
             let message = peer_message::Kind::DiskHangs(DiskHangs {});
-            self.node.peers.send(leader, vec![message]);
+            self.outbox.add(leader, message);
         }
     }
 
@@ -248,7 +248,7 @@ impl RaftLoop {
             .collect();
         for member in &health.members {
             let message = peer_message::Kind::Health(health.clone());
-            self.node.peers.send(member.id, vec![message]);
+            self.outbox.add(member.id, message);
         }
         self.node.health.send_replace(health);
         if self.node.disk_hangs() {

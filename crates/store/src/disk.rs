@@ -11,19 +11,27 @@
 //! It gives up the lead and the leases only if most voters work without it. Otherwise nothing could
 //! replace it, and storage that all members share would end all leases at once.
 
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use crate::log::{make_dir, run_blocking};
 use crate::node::{Node, Request};
+use crate::parts::Parts;
 use crate::{Error, Store};
 
 /// A disk hangs if a write has taken this long.
 pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// Busy disks pause for several seconds, which must not cost a lease.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+
+/// About the size of a new copy.
+const TEST_BYTES: usize = 2 << 20;
 
 /// The result of a write.
 #[derive(Debug, Clone)]
@@ -32,15 +40,24 @@ pub enum DiskTest {
     Written,
     /// The write has not ended after this time.
     Pending(Duration),
-    /// A write has failed, and the store has stopped.
+    /// A write has failed. A member with a copy has stopped.
     Failed(Arc<Error>),
 }
 
 impl Store {
     /// Writes to the disk, and waits for up to `limit`. A write in progress serves as well. `None` if
-    /// the store starts, has no copy, or has stopped for another reason.
+    /// the store starts, or has stopped for another reason.
     pub async fn test_disk(&self, limit: Duration) -> Option<DiskTest> {
-        let replica = self.replica()?;
+        let replica = match self.parts() {
+            Parts::Copy(replica) | Parts::Both(replica, _) => replica,
+            Parts::Client(client) => {
+                return Some(match timeout(limit, write_test_file(&client.dir)).await {
+                    Ok(Ok(())) => DiskTest::Written,
+                    Ok(Err(error)) => DiskTest::Failed(Arc::new(error)),
+                    Err(_) => DiskTest::Pending(limit),
+                });
+            }
+        };
         let (done, written) = oneshot::channel();
         // fails if the store has stopped, and drops `done`
         _ = replica.node.request(Request::TestDisk(done));
@@ -53,6 +70,27 @@ impl Store {
             Err(_) => replica.node.write_duration().map(DiskTest::Pending),
         }
     }
+}
+
+/// Tests the disk of a member without a copy.
+pub(crate) async fn write_test_file(dir: &Path) -> Result<(), Error> {
+    let (dir, path) = (dir.to_owned(), dir.join("test"));
+    run_blocking(move || {
+        let write = || {
+            make_dir(&dir)?;
+            let mut file = File::create(&path)?;
+            // nothing remains, whatever becomes of the write
+            _ = std::fs::remove_file(&path);
+            file.write_all(&vec![0xff; TEST_BYTES])?;
+            file.sync_data()
+        };
+        write().map_err(|source| Error::File {
+            doing: "writing to",
+            path: dir.clone(),
+            source: source.into(),
+        })
+    })
+    .await
 }
 
 impl Node {

@@ -18,6 +18,7 @@ use tonic::Code;
 use crate::attendance::look_after_members;
 use crate::client::{self, Client, Profile};
 use crate::cluster::{self, Place};
+use crate::disk::write_test_file;
 use crate::incarnation::{self, SUPERSEDED_FILE};
 use crate::log::{DiskLog, run_blocking};
 use crate::peers::register;
@@ -25,14 +26,14 @@ use crate::proto::peerpb::{Registration, View};
 use crate::proto::storepb::Identity;
 use crate::raft_node::InitialState;
 use crate::replica::{self, Replica};
-use crate::{ClusterOptions, End, NewCluster, Options, Store, new_identity};
+use crate::{ClusterOptions, End, Error, NewCluster, Options, Store, new_identity};
 
 /// Maximum time for a dismissed standby to attach as a client. Otherwise it keeps its copy.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed request is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// For how long a client declines a copy after it has failed to create the file.
-const DISK_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// For how long a client declines a copy after its disk has refused a write.
+const DISK_RETRY_DELAY: Duration = Duration::from_secs(20);
 
 /// What runs in a member.
 #[derive(Clone)]
@@ -279,6 +280,10 @@ impl Changes<'_> {
     /// Registers with the member `host`, and receives a copy.
     async fn take_copy(&self, client: Arc<Client>, host: (&str, &str)) -> Result<(), Stopped> {
         let (shared, options) = (self.shared, self.options);
+        // once it is registered, the cluster counts on the copy
+        if let Err(error) = shared.wait(write_test_file(&options.dir)).await? {
+            return self.decline(&error).await;
+        }
         let (new, place) = (new_identity(), shared.place.borrow().clone());
         let registration = Registration {
             member: Some(cluster::member(new.member_id, &options.name, place.clone())),
@@ -298,13 +303,7 @@ impl Changes<'_> {
         let identity = Identity { cluster_id, ..new };
         let disk = match replica::create(&options.dir, identity, InitialState::default()).await {
             Ok(disk) => disk,
-            Err(error) => {
-                tracing::error!(
-                    error = &error as &dyn std::error::Error,
-                    "taking a copy of the store failed"
-                );
-                return shared.wait(sleep(DISK_RETRY_DELAY)).await;
-            }
+            Err(error) => return self.decline(&error).await,
         };
         let opened = Replica::open(options, place, disk).await;
         let replica = opened.map_err(|error| Stopped(Err(Arc::new(error))))?;
@@ -314,6 +313,15 @@ impl Changes<'_> {
         tracing::info!("this machine has a copy of the store now");
         self.end_client(replica, &client).await;
         Ok(())
+    }
+
+    /// Lets the leader choose another client.
+    async fn decline(&self, error: &Error) -> Result<(), Stopped> {
+        tracing::error!(
+            error = error as &dyn std::error::Error,
+            "cannot take a copy of the store"
+        );
+        self.shared.wait(sleep(DISK_RETRY_DELAY)).await
     }
 
     async fn give_up_copy(&self, replica: Replica) -> Result<(), Stopped> {

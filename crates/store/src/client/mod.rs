@@ -45,6 +45,8 @@ use link::Link;
 pub(crate) struct Client {
     /// Cancelled when the client must stop.
     pub(crate) closing: CancellationToken,
+    /// The directory of the store.
+    pub(crate) dir: PathBuf,
     profile: Profile,
     cluster: ClusterOptions,
     known: watch::Sender<Known>,
@@ -131,6 +133,7 @@ impl Client {
     ) -> Arc<Self> {
         let client = Arc::new(Self {
             closing: CancellationToken::new(),
+            dir: dir.clone(),
             profile,
             cluster,
             known: watch::Sender::new(Known {

@@ -8,7 +8,6 @@ use axum::body::Body;
 use fleet::MachineId;
 use fleet::v2::{DiskState, StoreRole};
 use futures_util::future::BoxFuture;
-use registry::IdentityRecords;
 use store::NewCluster;
 use tokio::sync::watch;
 
@@ -37,13 +36,9 @@ pub trait StoreControl: Send + Sync {
     /// Returns the age of this machine's latest automatic backup; none if there is none.
     fn backup_age(&self) -> Option<Duration>;
 
-    /// Replaces all records with those of a backup. `present` is set if the cluster has replaced its CA:
+    /// Replaces all records with those of a backup. `new_ca` is the CA's certificate if it was replaced:
     /// see [`keep_present_authority`](super::keep_present_authority).
-    fn restore(
-        &self,
-        backup: Body,
-        present: Option<IdentityRecords>,
-    ) -> BoxFuture<'_, anyhow::Result<()>>;
+    fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>>;
 
     /// Continues with this machine's copy as a new cluster.
     fn recover(&self) -> BoxFuture<'_, anyhow::Result<()>>;

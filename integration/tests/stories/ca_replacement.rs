@@ -109,9 +109,20 @@ mod long {
             let machine = cluster.machine(&cluster.wait_active("db.service")?)?;
             ensure!(machine.read(["cat", "/run/credentials/db.service/password"])? == "secret");
             ensure!(m1.read_file("/var/lib/fleet/identity/ca.pem")? == ca);
-            cluster
-                .fleetctl("--cluster alice.json list-units")
-                .map(drop)
+            cluster.fleetctl("--cluster alice.json list-units")?;
+
+            // without a leader, the present CA comes from this machine's copy
+            cluster.machine("m2")?.kill()?;
+            cluster.machine("m3")?.kill()?;
+            crate::eventually::wait_for_output(cluster, "cluster status", "not writable")?;
+            cluster.fleetctl("cluster restore --yes old.backup")?;
+            crate::eventually::wait_for_output(
+                cluster,
+                "--cluster alice.json list-machines",
+                "m1",
+            )?;
+            ensure!(m1.read_file("/var/lib/fleet/identity/ca.pem")? == ca);
+            Ok(())
         })
     }
 }

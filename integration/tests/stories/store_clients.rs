@@ -144,6 +144,7 @@ fn a_client_restores_a_backup_with_and_without_the_copies() -> Result<()> {
         } = wait_for_roles(cluster, 5)?;
         ensure_undisturbed(cluster, &before)?;
 
+        clients[0].read(["fleetctl", "cluster", "replace-ca", "--yes"])?;
         clients[0].read(backup)?;
         copies.iter().try_for_each(|copy| copy.kill())?;
         wait_for_text(&["not writable"], || {

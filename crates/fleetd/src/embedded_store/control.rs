@@ -10,7 +10,6 @@ use fleet::v2::{DiskState, StoreRole};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use members::{StoreControl, StoreMember, StoreStatus, keep_present_authority};
-use registry::IdentityRecords;
 use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 use tokio::fs::File;
@@ -111,11 +110,7 @@ impl StoreControl for Control {
         automatic_backups::latest_age(&automatic_backups::directory(&self.dir))
     }
 
-    fn restore(
-        &self,
-        backup: Body,
-        present: Option<IdentityRecords>,
-    ) -> BoxFuture<'_, anyhow::Result<()>> {
+    fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
             let directory = self.dir.parent().unwrap_or(&self.dir);
             let path = receive(backup, directory).await?;
@@ -127,9 +122,15 @@ impl StoreControl for Control {
                     }
                     other => other.into(),
                 })?;
-            if let Some(present) = present {
+            if let Some(ca) = new_ca {
                 let scratch = TempDir::with_prefix_in("upload-", directory)?;
-                Box::pin(keep_present_authority(&present, &path, scratch.path())).await?;
+                Box::pin(keep_present_authority(
+                    &self.store,
+                    &ca,
+                    &path,
+                    scratch.path(),
+                ))
+                .await?;
             }
             // otherwise they would go on with the present records; they join again by themselves
             self.store

@@ -39,7 +39,7 @@ pub(crate) async fn restore(
         .ca_replacement
         .is_some();
     store(cluster)?
-        .restore(body, has_new_ca.then(|| cluster.records.clone()))
+        .restore(body, has_new_ca.then(|| cluster.identity.get().ca.clone()))
         .await
         .map_err(|error| failed("restoring a backup", &error))?;
     Ok(StatusCode::NO_CONTENT)

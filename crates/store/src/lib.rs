@@ -156,7 +156,8 @@ impl Store {
                 }
             }
         };
-        let replica = Replica::open(&options, options.place(), disk).await?;
+        let replica =
+            Replica::open(&options, options.place(), disk, latch::Sender::default()).await?;
         Ok(Self::with_copy(Some(options), replica))
     }
 
@@ -267,6 +268,7 @@ fn in_memory(identity: Identity) -> LocalMember {
         client_urls: Vec::new(),
         file: None,
         quota_bytes: DEFAULT_QUOTA_BYTES,
+        quota_exceeded: latch::Sender::default(),
         max_voters: 1,
         asks_first: false,
         retention: Retention::default(),

@@ -93,6 +93,8 @@ pub(crate) struct LocalMember {
     pub(crate) file: Option<PathBuf>,
     /// See [`Options::quota_bytes`](crate::Options::quota_bytes).
     pub(crate) quota_bytes: usize,
+    /// See [`Store::quota_exceeded`](crate::Store::quota_exceeded). It outlasts the copy.
+    pub(crate) quota_exceeded: watch::Sender<bool>,
     /// The maximum number of voters in the cluster.
     pub(crate) max_voters: usize,
     /// Whether others must be asked for a later incarnation before this member votes.
@@ -227,7 +229,7 @@ impl Node {
         let (requests, queue) = mpsc::unbounded_channel();
         let mut lease_queue = LeaseQueue::default();
         lease_queue.reset(state.leases(), Instant::now());
-        let quota = Quota::new(member.quota_bytes);
+        let quota = Quota::new(member.quota_bytes, member.quota_exceeded.clone());
         let may_vote = CancellationToken::new();
         if !member.asks_first {
             may_vote.cancel();

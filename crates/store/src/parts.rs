@@ -26,6 +26,7 @@ use crate::proto::peerpb::{Registration, View};
 use crate::proto::storepb::Identity;
 use crate::raft_node::InitialState;
 use crate::replica::{self, Replica};
+use crate::state::State;
 use crate::{ClusterOptions, End, Error, NewCluster, Options, Store, new_identity};
 
 /// Maximum time for a dismissed standby to attach as a client. Otherwise it keeps its copy.
@@ -112,6 +113,9 @@ impl Store {
         place: watch::Sender<Place>,
         leaving: CancellationToken,
     ) -> Self {
+        let quota_exceeded = parts
+            .replica()
+            .map(|it| it.node.member.quota_exceeded.clone());
         let shared = Arc::new(Shared {
             parts: watch::Sender::new(parts),
             replaced: Mutex::default(),
@@ -121,7 +125,7 @@ impl Store {
             is_replacing: AtomicBool::new(false),
             end: watch::Sender::default(),
             left_behind: watch::Sender::default(),
-            quota_exceeded: watch::Sender::default(),
+            quota_exceeded: quota_exceeded.unwrap_or_default(),
             silent_members: watch::Sender::default(),
         });
         tokio::spawn(Arc::clone(&shared).run(options));
@@ -196,7 +200,6 @@ impl Shared {
             tokio::select! {
                 biased;
                 end = replica.closed() => end,
-                never = self.report_quota(replica) => match never {},
                 never = self.lead(replica) => match never {},
             }
         };
@@ -205,17 +208,6 @@ impl Shared {
             () = self.closing.cancelled() => Err(Stopped(Ok(()))),
             end = copy_ended => Err(Stopped(end)),
             outcome = event => Ok(outcome),
-        }
-    }
-
-    async fn report_quota(&self, replica: &Replica) -> Infallible {
-        let mut exceeded = replica.node.quota.exceeded();
-        loop {
-            let now = *exceeded.borrow_and_update();
-            self.quota_exceeded
-                .send_if_modified(|known| std::mem::replace(known, now) != now);
-            // fails only if the node is dropped
-            _ = exceeded.changed().await;
         }
     }
 
@@ -305,7 +297,7 @@ impl Changes<'_> {
             Ok(disk) => disk,
             Err(error) => return self.decline(&error).await,
         };
-        let opened = Replica::open(options, place, disk).await;
+        let opened = Replica::open(options, place, disk, shared.quota_exceeded.clone()).await;
         let replica = opened.map_err(|error| Stopped(Err(Arc::new(error))))?;
         shared.set_parts(Parts::Both(replica.clone(), Arc::clone(&client)));
         let is_complete = async { while replica.node.linearize().await.is_err() {} };
@@ -354,6 +346,8 @@ impl Changes<'_> {
         // nothing depends on the file any more
         _ = replica.close().await;
         shared.set_parts(Parts::Client(client));
+        // services that get no further request keep the node
+        *replica.node.state_mut() = State::default();
         shared.quota_exceeded.send_if_modified(std::mem::take);
         let dir = dir.clone();
         run_blocking(move || delete_copy(&dir)).await;

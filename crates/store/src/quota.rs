@@ -36,11 +36,8 @@ enum SpaceUse {
 const SIMILAR_BYTES: usize = 1_024;
 
 impl Quota {
-    pub(crate) fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            exceeded: watch::Sender::new(false),
-        }
+    pub(crate) fn new(limit: usize, exceeded: watch::Sender<bool>) -> Self {
+        Self { limit, exceeded }
     }
 
     /// Refuses a command if the store has no space for it. Deletions and compactions are always

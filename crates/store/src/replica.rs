@@ -51,6 +51,7 @@ impl Replica {
         options: &Options,
         place: Place,
         disk: DiskLog,
+        quota_exceeded: latch::Sender<bool>,
     ) -> Result<Self, Error> {
         let identity = disk.identity()?;
         let log = Log::Disk(Arc::new(disk));
@@ -62,6 +63,7 @@ impl Replica {
             client_urls: options.client_urls.clone(),
             file: log.path().map(Into::into),
             quota_bytes: options.quota_bytes,
+            quota_exceeded,
             max_voters: cluster.map_or(1, |cluster| cluster.max_voters),
             asks_first: cluster.is_some_and(|cluster| !cluster.join.is_empty()),
             retention: Retention::default(),

@@ -54,6 +54,7 @@ impl Member {
                 client_urls: Vec::new(),
                 file: None,
                 quota_bytes: DEFAULT_QUOTA_BYTES,
+                quota_exceeded: watch::Sender::default(),
                 max_voters,
                 asks_first: false,
                 retention: Retention {

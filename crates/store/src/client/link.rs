@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::Client;
+use super::{Client, no_copy};
 use crate::incarnation::describe;
 use crate::peers::endpoint_channel;
 use crate::proto::etcdserverpb::{LeaseKeepAliveResponse, ResponseHeader};
@@ -98,6 +98,16 @@ impl Link {
 
     pub(super) fn state(&self) -> LinkState {
         self.lock().clone()
+    }
+
+    /// Waits for an answer on the channel, until the link ends. A request that is queued just when the
+    /// tasks of the channel end would get no answer at all.
+    pub(super) async fn request<T>(
+        &self,
+        answer: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let answer = self.closing.run_until_cancelled(answer).await;
+        answer.unwrap_or_else(|| Err(no_copy()))
     }
 
     /// Renews a lease. The result fails if the link ends first.

@@ -30,7 +30,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::grpc::MAX_PEER_MESSAGE_BYTES;
 use crate::node::REQUEST_TIMEOUT;
@@ -206,30 +205,31 @@ impl Client {
 
     /// Removes the copy that this member has had.
     pub(crate) async fn leave(&self, member: Member) -> Result<(), Status> {
-        self.peer().await?.leave(member).await.map(drop)
+        let link = self.link().await?;
+        let mut peer = PeerClient::new(link.channel.clone());
+        let left = timeout(REQUEST_TIMEOUT, link.request(peer.leave(member))).await;
+        left.map_err(|_| no_copy())?.map(drop)
     }
 
     /// Reads the state of a copy.
     pub(crate) async fn export(&self) -> Result<State, Status> {
-        let exported = self.peer().await?.export(ExportRequest {}).await?;
+        let link = self.link().await?;
+        let peer = PeerClient::new(link.channel.clone());
+        let mut peer = peer.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
+        let exported = link.request(peer.export(ExportRequest {})).await?;
         let (mut parts, mut state) = (exported.into_inner(), State::default());
-        while let Some(part) = parts.message().await? {
+        while let Some(part) = link.request(parts.message()).await? {
             add_part(&mut state, part);
         }
         Ok(state)
     }
 
-    async fn peer(&self) -> Result<PeerClient<Channel>, Status> {
-        let peer = PeerClient::new(self.channel().await?);
-        Ok(peer.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
-    }
-
-    /// The channel to the copy in use. Waits for one as long as a copy would wait for a leader.
-    async fn channel(&self) -> Result<Channel, Status> {
+    /// The link to the copy in use. Waits for one as long as a copy would wait for a leader.
+    async fn link(&self) -> Result<Arc<Link>, Status> {
         let mut links = self.links.subscribe();
         let chosen = async {
             let links = links.wait_for(|links| links.chosen.is_some()).await.ok()?;
-            Some(links.chosen.as_ref()?.channel.clone())
+            links.chosen.clone()
         };
         let chosen = timeout(REQUEST_TIMEOUT, self.closing.run_until_cancelled(chosen)).await;
         chosen.ok().flatten().flatten().ok_or_else(no_copy)

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tonic::service::Routes;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::link::Link;
 use super::{Client, no_copy};
 use crate::peers::ResponseStream;
 use crate::proto::peerpb::peer_client::PeerClient;
@@ -24,9 +24,8 @@ impl Client {
     }
 
     /// The copy in use. The other member can ask elsewhere, so it need not wait for one.
-    fn present_peer(&self) -> Result<PeerClient<Channel>, Status> {
-        let chosen = self.links.borrow().chosen.clone().ok_or_else(no_copy)?;
-        Ok(PeerClient::new(chosen.channel.clone()))
+    fn present_link(&self) -> Result<Arc<Link>, Status> {
+        self.links.borrow().chosen.clone().ok_or_else(no_copy)
     }
 }
 
@@ -36,11 +35,15 @@ impl Peer for Client {
     type ExportStream = ResponseStream<SnapshotPart>;
 
     async fn register(&self, request: Request<Registration>) -> Answer<Cluster> {
-        self.present_peer()?.register(request.into_inner()).await
+        let link = self.present_link()?;
+        let mut peer = PeerClient::new(link.channel.clone());
+        link.request(peer.register(request.into_inner())).await
     }
 
     async fn identify(&self, request: Request<IdentifyRequest>) -> Answer<Cluster> {
-        self.present_peer()?.identify(request.into_inner()).await
+        let link = self.present_link()?;
+        let mut peer = PeerClient::new(link.channel.clone());
+        link.request(peer.identify(request.into_inner())).await
     }
 
     async fn describe(&self, _: Request<DescribeRequest>) -> Answer<Description> {

@@ -6,9 +6,9 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -49,9 +49,10 @@ impl Client {
 
     /// Deletes keys, which may be hidden.
     pub(crate) async fn delete(&self, request: DeleteRangeRequest) -> Result<(), Status> {
-        let channel = self.channel().await?;
+        let link = self.link().await?;
+        let channel = link.channel.clone();
         let mut keys = KvClient::with_origin(channel, http::Uri::from_static(Access::All.path()));
-        keys.delete_range(request).await.map(drop)
+        link.request(keys.delete_range(request)).await.map(drop)
     }
 
     async fn pass_on(
@@ -61,8 +62,9 @@ impl Client {
     ) -> Result<http::Response<Body>, Status> {
         let path = [access.path(), request.uri().path()].concat().parse();
         *request.uri_mut() = path.map_err(|_| Status::invalid_argument("the path is too long"))?;
-        let answer = self.channel().await?.oneshot(request).await;
-        answer.map_err(|_| no_copy())
+        let link = self.link().await?;
+        let answer = link.channel.clone().oneshot(request);
+        link.request(answer.map_err(|_| no_copy())).await
     }
 
     /// Asks each copy with a link, and again until one answers. A late answer still counts: the holder

@@ -154,7 +154,7 @@ fn start_and_restart_wait_for_a_global_unit_that_has_failed() -> Result<()> {
         );
         cluster.machine("m1")?.write_file("/srv/ok", "")?;
         cluster.start("probe.service", &unit)?;
-        wait_for_output(cluster, "list-units --state failed", "probe.service")?;
+        wait_for_output(cluster, "list-units --activity failed", "probe.service")?;
         for command in ["start probe", "restart probe"] {
             ensure_failed_with(&cluster.try_fleetctl(command)?, "ExecStartPre=")?;
         }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use client::Client;
-use fleet::Activity;
+use fleet::{ActiveState, Activity};
 use fleet::v2::{MachineUnitState, UnitStatus};
 
 use super::{exit_code, unit_arguments};
@@ -108,6 +108,9 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
         if goal == Goal::Started && is_down(&unit.status) {
             return Some(UnitChange::start_again(unit.status, unit.global));
         }
+        if goal == Goal::Started && unit.status.states.iter().any(awaits_result) {
+            return Some(UnitChange::awaited(unit.status, unit.global));
+        }
         mention_finished(&unit.status);
         return None;
     }
@@ -120,6 +123,11 @@ fn is_down(status: &UnitStatus) -> bool {
     activities.any(Activity::needs_start)
 }
 
+/// Whether systemd lists the unit as failed, while the result of its start is still to come.
+fn awaits_result(state: &MachineUnitState) -> bool {
+    state.starting && state.active_state() == ActiveState::Failed
+}
+
 /// Mentions that a job has finished. fleet 1.0 prints nothing for a launched unit.
 fn mention_finished(status: &UnitStatus) {
     let mut states = status.states.iter();
@@ -129,5 +137,39 @@ fn mention_finished(status: &UnitStatus) {
         output::eprint(&format!(
             "Unit {name} has finished: {details}; start it again with \"fleetctl restart {name}\""
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet::DesiredState;
+
+    use super::*;
+
+    #[test]
+    fn a_unit_that_is_listed_as_failed_never_counts_as_started() {
+        let change_of = |active: &str, starting: bool| {
+            let state = MachineUnitState {
+                active: active.to_owned(),
+                current_state: DesiredState::Launched.into(),
+                starting,
+                ..MachineUnitState::default()
+            };
+            let unit = ResolvedUnit {
+                name: "a.service".parse().unwrap(),
+                status: UnitStatus {
+                    desired_state: DesiredState::Launched.into(),
+                    global: true,
+                    states: vec![state],
+                    ..UnitStatus::default()
+                },
+                global: true,
+                file: FileAction::Keep,
+            };
+            change(unit, Goal::Started).map(|it| (it.start_again, it.settle_time.is_some()))
+        };
+        assert_eq!(change_of("active", false), None);
+        assert_eq!(change_of("failed", false), Some((true, true)));
+        assert_eq!(change_of("failed", true), Some((false, true)));
     }
 }

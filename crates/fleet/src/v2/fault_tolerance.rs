@@ -221,7 +221,7 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
         [] => format!("{quorum} of {voters} voters must be online."),
         off => format!(
             "{quorum} of {voters} voters must be online. {}",
-            find_or_replace(off, name)
+            find_or_replace(status, off, name)
         ),
     };
     let consequences = consequences(status.down.as_ref());
@@ -253,16 +253,22 @@ fn consequences(down: Option<&LeaseBound>) -> String {
 }
 
 /// What to do about voters that do not answer.
-fn find_or_replace(offline: &[&Member], name: Naming<'_>) -> String {
+fn find_or_replace(status: &ClusterStatus, offline: &[&Member], name: Naming<'_>) -> String {
     let (ids, reconnect) = (ids(offline, name), reconnect(offline));
+    let is_this_client = |it: &Member| it.machine_id == status.machine_id && it.store_client;
+    let recover = if status.members.iter().any(is_this_client) {
+        "run \"fleetctl cluster recover\" on a voter or standby; this machine has no copy of the store"
+    } else {
+        "run \"fleetctl cluster recover\""
+    };
     match offline {
         [_] => format!(
-            "{ids} does not answer at its last known address. Start it; if {reconnect} If it is lost for good, run \
-             \"fleetctl cluster recover\"."
+            "{ids} does not answer at its last known address. Start it; if {reconnect} If it is lost for good, \
+             {recover}."
         ),
         _ => format!(
             "{ids} do not answer at their last known addresses. Start them; if {reconnect} If they are lost for \
-             good, run \"fleetctl cluster recover\"."
+             good, {recover}."
         ),
     }
 }
@@ -292,7 +298,8 @@ mod tests {
 
     /// A cluster whose members are given as letters: `v`, `s` and `j` are a voter, a standby and a
     /// machine that joins, upper case means offline. `b` is a voter that does not keep up, `u` one of
-    /// which nothing is known, and `-` a machine without a copy of the records.
+    /// which nothing is known, `c` a client, and `-` a machine without a copy of the records. The first
+    /// one answers.
     fn cluster(members: &str, writable: bool) -> String {
         let members = members.chars().zip(1..).map(|(letter, number)| Member {
             machine_id: format!("{number}{number}{number}{number}0000ffff"),
@@ -307,9 +314,11 @@ mod tests {
                 _ => Some(letter.is_ascii_lowercase() && letter != 'b'),
             },
             behind: letter == 'b',
+            store_client: letter == 'c',
             ..Member::default()
         });
         describe(&ClusterStatus {
+            machine_id: "11110000ffff".to_owned(),
             members: members.collect(),
             writable,
             without_leader_seconds: if writable { 0 } else { 90 },
@@ -377,6 +386,13 @@ mod tests {
              Start them; if they are on and have new addresses, run \"fleetctl cluster join \
              ADDRESS,ADDRESS\" here. If they are lost for good, run \"fleetctl cluster recover\"."
         );
+    }
+
+    #[test]
+    fn a_client_is_not_told_to_recover_from_its_copy() {
+        let text = cluster("cvVV", false);
+        let remedy = "recover\" on a voter or standby; this machine has no copy of the store.";
+        assert!(text.ends_with(remedy), "{text}");
     }
 
     #[test]

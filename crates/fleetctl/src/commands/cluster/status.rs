@@ -86,8 +86,8 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
     }
     if !status.previous_records.is_empty() {
         text.push_str(&format!(
-            "\nThe cluster had continued without this machine, which has joined again. Its previous store is \
-             in {}.\n",
+            "\nThis machine has joined again, because the cluster's store was restored or recovered on another \
+             one. Its previous store is in {}.\n",
             status.previous_records
         ));
     }

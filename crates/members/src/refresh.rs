@@ -10,7 +10,7 @@ use axum::http::Request;
 use fleet::MachineId;
 use futures_util::future::join_all;
 use http_body_util::Full;
-use registry::{AccessList, random_u64};
+use registry::AccessList;
 use tokio::time::{sleep, timeout};
 
 use super::access_list::SavedAccessList;
@@ -36,11 +36,8 @@ const MAX_BYTES: usize = 64 << 20;
 pub(super) async fn refresh_when_outdated(list: &CurrentAccessList, connector: &MemberConnector) {
     loop {
         list.unknown_machine().await;
-        let mut members = list.other_members();
         // the machine connects again if none of them knows it
-        let first = random_u64() as usize % members.len().max(1);
-        members.rotate_left(first);
-        members.truncate(MAX_ASKED);
+        let members = store::sample(list.other_members(), MAX_ASKED);
         let requests = members.iter().map(|(id, address)| async move {
             let answer = timeout(TIMEOUT, fetch(connector, id, address)).await;
             match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {

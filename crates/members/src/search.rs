@@ -13,7 +13,6 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use uuid::Uuid;
 
 use super::address_exchange::AddressExchange;
 use super::announcement::Announcement;
@@ -164,17 +163,12 @@ impl Search {
         }
     }
 
-    /// All addresses at which there may be a member. They begin with another one each time, because
-    /// not all can be asked in one round.
+    /// As many addresses at which there may be a member as one round can ask.
     fn known_addresses(&self) -> Vec<String> {
         let published = self.access_list.other_members().into_iter();
         let mut addresses = self.connector.addresses().all();
         addresses.extend(published.map(|(_, address)| address));
-        if !addresses.is_empty() {
-            let random = usize::from(Uuid::new_v4().as_bytes()[0]);
-            let first = random * addresses.len() / 256;
-            addresses.rotate_left(first);
-        }
+        let addresses = store::sample(addresses, MAX_ASKED);
         self.seeds.iter().cloned().chain(addresses).collect()
     }
 

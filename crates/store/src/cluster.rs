@@ -196,7 +196,7 @@ pub(crate) fn member(id: u64, name: &str, place: Place) -> Member {
 }
 
 /// Up to `count` of these members, at random. What a member asks of others must not grow with the cluster.
-pub(crate) fn sample<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
+pub fn sample<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
     if all.len() > count {
         for index in 0..count {
             let other = index + random_id().unsigned_abs() as usize % (all.len() - index);

@@ -65,7 +65,7 @@ mod state;
 mod status;
 mod watch;
 
-pub use cluster::{ClusterOptions, KnownMembers, Place};
+pub use cluster::{ClusterOptions, KnownMembers, Place, sample};
 pub use copies::wanted_copies;
 pub use disk::DiskTest;
 pub use error::Error;

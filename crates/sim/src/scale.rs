@@ -53,7 +53,7 @@ pub enum Phase {
     Join,
     /// A global unit starts, and three other units for each machine.
     Start,
-    /// Nothing changes for 30 seconds.
+    /// Nothing changes for two minutes.
     Rest,
     /// The global unit gets a new version.
     RollOut,

@@ -24,7 +24,8 @@ use crate::cluster::create_disks;
 use crate::machine::KEY_PREFIX;
 
 const JOIN_TIME: Duration = Duration::from_secs(10);
-const REST_TIME: Duration = Duration::from_secs(30);
+/// Long enough for every machine to compare its states with the records, which it does about once a minute.
+const REST_TIME: Duration = Duration::from_secs(120);
 const UNITS_PER_MACHINE: usize = 3;
 const GLOBAL_UNIT: &str = "agent.service";
 

@@ -28,6 +28,8 @@ use crate::{ClusterOptions, members};
 const SILENT_AFTER: Duration = MAX_PAUSE.saturating_add(Duration::from_millis(300));
 /// The interval at which the leader checks the clients and the copies.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time in which a new copy must answer the leader for the first time.
+const FIRST_ANSWER: Duration = Duration::from_secs(5);
 /// The number of pulses that may wait for a slow client.
 const MAX_PULSES: usize = 16;
 
@@ -176,9 +178,13 @@ pub(crate) async fn look_after_members(
     let mut silent_copies = node.silent_members.subscribe();
     // the clients that were heard at the previous check, and the members that were missing then
     let mut missing: Option<(Vec<String>, Vec<String>)> = None;
+    let (mut copies, mut copies_changed) = (Arc::default(), Instant::now());
     loop {
         let leads = leadership.borrow_and_update().leads;
-        let copies = Arc::clone(&members.borrow_and_update());
+        let latest = Arc::clone(&members.borrow_and_update());
+        if !Arc::ptr_eq(&latest, &copies) {
+            (copies, copies_changed, missing) = (latest, Instant::now(), None);
+        }
         let mut silent = silent_copies.borrow_and_update().clone();
         let mut may_change = false;
         if leads {
@@ -193,7 +199,7 @@ pub(crate) async fn look_after_members(
             silent.extend_from_slice(missing);
             may_change = !node.clients.lock().is_empty() || copies.len() > node.wanted_copies();
             if may_change && !shared.is_replacing.load(Ordering::Relaxed) {
-                node.change_copies(&volunteers);
+                node.change_copies(&volunteers, copies_changed.elapsed() < FIRST_ANSWER);
             }
         }
         if *shared.silent_members.borrow() != silent {
@@ -202,7 +208,7 @@ pub(crate) async fn look_after_members(
         // these fail only if the node is dropped
         tokio::select! {
             _ = leadership.changed() => missing = None,
-            _ = members.changed() => missing = None,
+            _ = members.changed() => {}
             _ = silent_copies.changed() => {}
             () = node.clients.arrived.notified(), if leads && !may_change => {}
             () = sleep(CHECK_INTERVAL), if may_change => {}
@@ -238,7 +244,7 @@ impl Node {
         is_out.then_some(()).ok_or(ProposeError::TimedOut.into())
     }
 
-    fn change_copies(&self, volunteers: &[Volunteer]) {
+    fn change_copies(&self, volunteers: &[Volunteer], may_be_new: bool) {
         let members = Arc::clone(&self.members.borrow());
         // a leader that was removed only hands over
         let is_listed = members.contains_key(&self.member.identity.member_id);
@@ -248,7 +254,7 @@ impl Node {
         let holders = members.values().map(|member| Holder {
             name: &member.name,
             zone: &member.zone,
-            state: self.copy_state(member.id),
+            state: self.copy_state(member.id, may_be_new),
         });
         match copies::next_change(&Vec::from_iter(holders), volunteers, self.wanted_copies()) {
             Some(CopyChange::Invite(name)) => {
@@ -266,9 +272,13 @@ impl Node {
         }
     }
 
-    fn copy_state(&self, id: u64) -> CopyState {
+    /// `may_be_new`: the member may have had no time to answer.
+    fn copy_state(&self, id: u64, may_be_new: bool) -> CopyState {
         let (roles, health) = (self.roles.borrow(), self.health.borrow());
         match health.members.iter().find(|member| member.id == id) {
+            Some(health) if !health.online && !health.has_copy && may_be_new => {
+                CopyState::Receiving
+            }
             Some(health) if !health.online => CopyState::Offline,
             Some(_) if roles.voters.contains(&id) => CopyState::Voter,
             Some(health) if health.has_copy && health.lag <= MAX_LAG => CopyState::Standby,

@@ -121,7 +121,7 @@ impl RaftLoop {
     }
 
     fn update_members(&mut self, state: &State) {
-        self.upkeep.members_changed();
+        self.check_members_soon();
         let members = members::read(state);
         self.node
             .peers

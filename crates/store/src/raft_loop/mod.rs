@@ -6,10 +6,12 @@
 //! arrives or a lease expires.
 
 mod apply;
+mod clock;
 mod link_tests;
 mod outbox;
 mod read_index;
 mod responses;
+mod saving;
 #[cfg(test)]
 mod tests;
 mod upkeep;
@@ -18,7 +20,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use prost::Message as _;
 use prost_raft::Message as _;
 use raft::eraftpb::{Message, MessageType};
@@ -26,19 +27,21 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::links::Links;
-use crate::log::{Batch, Checkpoint, Log};
+use crate::log::Log;
 use crate::node::{Leadership, Node, ReceivedSnapshot, Request};
 use crate::proto::etcdserverpb::{CompactionRequest, LeaseRevokeRequest};
 use crate::proto::peerpb::peer_message;
+use crate::proto::storepb::Command;
 use crate::proto::storepb::command::Op;
-use crate::proto::storepb::{Command, Progress};
 use crate::raft_node::{InitialState, Input, Output, Proposal, RaftNode};
 use crate::state::State;
 use crate::{Error, members, roles};
 use apply::Unsaved;
+use clock::Clock;
 use outbox::Outbox;
 use read_index::ReadIndex;
 use responses::Responses;
+use saving::{Saving, saved};
 use upkeep::Upkeep;
 
 /// The maximum number of requests in one batch. It limits how long the state is locked.
@@ -68,24 +71,19 @@ pub(crate) struct RaftLoop {
     applied: u64,
     unsaved: Unsaved,
     compacting: bool,
+    clock: Clock,
     upkeep: Upkeep,
     links: Links,
     /// The indexes of entries that cannot be applied.
     skipped: BTreeSet<u64>,
 }
 
-/// A write, and the messages to send when it is durable.
-struct Saving {
-    write: BoxFuture<'static, Result<(), Error>>,
-    messages: Vec<Message>,
-}
-
 /// Why the loop continues.
 enum Event {
     Requests(Vec<Request>),
     Saved(Result<(), Error>),
-    Tick,
-    LeaseExpired,
+    /// A tick is due, or a lease has expired.
+    Time,
 }
 
 impl RaftLoop {
@@ -116,6 +114,7 @@ impl RaftLoop {
             applied,
             unsaved: Unsaved::default(),
             compacting: false,
+            clock: Clock::new(Instant::now()),
             upkeep: Upkeep::new(),
             links: Links::default(),
             skipped,
@@ -195,23 +194,26 @@ impl RaftLoop {
         } else {
             None
         };
-        let next_tick = self.upkeep.next_tick();
+        self.clock.skip(self.idle_ticks());
+        let alarm = self.clock.alarm();
         let mut requests = Vec::new();
         tokio::select! {
             biased;
             result = saved(&mut self.saving) => Event::Saved(result),
-            () = sleep_until(next_tick) => Event::Tick,
+            () = sleep_until(alarm) => Event::Time,
             _ = self.queue.recv_many(&mut requests, MAX_BATCH) => Event::Requests(requests),
-            () = sleep_until(lease_ends) => Event::LeaseExpired,
+            () = sleep_until(lease_ends) => Event::Time,
         }
     }
 
     fn process(&mut self, event: Event) -> Result<(), Error> {
         match event {
-            Event::Requests(requests) => self.process_requests(requests)?,
+            Event::Requests(requests) => {
+                self.run_due_ticks()?;
+                self.process_requests(requests)?;
+            }
             Event::Saved(result) => self.saved(result)?,
-            Event::Tick => self.tick()?,
-            Event::LeaseExpired => {}
+            Event::Time => self.run_due_ticks()?,
         }
         if self.raft_node.leads() {
             let mut proposals = self.expired();
@@ -384,52 +386,6 @@ impl RaftLoop {
         self.node.leadership.send_replace(current);
     }
 
-    /// Starts to write what raft has collected, unless a write is in progress.
-    fn start_save(&mut self) {
-        if self.saving.is_some() {
-            return;
-        }
-        let Some(mut save) = self.raft_node.next_save() else {
-            return;
-        };
-        let messages = std::mem::take(&mut save.messages);
-        let has_checkpoint = save.snapshot.is_some() || self.needs_checkpoint();
-        let checkpoint = has_checkpoint.then(|| self.checkpoint());
-        let (log, save) = (self.log.clone(), Some(save));
-        let write = async move { log.commit(Batch { save, checkpoint }).await };
-        self.saving = Some(Saving {
-            write: Box::pin(write),
-            messages,
-        });
-        self.node.writing_since.send_replace(Some(Instant::now()));
-    }
-
-    fn saved(&mut self, result: Result<(), Error>) -> Result<(), Error> {
-        self.node.writing_since.send_replace(None);
-        result?;
-        for test in self.disk_tests.drain(..) {
-            // the caller may have gone
-            _ = test.send(());
-        }
-        if let Some(saving) = self.saving.take() {
-            self.send(saving.messages);
-        }
-        self.drive(Input::Saved)
-    }
-
-    /// Writes until nothing is left.
-    async fn save_all(&mut self) -> Result<(), Error> {
-        loop {
-            self.start_save();
-            self.outbox.send(&*self.node.peers);
-            if self.saving.is_none() {
-                return Ok(());
-            }
-            let result = saved(&mut self.saving).await;
-            self.saved(result)?;
-        }
-    }
-
     /// Lets another voter lead, so that the cluster accepts writes without waiting for an election.
     async fn hand_over_leadership(&mut self) -> Result<(), Error> {
         let Some(successor) = self.successor() else {
@@ -444,36 +400,6 @@ impl RaftLoop {
             }
         }
         Ok(())
-    }
-
-    /// Writes a last checkpoint, so that the next start has nothing to replay.
-    async fn finish(mut self) -> Result<(), Error> {
-        self.save_all().await?;
-        let checkpoint = Some(self.checkpoint());
-        let batch = Batch {
-            save: None,
-            checkpoint,
-        };
-        self.log.commit(batch).await
-    }
-
-    fn checkpoint(&mut self) -> Checkpoint {
-        let Unsaved {
-            is_complete,
-            changes,
-            ..
-        } = std::mem::take(&mut self.unsaved);
-        let state = self.node.state();
-        Checkpoint {
-            is_complete,
-            changes,
-            progress: Progress {
-                applied: self.applied,
-                revision: state.revision(),
-                compacted: state.compacted(),
-            },
-            roles: self.raft_node.roles().clone(),
-        }
     }
 
     /// Commands that revoke the expired leases.
@@ -516,14 +442,6 @@ fn revision_to_compact_at(state: &State, kept: i64, history_bytes: usize) -> Opt
     let is_long = revisions >= kept + kept / 10;
     let by_length = is_long.then(|| state.revision() - kept);
     by_length.max(state.revision_to_compact(history_bytes, history_bytes / 2))
-}
-
-/// Waits until the write in progress is durable.
-async fn saved(saving: &mut Option<Saving>) -> Result<(), Error> {
-    match saving {
-        Some(saving) => (&mut saving.write).await,
-        None => std::future::pending().await,
-    }
 }
 
 async fn sleep_until(deadline: Option<Instant>) {

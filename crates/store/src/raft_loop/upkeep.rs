@@ -1,4 +1,4 @@
-//! What the loop does at fixed intervals: raft's clock, the roles of the members, their health.
+//! What the loop does at fixed intervals: raft's ticks, the roles of the members, their health.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,8 +14,6 @@ use crate::proto::peerpb::{DiskHangs, Health, MemberHealth, peer_message};
 use crate::raft_node::Input;
 use crate::roles::{self, Candidate, MAX_LAG, RoleChange};
 
-/// The unit of raft's timeouts.
-const TICK: Duration = Duration::from_millis(100);
 /// The number of heartbeats from one check of the members to the next.
 const CHECK_HEARTBEATS: u64 = 3;
 /// A member is offline if it has not answered the leader for this time.
@@ -27,9 +25,8 @@ const LEADER_SILENT: Duration = Duration::from_secs(2);
 /// A member is silent if the leader has not heard from it for this time, which is five heartbeats.
 const MEMBER_SILENT: Duration = Duration::from_secs(1);
 
-/// The clock, and when each member was heard from.
+/// When each member was heard from.
 pub(super) struct Upkeep {
-    next_tick: Option<Instant>,
     heartbeats: u64,
     /// Whether the next tick must check the members, because their list has changed.
     has_new_members: bool,
@@ -49,12 +46,10 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new() -> Self {
-        let now = Instant::now();
         Self {
-            next_tick: Some(now),
             heartbeats: 0,
             has_new_members: false,
-            started: now,
+            started: Instant::now(),
             last_heard: HashMap::new(),
             last_answer: HashMap::new(),
             last_hanging: HashMap::new(),
@@ -62,17 +57,6 @@ impl Upkeep {
             checked_index: 0,
             last_current: HashMap::new(),
         }
-    }
-
-    /// When the next tick is due; `None` if this is the only member.
-    pub(super) fn next_tick(&self) -> Option<Instant> {
-        self.next_tick
-    }
-
-    /// Starts the clock if necessary, and checks the members with the next tick.
-    pub(super) fn members_changed(&mut self) {
-        self.next_tick.get_or_insert_with(Instant::now);
-        self.has_new_members = true;
     }
 
     /// Forgets what was heard under an earlier leader.
@@ -127,12 +111,35 @@ impl Upkeep {
 }
 
 impl RaftLoop {
-    pub(super) fn tick(&mut self) -> Result<(), Error> {
-        if let Some(due) = self.upkeep.next_tick.filter(|_| self.raft_node.leads()) {
-            self.node.lease_queue().note_wake_up(due, Instant::now());
+    /// Starts the clock if necessary, and checks the members with the next tick.
+    pub(super) fn check_members_soon(&mut self) {
+        self.clock.start(Instant::now());
+        self.upkeep.has_new_members = true;
+    }
+
+    /// The number of next ticks at which nothing needs to be done.
+    pub(super) fn idle_ticks(&self) -> u32 {
+        let is_busy =
+            self.saving.is_some() || !self.unproposed.is_empty() || self.upkeep.has_new_members;
+        if is_busy {
+            0
+        } else {
+            self.raft_node.idle_ticks()
         }
-        let has_others = self.node.members.borrow().len() > 1 || !self.raft_node.is_sole_voter();
-        self.upkeep.next_tick = has_others.then(|| Instant::now() + TICK);
+    }
+
+    pub(super) fn run_due_ticks(&mut self) -> Result<(), Error> {
+        let now = Instant::now();
+        if let Some(alarm) = self.clock.alarm().filter(|_| self.raft_node.leads()) {
+            self.node.lease_queue().note_wake_up(alarm, now);
+        }
+        (0..self.clock.take_due(now)).try_for_each(|_| self.tick())
+    }
+
+    fn tick(&mut self) -> Result<(), Error> {
+        if self.node.members.borrow().len() <= 1 && self.raft_node.is_sole_voter() {
+            self.clock.stop();
+        }
         self.drive(Input::Tick)?;
         self.report_silent_members();
         self.report_hanging_disk();

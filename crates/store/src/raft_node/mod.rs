@@ -288,6 +288,18 @@ impl RaftNode {
         self.node.raft.state != StateRole::Leader || self.node.raft.heartbeat_elapsed() == 0
     }
 
+    /// The number of next ticks that only count: those before the leader's next heartbeat, and those before a
+    /// follower has missed one.
+    pub(crate) fn idle_ticks(&self) -> u32 {
+        let raft = &self.node.raft;
+        let (limit, elapsed) = match raft.state {
+            StateRole::Leader => (HEARTBEAT_TICKS, raft.heartbeat_elapsed()),
+            StateRole::Follower => (2 * HEARTBEAT_TICKS, raft.election_elapsed),
+            StateRole::PreCandidate | StateRole::Candidate => return 0,
+        };
+        u32::try_from(limit.saturating_sub(elapsed + 1)).unwrap_or(0)
+    }
+
     /// The current roles of the members.
     pub(crate) fn roles(&self) -> &ConfState {
         self.node.store().roles()

@@ -19,6 +19,7 @@ use zbus::{Message, OwnedObjectPath, OwnedVariant};
 
 use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD};
 use crate::ending::References;
+use crate::job::OpenCall;
 use crate::journal::{self, Subject};
 use crate::{
     ChangeQueue, Execution, Job, JobResult, Status, Systemd, SystemdError, TimerStamps,
@@ -437,30 +438,29 @@ where
 /// A pending call whose reply names a job. Dropping it counts as a failure.
 struct JobCall<'a> {
     connection: &'a BusConnection,
-    open: bool,
+    open: Option<OpenCall>,
 }
 
 impl<'a> JobCall<'a> {
     fn open(connection: &'a BusConnection) -> Self {
-        connection.jobs().call_opened();
-        JobCall {
-            connection,
-            open: true,
-        }
+        let open = Some(connection.jobs().call_opened());
+        JobCall { connection, open }
     }
 
     fn succeeded(mut self, path: &str) -> Job {
-        self.open = false;
-        let job = self.connection.jobs().call_closed(Some(path));
+        let job = self.close(Some(path));
         job.unwrap_or_else(|| Job::ended(JobResult::Lost))
+    }
+
+    fn close(&mut self, path: Option<&str>) -> Option<Job> {
+        let call = self.open.take()?;
+        self.connection.jobs().call_closed(call, path)
     }
 }
 
 impl Drop for JobCall<'_> {
     fn drop(&mut self) {
-        if self.open {
-            self.connection.jobs().call_closed(None);
-        }
+        self.close(None);
     }
 }
 

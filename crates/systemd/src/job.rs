@@ -90,20 +90,35 @@ impl fmt::Display for JobResult {
 #[derive(Debug, Default)]
 pub(crate) struct PendingJobs {
     open_calls: usize,
+    /// How often signals were lost.
+    losses: u64,
     /// systemd returns the same job to every caller that asks for it while it is queued.
     waiters: HashMap<String, Vec<oneshot::Sender<JobResult>>>,
     ended_before_reply: HashMap<String, JobResult>,
 }
 
+/// A call whose reply is still to come.
+#[derive(Debug)]
+pub(crate) struct OpenCall {
+    /// How often signals were lost before it.
+    losses: u64,
+}
+
 impl PendingJobs {
     /// Notes that a call was made whose reply names a job.
-    pub(crate) fn call_opened(&mut self) {
+    pub(crate) fn call_opened(&mut self) -> OpenCall {
         self.open_calls += 1;
+        OpenCall {
+            losses: self.losses,
+        }
     }
 
-    /// Notes the reply of that call: the path of the job, or none if the call failed.
-    pub(crate) fn call_closed(&mut self, path: Option<&str>) -> Option<Job> {
+    /// Notes the reply of that call: the path of the job, or none if the call failed. Returns the job,
+    /// unless its result cannot be known.
+    pub(crate) fn call_closed(&mut self, call: OpenCall, path: Option<&str>) -> Option<Job> {
         self.open_calls -= 1;
+        // the end of the job may be among the lost signals
+        let path = path.filter(|_| call.losses == self.losses);
         let job = path.map(|path| self.wait_for(path));
         if self.open_calls == 0 {
             self.ended_before_reply.clear();
@@ -125,6 +140,7 @@ impl PendingJobs {
 
     /// Ends all jobs as [`JobResult::Lost`], because signals were lost.
     pub(crate) fn lose_all(&mut self) {
+        self.losses += 1;
         self.waiters.clear();
         self.ended_before_reply.clear();
     }
@@ -148,9 +164,9 @@ mod tests {
     #[tokio::test]
     async fn job_may_end_before_the_reply_that_names_it() {
         let mut jobs = PendingJobs::default();
-        jobs.call_opened();
+        let call = jobs.call_opened();
         jobs.ended("/job/1", JobResult::Done);
-        let job = jobs.call_closed(Some("/job/1")).unwrap();
+        let job = jobs.call_closed(call, Some("/job/1")).unwrap();
         assert_eq!(job.result().await, JobResult::Done);
         assert!(jobs.ended_before_reply.is_empty());
     }
@@ -158,29 +174,26 @@ mod tests {
     #[tokio::test]
     async fn every_caller_of_the_same_job_gets_its_result() {
         let mut jobs = PendingJobs::default();
-        jobs.call_opened();
-        jobs.call_opened();
-        let first = jobs.call_closed(Some("/job/1")).unwrap();
-        let second = jobs.call_closed(Some("/job/1")).unwrap();
+        let (one, other) = (jobs.call_opened(), jobs.call_opened());
+        let first = jobs.call_closed(one, Some("/job/1")).unwrap();
+        let second = jobs.call_closed(other, Some("/job/1")).unwrap();
         jobs.ended("/job/1", JobResult::Done);
         assert_eq!(first.result().await, JobResult::Done);
         assert_eq!(second.result().await, JobResult::Done);
 
         // the same if the job ends between the replies
-        jobs.call_opened();
-        jobs.call_opened();
-        let first = jobs.call_closed(Some("/job/3")).unwrap();
+        let (one, other) = (jobs.call_opened(), jobs.call_opened());
+        let first = jobs.call_closed(one, Some("/job/3")).unwrap();
         jobs.ended("/job/3", JobResult::Done);
-        let second = jobs.call_closed(Some("/job/3")).unwrap();
+        let second = jobs.call_closed(other, Some("/job/3")).unwrap();
         assert_eq!(first.result().await, JobResult::Done);
         assert_eq!(second.result().await, JobResult::Done);
 
         // or before either reply
-        jobs.call_opened();
-        jobs.call_opened();
+        let (one, other) = (jobs.call_opened(), jobs.call_opened());
         jobs.ended("/job/2", JobResult::Done);
-        let first = jobs.call_closed(Some("/job/2")).unwrap();
-        let second = jobs.call_closed(Some("/job/2")).unwrap();
+        let first = jobs.call_closed(one, Some("/job/2")).unwrap();
+        let second = jobs.call_closed(other, Some("/job/2")).unwrap();
         assert_eq!(first.result().await, JobResult::Done);
         assert_eq!(second.result().await, JobResult::Done);
         assert!(jobs.ended_before_reply.is_empty());
@@ -191,19 +204,21 @@ mod tests {
         let mut jobs = PendingJobs::default();
         jobs.ended("/job/1", JobResult::Done);
         assert!(jobs.ended_before_reply.is_empty());
-        jobs.call_opened();
+        let call = jobs.call_opened();
         jobs.ended("/job/2", JobResult::Done);
-        assert!(jobs.call_closed(None).is_none());
+        assert!(jobs.call_closed(call, None).is_none());
         assert!(jobs.ended_before_reply.is_empty());
     }
 
     #[tokio::test]
     async fn job_is_lost_when_signals_are_lost() {
         let mut jobs = PendingJobs::default();
-        jobs.call_opened();
-        let job = jobs.call_closed(Some("/job/1")).unwrap();
+        let call = jobs.call_opened();
+        let job = jobs.call_closed(call, Some("/job/1")).unwrap();
+        let crossing = jobs.call_opened();
         jobs.lose_all();
         assert_eq!(job.result().await, JobResult::Lost);
+        assert!(jobs.call_closed(crossing, Some("/job/2")).is_none());
     }
 
     #[test]

@@ -80,8 +80,8 @@ impl<S: Systemd> OwnUnitGuard<S> {
                 .file_name()
                 .and_then(|name| UnitName::parse(name.to_str()?).ok());
             let alias = name.filter(|_| is_alias);
-            let Some(origin) = alias.and_then(|alias| self.find_own_unit(&alias, Some(link)))
-            else {
+            let find = |alias| self.find_own_unit(&alias, Some(link), &mut BTreeMap::new());
+            let Some(origin) = alias.and_then(find) else {
                 return true;
             };
             tracing::warn!(
@@ -114,9 +114,9 @@ impl<S: Systemd> OwnUnitGuard<S> {
 
     async fn find_own_units(&self, names: Vec<UnitName>) -> Result<OwnUnits, SystemdError> {
         let mut own_units = OwnUnits::new();
-        let mut without_file = Vec::new();
+        let (mut without_file, mut templates) = (Vec::new(), BTreeMap::new());
         for name in names {
-            match self.find_own_unit(&name, None) {
+            match self.find_own_unit(&name, None, &mut templates) {
                 Some(origin) => drop(own_units.insert(name, origin)),
                 None if TYPES_WITHOUT_FILE.contains(&name.suffix()) => without_file.push(name),
                 None => {}
@@ -131,25 +131,37 @@ impl<S: Systemd> OwnUnitGuard<S> {
     }
 
     /// Returns the file of the machine's own unit with this name, or of the template that it is an
-    /// instance of. An alias has a file, too: a link. Directories with drop-ins do not count, nor
-    /// does the path `ignored`.
-    fn find_own_unit(&self, name: &UnitName, ignored: Option<&Path>) -> Option<String> {
+    /// instance of. `templates` keeps what was found for the other instances.
+    fn find_own_unit(
+        &self,
+        name: &UnitName,
+        ignored: Option<&Path>,
+        templates: &mut BTreeMap<UnitName, Option<String>>,
+    ) -> Option<String> {
         if BUILT_IN.contains(&name.as_str()) {
             return Some("built into systemd".to_owned());
         }
-        let template = name.template().or_else(|| template_of_slice(name));
-        let candidates = [Some(name), template.as_ref()].into_iter().flatten();
-        let mut candidates = candidates.filter(|name| !self.files.is_managed(name));
-        candidates.find_map(|name| {
-            let written_by_fleet = self.files.path(name);
-            let others = self.other_directories.iter();
-            let mut paths = others
-                .map(|directory| directory.join(name.as_str()))
-                .filter(|path| !is_link_to(path, &written_by_fleet) && ignored != Some(path))
-                .chain([written_by_fleet.clone()]);
-            let found = paths.find(|path| path.symlink_metadata().is_ok())?;
-            Some(found.display().to_string())
+        self.find_own_file(name, ignored).or_else(|| {
+            let template = templates.entry(name.template().or_else(|| template_of_slice(name))?);
+            let found = template.or_insert_with_key(|it| self.find_own_file(it, ignored));
+            found.clone()
         })
+    }
+
+    /// An alias has a file, too: a link. Directories with drop-ins do not count, nor does the path `ignored`.
+    fn find_own_file(&self, name: &UnitName, ignored: Option<&Path>) -> Option<String> {
+        if self.files.is_managed(name) {
+            return None;
+        }
+        let written_by_fleet = self.files.path(name);
+        let exists = |path: &PathBuf| path.symlink_metadata().is_ok();
+        let others = self.other_directories.iter();
+        let found = others
+            .map(|directory| directory.join(name.as_str()))
+            .filter(exists)
+            .find(|path| !is_link_to(path, &written_by_fleet) && ignored != Some(path));
+        let found = found.or(Some(written_by_fleet).filter(exists))?;
+        Some(found.display().to_string())
     }
 }
 

@@ -105,7 +105,10 @@ impl DbusSystemd {
             return None;
         }
         sleep_until(job_ended_at + CHECK_PAUSE).await;
-        if let Some(result) = self.failure(&unit).await {
+        // when systemd is busy, the time for the first check has passed, and one is enough
+        if job_ended_at.elapsed() < EARLY
+            && let Some(result) = self.failure(&unit).await
+        {
             return Some(result);
         }
         let pid: u32 = self.property(&unit, SERVICE, "MainPID").await.ok()?;

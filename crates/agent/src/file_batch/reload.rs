@@ -37,23 +37,26 @@ async fn needs_reload(
     changed: &[UnitName],
     new_links: &[PathBuf],
 ) -> Result<bool, SystemdError> {
-    Ok(!changed.is_empty()
-        && (!systemd.need_reload(changed).await?.is_empty()
-            || runs_without_file(systemd, changed).await?
-            || has_unnoticed_links(systemd, new_links).await?))
+    if changed.is_empty() {
+        return Ok(false);
+    }
+    // usually none: one call for each unit is then enough
+    let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
+    Ok(!systemd.need_reload(&in_memory).await?.is_empty()
+        || runs_without_file(systemd, &in_memory).await?
+        || has_unnoticed_links(systemd, new_links).await?)
 }
 
 /// Whether a unit is active that systemd has loaded while its file was missing. systemd does not
 /// look for the file again.
 async fn runs_without_file(
     systemd: &impl Systemd,
-    changed: &[UnitName],
+    in_memory: &[UnitName],
 ) -> Result<bool, SystemdError> {
-    let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
     if in_memory.is_empty() {
         return Ok(false);
     }
-    let status = systemd.status(&in_memory).await?;
+    let status = systemd.status(in_memory).await?;
     let mut status = status.values();
     Ok(status.any(|status| status.is_up() && status.load != "loaded"))
 }

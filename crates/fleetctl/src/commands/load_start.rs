@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use client::Client;
-use fleet::{ActiveState, Activity};
 use fleet::v2::{MachineUnitState, UnitStatus};
+use fleet::{ActiveState, Activity};
 
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};

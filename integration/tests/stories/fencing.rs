@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Machine};
 use nix::sys::signal::Signal;
 
-use crate::eventually::wait_for_text;
+use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::{TTL, host_uptime, read_uptime_copy, run_story, stories, wait_until_moved};
 
 /// Records when it has stopped, by the clock that all machines share.
@@ -45,6 +45,19 @@ fn read_token(cluster: &Cluster, machine: &str) -> Result<u64> {
     let mut variables = environment.split('\0');
     let token = variables.find_map(|variable| variable.strip_prefix("FLEET_FENCING_TOKEN="));
     Ok(token.context("no token")?.parse()?)
+}
+
+/// Waits until fleetd has replaced the timer that stops the fenced units. Nearly a whole lease is
+/// left then.
+fn wait_for_new_lease_timer(machine: &Machine) -> Result<()> {
+    let list = "systemctl list-units --plain --full --no-legend fleet-fence-*.timer";
+    let before = machine.read(list.split(' '))?;
+    integration::wait_for("a new lease timer", TIMEOUT, || {
+        let timers = machine.read(list.split(' '))?;
+        let is_new = |word: &str| word.ends_with(".timer") && !before.contains(word);
+        ensure!(timers.split_whitespace().any(is_new), "{timers}");
+        Ok(())
+    })
 }
 
 /// Waits until the unit runs on another machine than `victim`, and checks that it had stopped there
@@ -147,8 +160,11 @@ stories! {
 
         // restarting and killing fleetd does not disturb the unit
         let pid = cluster.machine(&victim)?.main_pid("db.service")?;
+        wait_for_new_lease_timer(cluster.machine(&victim)?)?;
         cluster.machine(&victim)?.read(["systemctl", "restart", "fleet.service"])?;
         cluster.wait_for_members(3)?;
+        // fleetd is ready before it has replaced the timer, and one lease is too short for two restarts
+        wait_for_new_lease_timer(cluster.machine(&victim)?)?;
         cluster.machine(&victim)?.signal("fleetd", Signal::SIGKILL)?;
         cluster.wait_for_members(3)?;
         std::thread::sleep(TTL);

@@ -1,8 +1,9 @@
 //! Configuration files and secrets travel with the units that name them.
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster};
+use integration::{Backing, Cluster, wait_for};
 
+use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::{run_story, stderr_of};
 
 /// Fails to start with a configuration that does not begin with `port=`.
@@ -15,15 +16,18 @@ fn set(cluster: &Cluster, value: &str) -> Result<std::process::Output> {
     cluster.try_fleetctl("credential set web.conf /root/web.conf")
 }
 
-/// The configuration that systemd has passed to the instances.
+/// The configuration that systemd has passed to an instance. A service is active before its process
+/// has set up its credentials.
+fn value(cluster: &Cluster, instance: u8) -> Result<String> {
+    let unit = format!("web@{instance}.service");
+    let machine = cluster.machine(&cluster.wait_active(&unit)?)?;
+    let path = format!("/run/credentials/{unit}/web.conf");
+    wait_for(&path, TIMEOUT, || machine.read(["cat", &path]))
+}
+
+/// The configurations of the first two instances.
 fn values(cluster: &Cluster) -> Result<Vec<String>> {
-    let value = |instance: u8| {
-        let unit = format!("web@{instance}.service");
-        let machine = cluster.wait_active(&unit)?;
-        let path = format!("/run/credentials/{unit}/web.conf");
-        cluster.machine(&machine)?.read(["cat", &path])
-    };
-    (1..=2).map(value).collect()
+    (1..=2).map(|instance| value(cluster, instance)).collect()
 }
 
 #[test]
@@ -67,8 +71,7 @@ fn a_changed_configuration_reaches_running_units() -> Result<()> {
 
         // a new instance does not get the withdrawn value
         cluster.fleetctl("start web@3")?;
-        let machine = cluster.machine(&cluster.wait_active("web@3.service")?)?;
-        ensure!(machine.read(["cat", "/run/credentials/web@3.service/web.conf"])? == "port=81");
+        ensure!(value(cluster, 3)? == "port=81");
         Ok(())
     })
 }
@@ -91,9 +94,9 @@ fn an_environment_file_reaches_a_service_that_the_machine_overrides() -> Result<
                 "{stderr}"
             );
             let path = format!("/proc/{}/environ", m1.main_pid("web.service")?);
-            let environment = m1.read(["cat", &path])?;
             let expected = format!("PASSWORD=ab$cd\0TAG={tag}\0");
-            ensure!(environment.contains(&expected), "{environment}");
+            // the process has the environment of systemd until it has executed the program
+            wait_for_text(&[&expected], || m1.read(["cat", &path]))?;
         }
         let why = cluster.fleetctl("why web")?;
         ensure!(why.contains("overrides Nice= of web.service"), "{why}");

@@ -68,6 +68,9 @@ fn a_busy_socket_listens_while_its_service_is_updated() -> Result<()> {
             wait_for_answer(m1, 7403, "v3")?;
         }
 
+        // the leader would not check the new version of a service that it takes for idle
+        cluster.wait_active("echo.service")?;
+
         // the waiting client keeps starting the broken version, until systemd lets the socket fail
         let client = "until cat </dev/tcp/127.0.0.1/7403 | grep -q never; do sleep 0.1; done";
         m1.read(["systemd-run", "--unit=waiting", "bash", "-c", client])?;

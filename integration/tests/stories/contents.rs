@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
+use crate::eventually::wait_for_text;
 use crate::support::{self, ensure_failed_with, run_story, wait_until_moved};
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -87,11 +88,7 @@ fn outlive_damage_and_their_machine(cluster: &mut Cluster) -> Result<()> {
     let damage = format!("echo damaged | dd conv=notrunc of={CONTENTS}/objects/{digest}");
     shell(other, &damage)?;
     wait_for_copies(cluster, &digest)?;
-    ensure!(
-        other
-            .journal("fleet")?
-            .contains("discarding a damaged content")
-    );
+    wait_for_text(&["discarding a damaged content"], || other.journal("fleet"))?;
 
     cluster.machine(&runner)?.kill()?;
     wait_until_moved(cluster, "app.service", &runner)?;

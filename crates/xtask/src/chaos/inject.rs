@@ -10,6 +10,7 @@ use nix::sys::signal::Signal;
 use super::converge::wait_until_converged;
 use super::fault::{Directory, Fault};
 use super::invariants::Impact;
+use super::observe::{UnitState, monotonic_now};
 use super::workload::Unit;
 use super::{TTL, probe};
 
@@ -187,10 +188,14 @@ impl FaultInjector<'_> {
         let start = Instant::now();
         machine.poweroff()?;
         let shutdown_time = start.elapsed();
+        let off_at = monotonic_now()?;
         // boot the machine before reporting an error
         let converged = wait_until_converged(self.cluster, self.units, Some(name));
         machine.boot()?;
-        let (_, time) = converged?;
+        let (states, _) = converged?;
+        // by the times of systemd: on a busy host, the check itself may take longer than the limit
+        let latest_start = states.values().map(UnitState::started_at).max();
+        let time = latest_start.unwrap_or_default().saturating_sub(off_at);
         let note = rescheduled_note(time);
         let mut injected = Injected::new(
             Impact::Down(name.to_owned()),

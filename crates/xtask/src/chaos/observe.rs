@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use integration::Machine;
+use nix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 
 use super::workload::Unit;
@@ -26,11 +27,18 @@ pub(super) struct UnitState {
     pub(super) started: String,
 }
 
+impl UnitState {
+    /// When the main process was started, by the [monotonic clock](monotonic_now); zero if there
+    /// was none.
+    pub(super) fn started_at(&self) -> Duration {
+        Duration::from_micros(self.started.parse().unwrap_or_default())
+    }
+}
+
 impl fmt::Display for UnitState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let invocation = self.invocation_id.get(..8).unwrap_or("none");
-        let micros: u64 = self.started.parse().unwrap_or_default();
-        let seconds = Duration::from_micros(micros).as_secs_f64();
+        let seconds = self.started_at().as_secs_f64();
         write!(
             f,
             "{} ({}, {}), invocation {invocation}, process {} since {seconds:.2}",
@@ -116,6 +124,12 @@ pub(super) fn now() -> Result<Duration> {
     SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .context("the clock is before the epoch")
+}
+
+/// The time of the host's monotonic clock, which all machines of the lab share.
+pub(super) fn monotonic_now() -> Result<Duration> {
+    let now = clock_gettime(ClockId::CLOCK_MONOTONIC).context("reading the monotonic clock")?;
+    Ok(Duration::from(now))
 }
 
 /// Counts the starts of each unit in the journals of the machines.

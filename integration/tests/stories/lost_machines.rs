@@ -65,7 +65,9 @@ fn no_unit_moves_when_most_machines_are_lost_at_once() -> Result<()> {
             running_units(cluster)?
         );
 
-        // this time they do not come back
+        // this time they do not come back; a kill takes too long to count as "at once"
+        cluster.machine("m2")?.cut()?;
+        cluster.machine("m3")?.cut()?;
         cluster.machine("m2")?.kill()?;
         cluster.machine("m3")?.kill()?;
         wait_until_retained(cluster, &second, "too many machines were lost at once")?;

@@ -3,11 +3,15 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::cluster::UNIT_FILES;
-use crate::{Cluster, Fleet};
+use crate::{Cluster, Fleet, Machine, wait_for};
+
+/// The time limit for a machine to learn of a new user.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Options for a Chromium in the lab. The lab runs as root, and the sandbox does not work for root.
 pub const CHROMIUM_OPTIONS: [&str; 8] = [
@@ -35,6 +39,9 @@ impl Cluster {
     /// The user cannot be added, or fleetctl is not built.
     pub fn web_page(&self, fleet: &Fleet, user: &str, role: &str) -> Result<WebPage> {
         self.fleetctl(&format!("cluster user add {user} --role {role}"))?;
+        for machine in self.lab.machines().iter().filter(|it| it.is_running()) {
+            wait_for_user(machine, user)?;
+        }
         let content = self
             .fleetctl_machine()?
             .read_file(format!("{UNIT_FILES}/{user}.json"))?;
@@ -56,6 +63,18 @@ impl Cluster {
             links: BufReader::new(stdout).lines(),
         })
     }
+}
+
+/// Waits until a machine accepts the certificate of a new user. `fleetctl ui` ends if its first
+/// request is refused.
+fn wait_for_user(machine: &Machine, user: &str) -> Result<()> {
+    let what = format!("{} to know {user}", machine.name());
+    wait_for(&what, TIMEOUT, || {
+        let list = machine.read_file("/var/lib/fleet/identity/access-list.json")?;
+        let list: serde_json::Value = serde_json::from_slice(&list)?;
+        ensure!(!list["users"][user].is_null(), "{}", list["users"]);
+        Ok(())
+    })
 }
 
 impl WebPage {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
-use crate::eventually::wait_until_destroyed;
+use crate::eventually::{TIMEOUT, wait_until_destroyed};
 use crate::support::{
     KEY_PREFIX, SLEEP, TTL, ensure_undisturbed, etcdctl, run_story, running_units, start_jobs,
     start_test_unit, write_megabytes,
@@ -125,9 +125,16 @@ fn the_api_answers_503_while_etcd_hangs() -> Result<()> {
 
         cluster.lab.etcd().thaw()?;
         cluster.wait_for_members(2)?;
-        start_test_unit(cluster, "last.service")?;
-        let answer = get_from_api(cluster, "fleet/v1/units")?;
-        ensure!(answer.ends_with("200"), "{answer}");
+        // etcd may list the machines before it revokes their expired leases, and the API answers
+        // 503 while its machine joins again
+        wait_for("a unit to start", TIMEOUT, || {
+            start_test_unit(cluster, "last.service")
+        })?;
+        wait_for("the API to answer", TIMEOUT, || {
+            let answer = get_from_api(cluster, "fleet/v1/units")?;
+            ensure!(answer.ends_with("200"), "{answer}");
+            Ok(())
+        })?;
         let silence = metric(
             &get_from_api(cluster, "metrics")?,
             "fleet_registry_last_contact_seconds",

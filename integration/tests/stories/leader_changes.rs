@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 use nix::sys::signal::Signal;
 
+use crate::eventually::wait_for_text;
 use crate::support::{
     RunningUnits, SLEEP, ensure_undisturbed, running_units, start_jobs, start_test_unit,
 };
@@ -79,12 +80,17 @@ fn lose_leaders(name: &str, global: &str) -> Result<()> {
     for round in 1..=4 {
         // the store loses its quorum if the previous leader has not returned yet
         cluster.wait_for_votes()?;
-        leader(&cluster)?.signal("fleetd", Signal::SIGKILL)?;
+        let killed = leader(&cluster)?;
+        killed.signal("fleetd", Signal::SIGKILL)?;
         // the others elect a leader, and systemd starts fleetd again
         let next = format!("next{round}.service");
         wait_for("the next leader", TIMEOUT, || {
             let started = start_test_unit(&cluster, &next);
             started.map_err(|error| format!("{error:#}"))
+        })?;
+        // a new leader counts all voters as online for some seconds
+        wait_for_text(&[killed.id()], || {
+            killed.read(["fleetctl", "list-machines", "--full"])
         })?;
         ensure_undisturbed(&cluster, &before)
             .with_context(|| format!("after change {round}\n{}", cluster.logs()))?;

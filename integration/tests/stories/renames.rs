@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::Cluster;
 
+use crate::eventually::wait_until_destroyed;
 use crate::support::{ensure_failed_with, running_units, stories};
 
 /// Its start fails while another unit has the lock. Each name has a command of its own.
@@ -38,6 +39,9 @@ stories! {
         cluster.write_unit("new/store.service", &locking("store", "false"))?;
         let apply = "apply --set shop --prune new";
         ensure_failed_with(&cluster.try_fleetctl(apply)?, "store.service")?;
+        // a deployment does not wait for the removal of units that have failed
+        wait_until_destroyed(cluster, "gate.service")?;
+        wait_until_destroyed(cluster, "store.service")?;
         ensure_running("api.service shop.service")?;
 
         cluster.write_unit("new/gate.service", &with_address("true"))?;

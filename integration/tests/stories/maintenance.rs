@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Cluster, wait_for};
 
-use crate::eventually::wait_for_output;
+use crate::eventually::{wait_for_output, wait_until_destroyed};
 use crate::support::{SLEEP, running_units, stories};
 
 stories! {
@@ -64,6 +64,8 @@ stories! {
         cluster.fleetctl("destroy pinned next")?;
         cluster.fleetctl(&format!("drain {m2}"))?;
         wait_for_output(cluster, &format!("events {m2} --kind drained"), "drained")?;
+        wait_until_destroyed(cluster, "pinned.service")?;
+        wait_until_destroyed(cluster, "next.service")?;
 
         // drains of two machines: no unit moves from one to the other
         cluster.fleetctl(&format!("uncordon {m2}"))?;

@@ -48,12 +48,12 @@ stories! {
 
     the_last_lines_since_a_time_are_the_newest(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
-        cluster.start("count.service", "[Service]\nType=oneshot\nExecStart=/usr/bin/seq 101 130\n")?;
+        cluster.start("count.service", "[Service]\nType=oneshot\nExecStart=/usr/bin/seq 101 140\n")?;
         wait_for("the last lines", Duration::from_secs(60), || {
             let printed = cluster.fleetctl("journal --since 1h --lines 30 count.service").map_err(|error| format!("{error:#}"))?;
             let has = |number: &str| printed.lines().any(|line| line.ends_with(number));
-            // systemd has written a few of the last 30
-            if has(": 130") && !has(": 101") {
+            // systemd's own messages may come before or after the output
+            if has(": 140") && !has(": 101") {
                 Ok(())
             } else {
                 Err(printed)

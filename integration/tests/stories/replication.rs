@@ -165,8 +165,8 @@ fn a_voter_with_a_full_disk_does_not_count() -> Result<()> {
                 other => Err(format!("{other:?} {stuffed:?}")),
             }
         })?;
-        // no write makes it fail again, and it still does not count
-        let status = cluster.fleetctl("cluster status")?;
+        // no write makes it fail again, and it still does not count; its report may be late
+        let status = wait_for_text(&[CAUSE], || cluster.fleetctl("cluster status"))?;
         ensure!(!status.contains("may fail"), "{status}");
         let status = full.read(["fleetctl", "cluster", "status"])?;
         ensure!(

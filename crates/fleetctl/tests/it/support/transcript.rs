@@ -41,30 +41,29 @@ use super::cluster::start_runtime;
 use super::server::{ApiVersion, Behavior, ServerState, serve};
 
 pub(crate) struct Transcript {
-    /// The lines without the output of the commands.
-    script: Vec<String>,
-    /// The whole text, with the expected output.
-    text: String,
+    /// The lines without the output of the commands, each with the output that it expects.
+    script: Vec<(String, String)>,
 }
 
 impl Transcript {
     pub(crate) fn parse(text: &str) -> Self {
-        let is_output = |line: &&str| {
+        let mut script: Vec<(String, String)> = Vec::new();
+        for line in text.lines() {
             let prefixes = ["O|", "E|", "exit "];
-            prefixes.iter().any(|prefix| line.starts_with(prefix))
-        };
-        let script = text.lines().filter(|line| !is_output(line));
-        Transcript {
-            script: script.map(str::to_owned).collect(),
-            text: text.to_owned(),
+            if !prefixes.iter().any(|prefix| line.starts_with(prefix)) {
+                script.push((line.to_owned(), String::new()));
+            } else if let Some((_, expected)) = script.last_mut() {
+                *expected += &format!("{line}\n");
+            }
         }
+        Transcript { script }
     }
 
     /// The API versions to play the transcript with.
     pub(crate) fn versions(&self) -> Vec<ApiVersion> {
         let mut lines = self.script.iter();
         lines
-            .find_map(|line| line.strip_prefix("server "))
+            .find_map(|(line, _)| line.strip_prefix("server "))
             .expect("a line `server v1 v2`")
             .split(' ')
             .map(|version| match version {
@@ -80,7 +79,7 @@ impl Transcript {
         let mut played = String::new();
         // the path and the text of the file that is being read
         let mut file: Option<(&str, String)> = None;
-        for line in &self.script {
+        for (line, expected) in &self.script {
             played += &format!("{line}\n");
             let file_line = match line.as_str() {
                 "" => Some(""),
@@ -98,7 +97,7 @@ impl Transcript {
                 None => {
                     let started = Instant::now();
                     let output = environment.execute(line);
-                    played += &without_stall_messages(&output, started.elapsed(), &self.text);
+                    played += &without_stall_messages(&output, started.elapsed(), expected);
                 }
             }
         }

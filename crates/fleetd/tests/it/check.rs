@@ -19,6 +19,7 @@ echo fleet-check-end
 async fn systemd_checks_only_what_has_changed_or_has_a_problem() {
     let mut cluster = TestCluster::new().await;
     let machine = cluster.add_machine("m1").await;
+    machine.daemon.as_ref().unwrap().joined().await;
     let [program, log] = ["systemd-run", "checked"].map(|it| machine.dir.path().join(it));
     // a program cannot start while another thread's child has inherited it open for writing
     fs::write(&log, SYSTEMD_RUN).unwrap();

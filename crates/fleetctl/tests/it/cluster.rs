@@ -19,7 +19,7 @@ use identity::{
 };
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
@@ -149,9 +149,10 @@ fn a_machine_waits_for_the_first_member_to_start() {
     let member = Member::start();
     let machine = JoiningMachine::new(&member.runtime);
     let token = JoinToken::new(member.authority.fingerprint()).unwrap();
-    let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = unused.local_addr().unwrap();
-    drop(unused);
+    // refuses connections until it listens
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap();
     let mut joining = machine
         .command(&["cluster", "join", "--wait", "10min"])
         .args([address.to_string(), token.to_string()])
@@ -165,7 +166,7 @@ fn a_machine_waits_for_the_first_member_to_start() {
         message.starts_with(&format!("Waiting for https://{address}: ")),
         "{message}"
     );
-    let listener = member.runtime.block_on(TcpListener::bind(address));
+    let listener = member.runtime.block_on(async { socket.listen(16) });
     member.runtime.spawn(member.serve(listener.unwrap()));
     assert!(joining.wait().unwrap().success());
     assert!(machine.identity().is_some());
@@ -377,13 +378,17 @@ impl MemberState {
 struct JoiningMachine {
     directory: TempDir,
     port: u16,
+    /// Keeps the kernel from giving the port to another test. fleetctl can still listen on it.
+    _reservation: TcpSocket,
 }
 
 impl JoiningMachine {
     fn new(runtime: &Runtime) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let unused = std::net::TcpListener::bind("[::]:0").unwrap();
-        let port = unused.local_addr().unwrap().port();
+        let reservation = TcpSocket::new_v6().unwrap();
+        reservation.set_reuseaddr(true).unwrap();
+        reservation.bind("[::]:0".parse().unwrap()).unwrap();
+        let port = reservation.local_addr().unwrap().port();
         let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
         write("machine-id", JOINING);
         write("fleet.conf", &format!("cluster_port={port}\n"));
@@ -404,7 +409,11 @@ impl JoiningMachine {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
             }
         });
-        JoiningMachine { directory, port }
+        JoiningMachine {
+            directory,
+            port,
+            _reservation: reservation,
+        }
     }
 
     fn join(&self, address: &str, token: &JoinToken) -> Output {

@@ -48,6 +48,13 @@ fn a_user_file_reaches_any_member() {
     // the only user file
     let output = run(&["list-machines", "--no-legend"]);
     assert_eq!(text(&output.stdout), "alice...\t-\t-\n", "{output:?}");
+    // fleetctl gives up on the list of members after a second, and asks again with the next command
+    let known_members = home.path().join(".local/state/fleetctl/members");
+    let is_known = (0..20).any(|_| {
+        assert!(run(&["list-machines"]).status.success());
+        known_members.exists()
+    });
+    assert!(is_known, "fleetctl has not kept the members");
     // the file is not changed, but fleetctl knows the present members
     let path = directory.join("production.json");
     assert_eq!(UserFile::load(&path).unwrap(), user);

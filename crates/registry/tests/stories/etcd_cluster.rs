@@ -155,8 +155,9 @@ async fn move_leader(members: &[Etcd]) {
                 .status()
                 .await;
             let next = next.unwrap().header().unwrap().member_id();
-            // fails if an earlier transfer is not complete
-            let _ = client.move_leader(next).await;
+            // fails if an earlier transfer is not complete, and has no answer if raft aborts this one
+            let transfer = Box::pin(client.move_leader(next));
+            let _ = tokio::time::timeout(Duration::from_secs(1), transfer).await;
             return;
         }
     }

@@ -32,7 +32,12 @@ async fn start_cluster() -> Option<Vec<Etcd>> {
             url,
         ])
     };
-    urls.iter().enumerate().map(spawn).collect()
+    let members: Option<Vec<Etcd>> = urls.iter().enumerate().map(spawn).collect();
+    let members = members?;
+    for member in &members {
+        member.wait_until_up().await;
+    }
+    Some(members)
 }
 
 async fn connect(members: &[Etcd], request_timeout: Duration) -> Registry {
@@ -87,6 +92,7 @@ async fn calls_and_watches_survive_the_loss_of_one_server() {
     );
 
     members[leader].restart();
+    members[leader].wait_until_up().await;
     let other = (leader + 1) % 3;
     members[other].kill();
     registry.destroy_unit(&unit("a.service")).await.unwrap();
@@ -116,6 +122,7 @@ async fn writes_need_a_majority() {
         .await;
     assert!(refused.unwrap_err().is_unreachable());
     members[0].restart();
+    members[0].wait_until_up().await;
     let registry = connect(&members, Duration::from_secs(10)).await;
     registry
         .put_units(&[write("b.service", &text, Precondition::Absent)])

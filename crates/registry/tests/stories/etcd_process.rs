@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use registry::{Options, Registry};
 use tempfile::TempDir;
 
+use crate::fixtures::soon;
 use crate::proxy::Proxy;
 use crate::server::{PREFIX, REQUEST_TIMEOUT};
 
@@ -27,8 +28,15 @@ impl Etcd {
     /// Starts etcd with additional arguments and waits until it answers.
     pub(crate) async fn start(args: &[&str]) -> Option<Self> {
         let etcd = Self::spawn(args)?;
-        etcd.registry().await.ping().await.expect("etcd comes up");
+        etcd.wait_until_up().await;
         Some(etcd)
+    }
+
+    /// Waits until this server answers reads. A start may take longer than a call.
+    pub(crate) async fn wait_until_up(&self) {
+        let registry = self.registry().await;
+        let answered = async { while registry.ping().await.is_err() {} };
+        soon("etcd to come up", Box::pin(answered)).await;
     }
 
     /// Starts etcd without waiting. `None` if it is not installed, which fails the test on CI.

@@ -329,7 +329,7 @@ async fn a_restore_with_higher_revisions_is_detected() {
         proxy.disconnect().await;
     })
     .await;
-    etcd.registry().await.ping().await.unwrap();
+    etcd.wait_until_up().await;
     let mut client = etcd.client().await;
     for _ in 0..10 {
         client.put("other", "x", None).await.unwrap();

@@ -8,6 +8,8 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::etcd_process::free_port;
+
 /// Forwards connections to a server, until it is told to interrupt them.
 pub(crate) struct Proxy {
     port: u16,
@@ -20,8 +22,13 @@ pub(crate) struct Proxy {
 impl Proxy {
     pub(crate) async fn start(url: &str) -> Self {
         let target = url.rsplit('/').next().unwrap().to_owned();
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
+        // another process may get an ephemeral port while the proxy is disconnected
+        let (port, listener) = loop {
+            let port = free_port();
+            if let Ok(listener) = tokio::net::TcpListener::bind(("127.0.0.1", port)).await {
+                break (port, listener);
+            }
+        };
         let drop_next = Arc::new(AtomicBool::new(false));
         let task = tokio::spawn(forward(listener, target.clone(), drop_next.clone()));
         Proxy {

@@ -1,8 +1,9 @@
 //! Clusters of three servers, each in a process of its own.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
@@ -171,6 +172,9 @@ fn serve_program() -> Result<PathBuf> {
     }
 }
 
+/// A port on a loopback address of its own. On 127.0.0.1, another listener may get the port first.
 fn free_address() -> Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+    static NEXT: AtomicU8 = AtomicU8::new(1);
+    let ip = Ipv4Addr::new(127, 2, NEXT.fetch_add(1, Ordering::Relaxed), 1);
+    Ok(TcpListener::bind((ip, 0))?.local_addr()?.to_string())
 }

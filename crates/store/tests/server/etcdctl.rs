@@ -289,7 +289,9 @@ impl Etcd {
         require("etcd");
         require("etcdctl");
         let dir = tempfile::tempdir().unwrap();
-        let (addr, peer) = (free_addr(), format!("http://{}", free_addr()));
+        // on 127.0.0.1, another test may get a port before etcd does
+        let addr = free_addr("127.3.0.1");
+        let peer = format!("http://{}", free_addr("127.3.0.2"));
         let process = Command::new("etcd")
             .arg("--data-dir")
             .arg(dir.path())
@@ -344,8 +346,8 @@ fn require(program: &str) {
     );
 }
 
-fn free_addr() -> String {
-    StdListener::bind("127.0.0.1:0")
+fn free_addr(ip: &str) -> String {
+    StdListener::bind((ip, 0))
         .unwrap()
         .local_addr()
         .unwrap()

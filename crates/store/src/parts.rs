@@ -300,7 +300,12 @@ impl Changes<'_> {
         let opened = Replica::open(options, place, disk, shared.quota_exceeded.clone()).await;
         let replica = opened.map_err(|error| Stopped(Err(Arc::new(error))))?;
         shared.set_parts(Parts::Both(replica.clone(), Arc::clone(&client)));
-        let is_complete = async { while replica.node.linearize().await.is_err() {} };
+        let is_complete = async {
+            while replica.node.linearize().await.is_err() {
+                // a copy that has stopped fails at once, and `keep` must notice its end
+                tokio::task::yield_now().await;
+            }
+        };
         self.keep(&replica, is_complete).await?;
         tracing::info!("this machine has a copy of the store now");
         self.end_client(replica, &client).await;

@@ -76,7 +76,11 @@ impl Members {
     /// A cluster in which the members from the sixth on are clients.
     pub(crate) async fn with_clients(count: usize) -> Self {
         let mut members = Self::new().await;
-        for _ in 1..count {
+        for member in 1..count {
+            if member == 5 {
+                // a client would be invited in place of a copy that has not answered yet
+                members.wait_for_copies().await;
+            }
             members.add().await;
         }
         members.wait_for_copies().await;

@@ -13,11 +13,12 @@ mod same_answers;
 
 use std::time::Duration;
 
-use etcd_client::{GetOptions, PutOptions, Txn, TxnOp, WatchOptions};
+use etcd_client::{Client, Error, GetOptions, PutOptions, Txn, TxnOp, WatchOptions};
 use members::Members;
 use repeat::{PATIENCE, repeat};
 use store::Role;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_learns_who_leads() {
@@ -57,7 +58,18 @@ async fn the_only_voter_hands_its_vote_over_before_it_is_switched_off() {
         .await;
     members.put(1, "before", "").await;
     members.store(0).announce_departure();
+    let started = Instant::now();
     members.store(0).hand_over_vote().await;
+    // after this time it may have given up: the standby has not answered, or does not lead yet
+    if started.elapsed() >= Duration::from_secs(2) {
+        members.store(0).hand_over_vote().await;
+        members
+            .wait_for("new leader", |status| {
+                status.leader.as_deref() == Some("m1")
+            })
+            .await;
+        members.put(0, "handed over", "").await;
+    }
     members.stop(0).await;
     members.put(1, "after", "").await;
 
@@ -76,16 +88,8 @@ async fn leases_survive_the_loss_of_the_leader_and_expire_afterwards() {
     let mut members = Members::start(3).await;
     let leader = members.leader().await;
     let mut client = members.client((leader + 1) % 3).await;
-    let mut grant = async |ttl| {
-        repeat(async || client.lease_grant(ttl, None).await)
-            .await
-            .id()
-    };
-    let (kept, ends) = (grant(600).await, grant(3).await);
-    for (key, lease) in [("kept", kept), ("ends", ends)] {
-        let options = PutOptions::new().with_lease(lease);
-        repeat(async || client.put(key, "", Some(options.clone())).await).await;
-    }
+    let kept = repeat(async || put_on_lease(&mut client, "kept", 600).await).await;
+    repeat(async || put_on_lease(&mut client, "ends", 3).await).await;
     members.kill(leader).await;
     let renewed = async {
         loop {
@@ -252,6 +256,19 @@ async fn a_backup_becomes_a_new_cluster() {
     let mut client = members.client(0).await;
     repeat(async || client.lease_revoke(granted.id()).await).await;
     assert_eq!(members.get(0, "leased").await.count(), 0);
+}
+
+/// Writes a key on a new lease, and returns the lease.
+async fn put_on_lease(client: &mut Client, key: &str, ttl: i64) -> Result<i64, Error> {
+    loop {
+        let lease = client.lease_grant(ttl, None).await?.id();
+        let options = PutOptions::new().with_lease(lease);
+        match client.put(key, "", Some(options)).await {
+            // a short lease may expire first
+            Err(Error::GRpcStatus(status)) if status.code() == Code::NotFound => {}
+            written => return written.map(|_| lease),
+        }
+    }
 }
 
 fn roles(status: &store::ClusterStatus) -> Vec<Role> {

@@ -322,8 +322,8 @@ async fn leader_resigns_on_shutdown() {
 async fn oldest_events_are_deleted() {
     let store = Server::start().await;
     let registry = store.registry().await;
-    let member = join(&registry, "m1").await;
     store.put_events(0..registry::MAX_EVENT_RECORDS + 50).await;
+    let member = join(&registry, "m1").await;
     let _engine = Engine::start(&registry, &member);
     soon(
         "earlier events to be trimmed",

@@ -301,13 +301,13 @@ mod conformance_tests {
     pub(super) async fn second_stop_is_merged_with_the_first(fixture: &Fixture<impl Systemd>) {
         let unit = fixture.unit("a.service", &format!("{SLEEP}ExecStop=/bin/sleep 5\n"));
         fixture.start(&unit).await;
-        let begun = std::time::Instant::now();
         let first = fixture.systemd.stop(&unit).await.unwrap();
         tokio::time::sleep(Duration::from_secs(3)).await;
+        let begun = std::time::Instant::now();
         assert_eq!(fixture.stop(&unit).await, JobResult::Done);
         assert_eq!(first.result().await, JobResult::Done);
         let took = begun.elapsed();
-        assert!(took < Duration::from_secs(8), "{took:?}: it started again");
+        assert!(took < Duration::from_secs(5), "{took:?}: it started again");
     }
 
     pub(super) async fn failed_state_can_be_reset(fixture: &Fixture<impl Systemd>) {

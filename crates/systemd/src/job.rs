@@ -98,7 +98,7 @@ pub(crate) struct PendingJobs {
 }
 
 /// A call whose reply is still to come.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct OpenCall {
     /// How often signals were lost before it.
     losses: u64,

@@ -142,6 +142,8 @@ fn mention_finished(status: &UnitStatus) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use fleet::DesiredState;
 
     use super::*;

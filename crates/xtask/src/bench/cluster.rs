@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use integration::{Cluster, Machine};
 
-use super::cpu::resident_memory;
+use super::cpu::{own_memory, resident_memory};
 use super::idle::{fleetd_cpu_time, fleetd_pid, start_units};
 use super::{ratio, start};
 
@@ -38,6 +38,7 @@ struct Usage {
     percent: f64,
     kib_per_second: f64,
     mib: f64,
+    own_mib: f64,
 }
 
 /// Prints one column for each number of machines.
@@ -48,6 +49,7 @@ pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) ->
         "at rest, % of a core: the leader; the others",
         "at rest, KiB/s: the leader; the others",
         "memory, MiB: the leader; the others",
+        "  without the program's code",
     ]
     .map(|title| format!("{title:46}"));
     for &machines in &options.machines {
@@ -60,7 +62,7 @@ pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) ->
     Ok(())
 }
 
-fn measure(cluster: &Cluster, options: &Options) -> Result<[String; 5]> {
+fn measure(cluster: &Cluster, options: &Options) -> Result<[String; 6]> {
     let machines = cluster.lab.machines().len();
     let units = machines * options.units;
     let names = start_units(cluster, units)?;
@@ -76,6 +78,7 @@ fn measure(cluster: &Cluster, options: &Options) -> Result<[String; 5]> {
         format!("{:.2}; {:.2}", leader.percent, others.percent),
         format!("{:.1}; {:.1}", leader.kib_per_second, others.kib_per_second),
         format!("{:.0}; {:.0}", leader.mib, others.mib),
+        format!("{:.0}; {:.0}", leader.own_mib, others.own_mib),
     ])
 }
 
@@ -87,15 +90,18 @@ fn at_rest(cluster: &Cluster, seconds: u64) -> Result<Vec<Usage>> {
     sleep(Duration::from_secs(seconds));
     let usage = |(machine, (time_before, bytes_before)): (&Machine, (Duration, u64))| {
         let (time, bytes) = read(machine)?;
+        let pid = fleetd_pid(machine)?;
         let usage = Usage {
             percent: 100.0 * time.saturating_sub(time_before).as_secs_f64() / seconds as f64,
             kib_per_second: bytes.saturating_sub(bytes_before) as f64 / 1024.0 / seconds as f64,
-            mib: resident_memory(fleetd_pid(machine)?).unwrap_or_default() as f64 / 1024.0,
+            mib: resident_memory(pid).unwrap_or_default() as f64 / 1024.0,
+            own_mib: own_memory(pid).unwrap_or_default() as f64 / 1024.0,
         };
         let Usage {
             percent,
             kib_per_second,
             mib,
+            ..
         } = usage;
         println!(
             "  {:4} {percent:5.2} % {kib_per_second:6.1} KiB/s {mib:4.0} MiB",
@@ -118,6 +124,7 @@ fn leader_and_others(usages: &[Usage]) -> (Usage, Usage) {
     (leader.percent, others.percent) = split(|it| it.percent);
     (leader.kib_per_second, others.kib_per_second) = split(|it| it.kib_per_second);
     (leader.mib, others.mib) = split(|it| it.mib);
+    (leader.own_mib, others.own_mib) = split(|it| it.own_mib);
     (leader, others)
 }
 

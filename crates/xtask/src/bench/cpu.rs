@@ -67,6 +67,11 @@ pub(crate) fn resident_memory(pid: i32) -> Option<u64> {
     memory(pid, "VmRSS:")
 }
 
+/// The part of the resident memory that is not the code of programs, in KiB.
+pub(crate) fn own_memory(pid: i32) -> Option<u64> {
+    memory(pid, "RssAnon:")
+}
+
 /// The highest resident memory that a process has had so far in KiB.
 pub(crate) fn peak_memory(pid: i32) -> Option<u64> {
     memory(pid, "VmHWM:")

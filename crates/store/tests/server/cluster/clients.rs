@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{PutOptions, WatchOptions};
-use store::{Place, Role};
+use store::{DiskTest, Place, Role};
 use tokio::time::{sleep, timeout};
 
 use super::members::Members;
@@ -59,6 +59,17 @@ async fn a_client_takes_the_place_of_a_lost_copy_until_that_returns() {
         members.restart(member).await;
     }
     assert_eq!(members.get(client, "key").await.count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_whose_disk_takes_no_writes_leaves_the_copy_to_another() {
+    let mut members = Members::with_clients(7).await;
+    // permissions do not stop root, but a directory in the place of the file does
+    std::fs::create_dir_all(members.directory(5).join("test")).unwrap();
+    let tested = members.store(5).test_disk(PATIENCE).await;
+    assert!(matches!(tested, Some(DiskTest::Failed(_))), "{tested:?}");
+    members.kill(1).await;
+    assert_eq!(members.wait_for_copies().await, [0, 2, 3, 4, 6]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -110,6 +110,29 @@ impl Cluster {
         self.wait_for_members(running.count())
     }
 
+    /// Gives the machines the certificates that credentials and files need. With the embedded store,
+    /// they have them already.
+    ///
+    /// # Errors
+    /// A machine cannot join.
+    pub fn ensure_certificates(&self) -> Result<()> {
+        match self.backing {
+            Backing::EmbeddedStore => Ok(()),
+            Backing::Etcd => self.join_machines(0),
+        }
+    }
+
+    /// Replaces fleet on a running machine, which keeps using the cluster's store.
+    ///
+    /// # Errors
+    /// As [`Machine::replace_fleet`].
+    pub fn replace_fleet(&self, machine: &str, fleet: Fleet) -> Result<()> {
+        self.machine(machine)?.replace_fleet(&match self.backing {
+            Backing::EmbeddedStore => fleet,
+            Backing::Etcd => fleet.conf(format!("etcd_servers={}", self.lab.etcd().url())),
+        })
+    }
+
     /// Makes the machines from index `first` on members, with the commands of the README.
     fn join_machines(&self, first: usize) -> Result<()> {
         let (founder, others) = match (first, self.lab.machines()) {

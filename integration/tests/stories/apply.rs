@@ -142,6 +142,7 @@ stories! {
 
     the_commands_of_the_guide_work(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.ensure_certificates()?;
         copy_unit_files(cluster, "shop")?;
         cluster.write_unit("prod.env", "address=10.99.0.80/24\npassword=it's a $ecret\n")?;
         run_commands(cluster, DEPLOY_GUIDE, "Deploy an application")

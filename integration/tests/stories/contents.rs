@@ -114,13 +114,7 @@ mod long {
             let digest = write_app(cluster, 1)?;
             let refused = cluster.try_fleetctl("apply app")?;
             ensure_failed_with(&refused, "fleetctl cluster init")?;
-            let output = cluster.fleetctl("cluster init")?;
-            for name in ["m2", "m3"] {
-                shell(
-                    cluster.machine(name)?,
-                    output.lines().last().unwrap_or_default(),
-                )?;
-            }
+            cluster.ensure_certificates()?;
             cluster.fleetctl("apply app")?;
             ensure_runs_with(cluster, &digest)?;
             cluster.fleetctl("destroy app.service")?;

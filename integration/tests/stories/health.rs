@@ -164,6 +164,7 @@ fn a_crash_loop_and_an_elapsed_timer_are_problems(cluster: &Cluster) -> Result<(
 stories! {
     a_service_is_up_when_it_answers(1)
     fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.ensure_certificates()?;
         a_frozen_server_leaves_the_endpoints_and_is_restarted(cluster)?;
         a_command_runs_as_its_unit_does(cluster)?;
         a_crash_loop_and_an_elapsed_timer_are_problems(cluster)
@@ -216,11 +217,11 @@ stories! {
     a_check_waits_for_the_last_upgrade(2, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("web.service", &format!("{SLEEP}[X-Fleet]\nHealthCheck=/bin/true\n"))?;
-        cluster.machine("m2")?.replace_fleet(&Fleet::released(Version::V1_1)?)?;
+        cluster.replace_fleet("m2", Fleet::released(Version::V1_1)?)?;
         wait_for_output(cluster, "list-machines --fields=version", "1.1.0")?;
         let refusal = "HealthCheck= cannot be used before all machines are upgraded";
         ensure_failed_with(&cluster.try_fleetctl("start web")?, refusal)?;
-        cluster.machine("m2")?.replace_fleet(&Fleet::built()?)?;
+        cluster.replace_fleet("m2", Fleet::built()?)?;
         wait_for_output(cluster, "start web", "launched")
     }
 

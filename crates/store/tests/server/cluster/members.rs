@@ -1,6 +1,6 @@
 //! Members in this process. Each has its own runtime, so that it can be killed.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use etcd_client::{Client, Error, GetResponse};
 use store::{ClusterOptions, ClusterStatus, Options, Place, Role, Store};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,15 +24,15 @@ static CLUSTERS: AtomicU32 = AtomicU32::new(0);
 
 pub(crate) struct Members {
     dir: TempDir,
-    /// A loopback address of their own. On 127.0.0.1, another test may take the port of a member that is
-    /// off.
+    /// A loopback address of their own, so that members of an ended test do not reach these.
     ip: Ipv4Addr,
     members: Vec<Member>,
 }
 
 struct Member {
-    /// Reserves the address while the member is off.
     address: String,
+    /// Keeps the port while the member is off, and refuses connections.
+    _reservation: TcpSocket,
     running: Option<Running>,
 }
 
@@ -107,11 +107,10 @@ impl Members {
     }
 
     pub(crate) async fn add(&mut self) {
-        let reserved = std::net::TcpListener::bind((self.ip, 0)).unwrap();
-        let address = reserved.local_addr().unwrap().to_string();
-        drop(reserved);
+        let reservation = bind((self.ip, 0).into());
         self.members.push(Member {
-            address,
+            address: reservation.local_addr().unwrap().to_string(),
+            _reservation: reservation,
             running: None,
         });
         self.restart(self.members.len() - 1).await;
@@ -146,7 +145,7 @@ impl Members {
         let runtime = Runtime::new().unwrap();
         let started = runtime.spawn(async move {
             let store = Store::open(options).await.unwrap();
-            let peers = TcpListener::bind(address).await.unwrap();
+            let peers = bind(address.parse().unwrap()).listen(1024).unwrap();
             tokio::spawn(serve_peers(peers, store.clone()));
             let clients = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let client_url = clients.local_addr().unwrap().to_string();
@@ -246,4 +245,13 @@ impl Members {
     pub(crate) fn directory(&self, member: usize) -> PathBuf {
         self.dir.path().join(member.to_string())
     }
+}
+
+/// Shares the port with its reservation, and with an earlier listener that a starting child process still has.
+fn bind(address: SocketAddr) -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.set_reuseport(true).unwrap();
+    socket.bind(address).unwrap();
+    socket
 }

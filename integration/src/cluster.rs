@@ -12,7 +12,7 @@ use crate::{Fleet, Lab, Machine, wait_for};
 pub(crate) const UNIT_FILES: &str = "/root/units";
 
 /// The time limit for machines to join and for units to reach an expected state.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The kind of store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,15 +3,11 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::UNIT_FILES;
+use crate::cluster::{TIMEOUT, UNIT_FILES};
 use crate::{Cluster, Fleet, Machine, wait_for};
-
-/// The time limit for a machine to learn of a new user.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Options for a Chromium in the lab. The lab runs as root, and the sandbox does not work for root.
 pub const CHROMIUM_OPTIONS: [&str; 8] = [

@@ -16,19 +16,6 @@ fn on(machine: &str) -> String {
     format!("{SLEEP}[X-Fleet]\nMachineMetadata=name={machine}\n")
 }
 
-/// Makes members of machines that share an external etcd. Returns false if they are members already.
-fn use_certificates(cluster: &Cluster) -> Result<bool> {
-    if private_key(cluster.machine("m1")?).is_ok() {
-        return Ok(false);
-    }
-    let output = cluster.fleetctl("cluster init")?;
-    let join = output.lines().last().unwrap_or_default();
-    for name in ["m2", "m3"] {
-        cluster.machine(name)?.read(["sh", "-c", join])?;
-    }
-    Ok(true)
-}
-
 /// With the embedded store, a machine that was off needs a token.
 fn join_again(cluster: &Cluster, machine: &Machine) -> Result<()> {
     let told = ["was off when the cluster replaced its CA", "cluster token"];
@@ -41,7 +28,8 @@ fn join_again(cluster: &Cluster, machine: &Machine) -> Result<()> {
 stories! {
     a_new_ca_stops_no_unit_and_a_machine_that_was_off_returns(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
-        let has_etcd = use_certificates(cluster)?;
+        cluster.ensure_certificates()?;
+        let has_etcd = cluster.lab.etcd().is_running();
         let keys = || cluster.lab.machines().iter().map(private_key).collect::<Result<Vec<_>>>();
         let (m1, m3, old_keys) = (cluster.machine("m1")?, cluster.machine("m3")?, keys()?);
         m1.write_file("/root/password", "secret")?;

@@ -19,13 +19,10 @@ fn views_stay_small_and_find_the_one_failed_unit() -> Result<()> {
         .conf("agent_ttl=120s")
         .conf("etcd_request_timeout=30");
     let cluster = Cluster::boot(Lab::unique("page-large")?, 1, Backing::Etcd, &fleet)?;
-    cluster.fleetctl("cluster init")?;
+    cluster.ensure_certificates()?;
     cluster.start("web@0.service", SLEEP)?;
     // a leader would place the units while they are being copied
-    let fleet = fleet
-        .conf(format!("etcd_servers={}", cluster.lab.etcd().url()))
-        .conf("disable_engine=true");
-    cluster.machine("m1")?.replace_fleet(&fleet)?;
+    cluster.replace_fleet("m1", fleet.clone().conf("disable_engine=true"))?;
     cluster.wait_active("web@0.service")?;
     multiply(&cluster)?;
 

@@ -1,0 +1,129 @@
+//! The files of units: uploads, downloads, and their copies on the machines.
+
+mod download;
+mod upload;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use model::content::Digest;
+use model::v2::ManifestCopies;
+use tokio::time::{Instant, sleep};
+
+pub use self::upload::{ContentSource, UploadProgress};
+use crate::{Client, ClientError, HttpError};
+
+/// How much longer than other requests a step of a transfer may take.
+const EXTRA_TIME: Duration = Duration::from_secs(60);
+
+/// How long a transfer continues after a failure that may pass, such as a restart of fleetd.
+const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// An upload or a download has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    /// A request has failed.
+    #[error(transparent)]
+    Client(ClientError),
+    /// The server is older than `Files=`.
+    #[error("this server does not support Files=: upgrade all machines to 1.2.0 or later")]
+    Unsupported,
+    /// A local file cannot be read.
+    #[error("cannot read {}", .path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A local file does not have the content that the manifest lists.
+    #[error("{} does not have the SHA-256 that was computed earlier: it has changed or is damaged", .0.display())]
+    Changed(PathBuf),
+    /// The manifest lists a content that the caller does not have.
+    #[error("the cluster lacks the content {0}, and no local file has it")]
+    Unknown(Digest),
+    /// Too few machines can store the files.
+    #[error("{0}")]
+    Blocked(String),
+    /// The response has ended before all contents.
+    #[error("the server has stopped sending the files")]
+    Interrupted,
+    /// The server has sent other bytes than the content has.
+    #[error("the server's copy of the content {0} is damaged: try again, it fetches another one")]
+    Damaged(Digest),
+    /// The caller cannot store a part.
+    #[error(transparent)]
+    Write(io::Error),
+}
+
+impl From<ClientError> for TransferError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::NoApiV2 => TransferError::Unsupported,
+            error => TransferError::Client(error),
+        }
+    }
+}
+
+impl From<HttpError> for TransferError {
+    fn from(error: HttpError) -> Self {
+        TransferError::Client(error.into())
+    }
+}
+
+impl Client {
+    /// Lists the manifests that unit files name, with their copies. Empty if the server is older
+    /// than `Files=`.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn manifests(&self) -> Result<Vec<ManifestCopies>, ClientError> {
+        match self.get_slowly("/fleet/v2/contents").await {
+            Err(ClientError::NoApiV2) => Ok(Vec::new()),
+            result => result,
+        }
+    }
+}
+
+/// Decides whether a transfer continues after a failure.
+#[derive(Default)]
+struct Retry {
+    /// Whether the server has answered once. Otherwise a failure to reach it is reported at once.
+    has_begun: bool,
+    /// The first failure since the last progress.
+    failing_since: Option<Instant>,
+}
+
+impl Retry {
+    fn made_progress(&mut self) {
+        (self.has_begun, self.failing_since) = (true, None);
+    }
+
+    /// Waits before the next attempt, or returns the error.
+    async fn after(&mut self, error: TransferError) -> Result<(), TransferError> {
+        use TransferError::{Blocked, Client, Interrupted};
+        let patience = match &error {
+            Client(ClientError::Http(_)) if self.has_begun => PATIENCE,
+            Client(ClientError::Api { code, .. }) if [408, 422, 429, 503].contains(code) => {
+                PATIENCE
+            }
+            Interrupted => PATIENCE,
+            // the report may be older than the remedy: machines try again every 5 s
+            Blocked(_) => Duration::from_secs(8),
+            _ => return Err(error),
+        };
+        if self
+            .failing_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            > patience
+        {
+            return Err(error);
+        }
+        tracing::debug!(%error, "continuing the transfer");
+        sleep(RETRY_DELAY).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! The web page: its views, and when they are out of date.
+
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper::{Method, Response};
+use model::v2::Revision;
+
+use crate::{Client, ClientError};
+
+/// How much longer than other requests a view may take: it consists of several, and some wait for changes.
+const EXTRA_TIME: Duration = Duration::from_secs(30);
+
+impl Client {
+    /// Requests a view, or posts a form to it. `address` is percent-encoded and begins with a slash.
+    ///
+    /// # Errors
+    /// If no server responds.
+    pub async fn page(
+        &self,
+        address: &str,
+        form: Option<Vec<u8>>,
+    ) -> Result<Response<Incoming>, ClientError> {
+        let method = if form.is_some() {
+            Method::POST
+        } else {
+            Method::GET
+        };
+        let path = format!("/fleet/ui{address}");
+        Ok(self
+            .http
+            .open_stream(method, &path, form, EXTRA_TIME)
+            .await?)
+    }
+
+    /// Returns the revision of the cluster's records. If it is `known`, the server waits a few seconds for
+    /// another one.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn revision(&self, known: Option<i64>) -> Result<i64, ClientError> {
+        let path = format!("/fleet/v2/revision?after={}", known.unwrap_or(0));
+        let Revision { revision } = self.get_slowly(&path).await?;
+        Ok(revision)
+    }
+}

@@ -1,0 +1,145 @@
+//! Which version each unit of a service returns to. An instance may have drop-ins of its own, so each
+//! returns to a version of its own.
+
+use std::collections::BTreeSet;
+
+use model::requirements::{instance_file, instances, with_instances};
+use model::v2::UnitVersion;
+use unitfile::{ParseError, UnitFile};
+
+use super::{Undo, UndoError};
+use crate::version_file;
+
+/// The versions of a unit.
+pub(super) struct History {
+    name: String,
+    /// Latest first; at least one.
+    versions: Vec<Version>,
+}
+
+struct Version {
+    version: UnitVersion,
+    file: UnitFile,
+    /// The file without `Instances=`, which an undo leaves as it is.
+    plain: UnitFile,
+}
+
+/// The last change of a unit, apart from changes of `Instances=`.
+struct Change<'a> {
+    time: u64,
+    previous: &'a Version,
+    /// The lines that it has added or removed.
+    lines: BTreeSet<String>,
+}
+
+impl Version {
+    /// The lines that only one of two versions has.
+    fn lines_unlike(&self, other: &Version) -> BTreeSet<String> {
+        let [own, others] = [self, other].map(|version| {
+            let text = version.plain.to_string();
+            text.lines().map(str::to_owned).collect::<BTreeSet<_>>()
+        });
+        &own ^ &others
+    }
+}
+
+impl History {
+    /// `None` if the unit has no version.
+    pub(super) fn new(name: String, all: Vec<UnitVersion>) -> Result<Option<Self>, ParseError> {
+        let mut versions = Vec::new();
+        for version in all {
+            let file = version_file(&version)?;
+            let plain = instance_file(&file);
+            versions.push(Version {
+                version,
+                file,
+                plain,
+            });
+        }
+        Ok((!versions.is_empty()).then_some(History { name, versions }))
+    }
+
+    fn present(&self) -> &Version {
+        &self.versions[0]
+    }
+
+    fn is_template(&self) -> bool {
+        let stem = self.name.rsplit_once('.').map(|(stem, _)| stem);
+        stem.and_then(|it| it.split_once('@'))
+            .is_some_and(|(_, instance)| instance.is_empty())
+    }
+
+    fn last_change(&self) -> Option<Change<'_>> {
+        let mut pairs = self.versions.iter().zip(&self.versions[1..]);
+        let (new, previous) = pairs.find(|(new, old)| new.plain != old.plain)?;
+        Some(Change {
+            time: new.version.time,
+            previous,
+            lines: new.lines_unlike(previous),
+        })
+    }
+
+    /// The unit with a version, which may be that of another unit of its service.
+    fn returning_to(&self, version: &Version) -> (String, UnitFile) {
+        let file = with_instances(&version.file, instances(&self.present().file));
+        (self.name.clone(), file)
+    }
+}
+
+/// Takes back the latest change of a service in all units that have had it. `None` if there is none.
+pub(super) fn previous(histories: &[History]) -> Option<Undo> {
+    let changes: Vec<(&History, Option<Change<'_>>)> =
+        histories.iter().map(|it| (it, it.last_change())).collect();
+    let changed = changes
+        .iter()
+        .filter_map(|(unit, it)| Some((*unit, it.as_ref()?)));
+    let latest = changed.clone().max_by_key(|(_, change)| change.time)?;
+    let is_part = |it: &Change<'_>| it.time == latest.1.time || it.lines == latest.1.lines;
+    let template = changed
+        .clone()
+        .find(|(unit, it)| unit.is_template() && is_part(it));
+    let (model, model_change) = template.unwrap_or(latest);
+    let has_template = histories.iter().any(History::is_template);
+    let files = changes.iter().map(|(unit, change)| {
+        let follows = unit.present().plain == model.present().plain
+            && (template.is_some() || (!has_template && change.is_none()));
+        unit.returning_to(match change {
+            Some(change) if is_part(change) => change.previous,
+            _ if follows => model_change.previous,
+            _ => unit.present(),
+        })
+    });
+    Some(Undo {
+        present: model.present().version.clone(),
+        previous: model_change.previous.version.clone(),
+        files: files.collect(),
+    })
+}
+
+/// Returns a service to the time of the version whose hash begins so. `None` if there is none.
+pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, UndoError>> {
+    let template_first = histories.iter().filter(|it| it.is_template());
+    let (model, target) = template_first.chain(histories).find_map(|unit| {
+        let mut versions = unit.versions.iter();
+        Some((unit, versions.find(|it| it.version.hash.starts_with(hash))?))
+    })?;
+    let files = histories.iter().map(|unit| {
+        let versions = || unit.versions.iter();
+        let simultaneous = versions().filter(|it| it.version.time == target.version.time);
+        // what the drop-ins of the instance add
+        let own_lines = unit.present().lines_unlike(model.present());
+        let chosen = (unit.name == model.name)
+            .then_some(target)
+            .or_else(|| versions().find(|it| it.lines_unlike(target) == own_lines))
+            .or(own_lines.is_empty().then_some(target))
+            .or_else(|| simultaneous.min_by_key(|it| it.lines_unlike(target).len()))
+            .or_else(|| versions().find(|it| it.version.time <= target.version.time));
+        let chosen = chosen.ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
+        Ok(unit.returning_to(chosen))
+    });
+    Some(files.collect::<Result<_, _>>().map(|files| Undo {
+        present: model.present().version.clone(),
+        previous: target.version.clone(),
+        files,
+    }))
+}

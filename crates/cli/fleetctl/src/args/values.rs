@@ -1,0 +1,51 @@
+//! Parsers for the values of options.
+
+use std::time::Duration;
+
+use model::{Cordon, format_time_span, parse_time_span};
+
+/// Parses a number of lines, or `all`, as journalctl does.
+pub(crate) fn line_count(text: &str) -> Result<String, String> {
+    if text == "all" {
+        return Ok(text.to_owned());
+    }
+    match text.parse::<u64>() {
+        Ok(lines) => Ok(lines.to_string()),
+        Err(_) => Err("expected a number of lines, or all".to_owned()),
+    }
+}
+
+/// Parses a positive number of seconds of at most one day.
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
+    let Ok(seconds) = text.parse::<f64>() else {
+        return Err("expected a number of seconds".to_owned());
+    };
+    if seconds > 0.0 && seconds <= 86_400.0 {
+        Ok(seconds)
+    } else {
+        Err("expected more than 0 and at most 86400 seconds".to_owned())
+    }
+}
+
+/// Parses a time span such as `90`, `10min` or `2h` into seconds.
+pub(crate) fn time_span_seconds(text: &str) -> Result<u64, String> {
+    parse_time_span(text).ok_or_else(|| "expected a time span such as 90, 10min or 2h".to_owned())
+}
+
+/// Parses a time span.
+pub(crate) fn time_span(text: &str) -> Result<Duration, String> {
+    time_span_seconds(text).map(Duration::from_secs)
+}
+
+/// Parses the grace period of a cordon.
+pub(crate) fn grace_period(text: &str) -> Result<Duration, String> {
+    let grace = time_span(text)?;
+    if grace <= Cordon::MAX_GRACE {
+        Ok(grace)
+    } else {
+        Err(format!(
+            "expected at most {}",
+            format_time_span(Cordon::MAX_GRACE.as_secs())
+        ))
+    }
+}

@@ -1,0 +1,175 @@
+//! Finds mistakes in unit files before they reach the cluster.
+//!
+//! | file | content |
+//! |---|---|
+//! | `requirements` | what the cluster would refuse |
+//! | `addresses` | addresses that two units have, or that belong to a machine |
+//! | `files` | the files that `Files=` names, and the paths that lead to them |
+//! | `engines` | fenced services whose containers are outside of the unit |
+//! | `instances` | the instances as which systemd checks templates |
+//! | `batches` | splits many files into several requests |
+//! | `names` | misspelt sections, and options in the wrong section |
+//!
+//! A member of the cluster adds what its systemd says. All problems have the same form:
+//! `shop/web.service:12: warning: Unknown key 'Exec' in section [Service], ignoring.`
+
+mod addresses;
+mod batches;
+mod engines;
+mod files;
+mod instances;
+mod names;
+mod requirements;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use client::{Client, ClientError};
+use model::v2::{CheckRequest, CheckedFile, FileProblem};
+use unit_directory::{DesiredUnit, FileKind, SourceFile};
+use unitfile::UnitName;
+
+use crate::files::{DirectoryFiles, is_added_drop_in};
+use crate::output;
+
+/// The units that a directory describes.
+type Units = BTreeMap<UnitName, DesiredUnit>;
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub(crate) struct Check {
+    /// The problems, ordered by place. Their paths begin with that of the directory.
+    pub(crate) problems: BTreeSet<FileProblem>,
+    /// Why systemd has not checked the files.
+    pub(crate) unchecked: Option<String>,
+}
+
+impl Check {
+    /// Whether the cluster or systemd would refuse a unit.
+    pub(crate) fn has_errors(&self) -> bool {
+        self.problems.iter().any(|problem| problem.error)
+    }
+
+    /// Adds problems whose paths are below a directory.
+    pub(crate) fn add(&mut self, directory: &Path, problems: Vec<FileProblem>) {
+        self.problems
+            .extend(problems.into_iter().map(|problem| FileProblem {
+                path: directory.join(&problem.path).display().to_string(),
+                ..problem
+            }));
+    }
+
+    /// The problems, one per line.
+    pub(crate) fn to_text(&self) -> String {
+        let lines = self.problems.iter().map(format_problem);
+        lines.map(|line| line + "\n").collect()
+    }
+
+    /// Says on stderr why systemd has not checked the files.
+    pub(crate) fn warn_if_unchecked(&self) {
+        if let Some(reason) = &self.unchecked {
+            output::eprint(&format!("Not checked by systemd: {reason}"));
+        }
+    }
+}
+
+/// Checks the files of a directory, and those that its units name. The cluster stores nothing.
+pub(crate) async fn check(
+    client: &Client,
+    directory: &Path,
+    files: &[SourceFile],
+    named: &DirectoryFiles,
+) -> Check {
+    // the checks that need the units find nothing until the files are valid
+    let (units, mut problems) = match requirements::read(files) {
+        Ok(units) => (units, BTreeSet::new()),
+        Err(problems) => (Units::new(), problems),
+    };
+    problems.extend(files.iter().flat_map(names::problems));
+    problems.extend(engines::problems(files, &units));
+    problems.extend(addresses::problems(client, files, &units).await);
+    problems.extend(files::problems(client, files, named).await);
+    let (paths, mut request) = request(files);
+    request.instances = instances::to_check(client, files, &units).await;
+    let mut unchecked = None;
+    for request in batches::split(&request) {
+        match client.check(&request).await {
+            Ok(result) => add_problems(&mut problems, result.problems, &paths),
+            Err(error) => {
+                unchecked = Some(reason(&error));
+                break;
+            }
+        }
+    }
+    let with_directory = |mut problem: FileProblem| {
+        problem.path = directory.join(&problem.path).display().to_string();
+        problem
+    };
+    Check {
+        problems: problems.into_iter().map(with_directory).collect(),
+        unchecked,
+    }
+}
+
+/// The unit files and drop-ins as systemd would have them in one directory, and their paths in the
+/// directory of the operator.
+fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
+    let mut paths = BTreeMap::new();
+    let mut request = CheckRequest::default();
+    for file in files.iter().filter(|file| !is_added_drop_in(file)) {
+        let path = match &file.kind {
+            FileKind::Unit(name) => name.to_string(),
+            FileKind::DropIn { target, file_name } => format!("{target}.d/{file_name}"),
+            FileKind::Credential(_) | FileKind::Other => continue,
+        };
+        // other checks report files that are not text
+        let Ok(text) = unitfile::decode(&file.content) else {
+            continue;
+        };
+        request.files.push(CheckedFile {
+            path: path.clone(),
+            text: crate::quadlets::for_systemd(text.into_owned()),
+        });
+        paths.insert(path, file.path.display().to_string());
+    }
+    (paths, request)
+}
+
+/// Adds what systemd says about lines that have no problem yet.
+fn add_problems(
+    problems: &mut BTreeSet<FileProblem>,
+    from_systemd: Vec<FileProblem>,
+    paths: &BTreeMap<String, String>,
+) {
+    let known: BTreeSet<(String, usize)> = problems
+        .iter()
+        .map(|problem| (problem.path.clone(), problem.line))
+        .collect();
+    for mut problem in from_systemd {
+        let Some(path) = paths.get(&problem.path) else {
+            continue;
+        };
+        problem.path.clone_from(path);
+        let is_known = problem.line > 0 && known.contains(&(problem.path.clone(), problem.line));
+        if !is_known || problem.error {
+            problems.insert(problem);
+        }
+    }
+}
+
+fn reason(error: &ClientError) -> String {
+    match error {
+        ClientError::NoApiV2 => "the server is too old for this request".to_owned(),
+        error => output::error_chain(error),
+    }
+}
+
+fn format_problem(problem: &FileProblem) -> String {
+    let kind = if problem.error { "error" } else { "warning" };
+    let line = if problem.line == 0 {
+        String::new()
+    } else {
+        format!(":{}", problem.line)
+    };
+    format!("{}{line}: {kind}: {}", problem.path, problem.message)
+}

@@ -1,0 +1,216 @@
+//! Mistakes in the files that travel with units (`Files=`), and in the paths that lead to them.
+
+mod uses;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::Client;
+use model::Requirements;
+use model::files::{DIRECTORY, Entry};
+use model::requirements::{FILES, SECTION};
+use model::v2::{FileProblem, MachineSummary};
+use unit_directory::{FileKind, SourceFile};
+use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets, parse_source};
+
+use crate::files::{DirectoryFiles, FileType, LocalTree, UnitFiles};
+use crate::format::short_id;
+use crate::output::error_chain;
+use uses::Use;
+
+/// How many files with the same kind of problem are named for one unit.
+const MAX_PER_KIND: usize = 5;
+
+/// A message about an option of a unit.
+type Finding<'a> = (&'a UnitOption, String);
+
+/// The files that cannot travel as errors, and all else as warnings.
+pub(super) async fn problems(
+    client: &Client,
+    sources: &[SourceFile],
+    files: &DirectoryFiles,
+) -> BTreeSet<FileProblem> {
+    let mut problems = BTreeSet::new();
+    if files.units.is_empty() {
+        return problems;
+    }
+    let has_programs =
+        |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(it)) if !it.types.is_empty());
+    let mut machines = Vec::new();
+    if files.units.values().any(has_programs) {
+        // the request for systemd's check reports a cluster that does not answer
+        machines = client.machine_summaries().await.unwrap_or_default();
+    }
+    let places = Places::new(sources);
+    for (name, UnitFiles { file, tree }) in &files.units {
+        let findings = match (tree, files_option(file)) {
+            (Some(Err(error)), Some(option)) => vec![(option, error_chain(error))],
+            (Some(Ok(tree)), Some(option)) => {
+                let uses = uses::find(name, file, true);
+                let mut findings = uses::problems(&uses, Some(&tree.manifest));
+                findings.extend(about_contents(tree).map(|message| (option, message)));
+                findings.extend(about_working_directory(file, &uses));
+                let possible = possible_machines(name, file, &machines);
+                findings.extend(about_processors(tree, &uses, option, &possible));
+                findings
+            }
+            _ => uses::problems(&uses::find(name, file, false), None),
+        };
+        problems.extend(findings.into_iter().map(|(option, message)| {
+            let (path, line) = places.find(name, option);
+            FileProblem {
+                path,
+                line,
+                error: matches!(tree, Some(Err(_))),
+                message,
+            }
+        }));
+    }
+    problems
+}
+
+fn files_option(file: &UnitFile) -> Option<&UnitOption> {
+    file.section(SECTION).find(|option| option.name == FILES)
+}
+
+fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {
+    let types = tree.types.iter();
+    let keys = types.filter(|(_, found)| **found == FileType::PrivateKey);
+    let keys = keys.take(MAX_PER_KIND).map(|(path, _)| {
+        format!("{path} has a private key, but every user can read files; use LoadCredential=")
+    });
+    let scripts = tree.types.iter();
+    let scripts =
+        scripts.filter(|(path, it)| **it == FileType::ScriptWithCrlf && is_executable(tree, path));
+    let scripts = scripts.take(MAX_PER_KIND).map(|(path, _)| {
+        format!("{path} has the line ends of Windows (CRLF), and cannot be run; convert it with dos2unix")
+    });
+    let links = tree
+        .manifest
+        .entries()
+        .iter()
+        .filter_map(|(path, entry)| match entry {
+            Entry::Link(target) if tree.manifest.resolve(path).is_none() => Some(format!(
+                "{path} is a link to {target}, which Files= does not provide"
+            )),
+            _ => None,
+        });
+    keys.chain(scripts).chain(links.take(MAX_PER_KIND))
+}
+
+fn is_executable(tree: &LocalTree, path: &str) -> bool {
+    let entry = tree.manifest.entries().get(path);
+    matches!(
+        entry,
+        Some(Entry::File {
+            executable: true,
+            ..
+        })
+    )
+}
+
+/// A process stays in the directory of the version with which it was started.
+fn about_working_directory<'a>(file: &UnitFile, uses: &[Use<'a>]) -> Option<Finding<'a>> {
+    let mode = file.values(SECTION, "UpdateMode").last().map(str::trim);
+    let found = uses.iter().find(|it| it.option.name == "WorkingDirectory");
+    let message = format!(
+        "with UpdateMode=reload, the working directory keeps the previous files; use paths that \
+         begin with {DIRECTORY}/%N"
+    );
+    Some((found.filter(|_| mode == Some("reload"))?.option, message))
+}
+
+/// The machines that may get a unit, as far as their processors are known.
+fn possible_machines<'a>(
+    name: &UnitName,
+    file: &UnitFile,
+    machines: &'a [MachineSummary],
+) -> Vec<&'a MachineSummary> {
+    let requirements = Requirements::from_unit_file(name, file);
+    let id = requirements.machine_id.as_deref().unwrap_or_default();
+    let is_possible = |machine: &&MachineSummary| {
+        !machine.architecture.is_empty()
+            && machine.machine_id.starts_with(id)
+            && requirements.selector.matches(&machine.metadata)
+    };
+    machines.iter().filter(is_possible).collect()
+}
+
+/// Each program that the unit names must run on all machines. If it names none, a script may choose
+/// among the executable ones, and one of them is enough.
+fn about_processors<'a>(
+    tree: &LocalTree,
+    uses: &[Use<'a>],
+    files_option: &'a UnitOption,
+    machines: &[&MachineSummary],
+) -> Vec<Finding<'a>> {
+    let target_of = |path: &String| match tree.types.get(path) {
+        Some(FileType::Program(target)) => Some(*target),
+        _ => None,
+    };
+    let named = uses.iter().filter_map(|it| {
+        let (path, _) = tree.manifest.resolve(it.path()?)?;
+        let target = target_of(&path)?;
+        Some((it.option, vec![(path, target)]))
+    });
+    let mut choices: Vec<_> = named.collect();
+    if choices.is_empty() {
+        let executable = tree.types.keys().filter(|path| is_executable(tree, path));
+        let programs = executable.filter_map(|path| Some((path.clone(), target_of(path)?)));
+        choices.push((files_option, programs.collect()));
+    }
+    let finding = |(option, programs): (&'a UnitOption, Vec<(String, &str)>)| {
+        let (path, target) = programs.first()?;
+        let machine = machines.iter().find(|machine| {
+            let mut targets = programs.iter().map(|(_, target)| target);
+            !targets.any(|target| can_run(&machine.architecture, target))
+        })?;
+        let (id, processor) = (short_id(&machine.machine_id), &machine.architecture);
+        let message = format!(
+            "{path} is built for {target}, but machine {id} runs Linux on {processor}; build it for \
+             that, or choose the machines with MachineMetadata="
+        );
+        Some((option, message))
+    };
+    choices.into_iter().filter_map(finding).collect()
+}
+
+fn can_run(processor: &str, target: &str) -> bool {
+    processor == target || matches!((processor, target), ("x86_64", "x86") | ("aarch64", "arm"))
+}
+
+/// The unit files and drop-ins, by their unit or the name of their directory.
+struct Places<'a>(BTreeMap<&'a str, Vec<&'a SourceFile>>);
+
+impl<'a> Places<'a> {
+    fn new(sources: &'a [SourceFile]) -> Self {
+        let mut files: BTreeMap<&str, Vec<&SourceFile>> = BTreeMap::new();
+        for source in sources {
+            let target = match &source.kind {
+                FileKind::Unit(name) => name.as_str(),
+                FileKind::DropIn { target, .. } => target,
+                FileKind::Credential(_) | FileKind::Other => continue,
+            };
+            files.entry(target).or_default().push(source);
+        }
+        Places(files)
+    }
+
+    /// Returns the file and the line that give a unit an option.
+    fn find(&self, unit: &UnitName, option: &UnitOption) -> (String, usize) {
+        let targets = drop_in_targets(unit);
+        let files = targets.iter().filter_map(|it| self.0.get(it.as_str()));
+        let found = files.flatten().find_map(|file| {
+            let lines = parse_source(&file.content).ok()?;
+            let line = lines.iter().find(|line| is_same(&line.option, option))?;
+            Some((file.path.display().to_string(), line.line))
+        });
+        found.unwrap_or_else(|| (unit.to_string(), 0))
+    }
+}
+
+/// Compares an option as it is written with one as systemd reads it, whose lines are joined.
+fn is_same(written: &UnitOption, read: &UnitOption) -> bool {
+    let is_text = |c: &char| !c.is_whitespace() && *c != '\\';
+    let text = |option: &UnitOption| option.value.chars().filter(is_text).collect::<String>();
+    written.name == read.name && text(written) == text(read)
+}

@@ -1,0 +1,190 @@
+//! `fleetctl apply DIR`: makes the cluster run what a directory describes.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, anyhow, bail};
+use clap::Args;
+use client::Client;
+use model::v2::ApplyRequest;
+use unit_directory::{Refusal, SourceFile};
+
+use super::exit_code;
+use crate::args::Blocking;
+use crate::check::check;
+use crate::files::DirectoryFiles;
+use crate::quadlets::{Pulls, Quadlets};
+use crate::source_files::read_source_files;
+use crate::variables::VariableOptions;
+use crate::{deployment, output};
+
+/// Make the cluster run what a directory of unit files describes
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Directory with unit files and drop-ins
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove units that an earlier apply created and the directory does not have any more
+    #[arg(long)]
+    prune: bool,
+    /// Look for newer images behind the tags of Quadlets
+    #[arg(long)]
+    pull: bool,
+    /// Name under which the cluster remembers the units [default: name of the directory]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    set: Option<String>,
+    /// Also change units that belong to another set, and move them to this one
+    #[arg(long)]
+    take_over: bool,
+    /// Withdraw all changes if one service fails
+    #[arg(long)]
+    atomic: bool,
+    /// Describe the deployment for "fleetctl history"
+    #[arg(short, long, value_name = "TEXT")]
+    message: Option<String>,
+    /// The values for `{{NAME}}`.
+    #[command(flatten)]
+    variables: VariableOptions,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+const HELP: &str = "\
+Sends the directory to the cluster as the next deployment of its set, shows what changes, and waits
+for the outcome. The cluster finishes a deployment even if fleetctl is interrupted; the same command
+then waits for it again. Units that are as the directory has them are not touched.
+
+The directory and its sub-directories contain unit files (web@.service), and drop-ins in directories
+such as web@.service.d. The files in credentials/ are set as with \"fleetctl credential set\". Hidden
+files are left out. Of a template with Instances=3 in its [X-Fleet]
+section, the instances 1 to 3 are started, and others with a number removed. A service that has a
+timer, socket or path unit is loaded beside it, and not started.
+
+Podman's Quadlets (web.container) are units too. A tag keeps its image until --pull.
+
+The files are checked first, as with \"fleetctl check\". Warnings are printed; an error keeps
+everything as it is.
+
+Services change in the order of After= and Before=, and their running units one after the other. If one
+crashes within UpdateSettleSec= (10 seconds), the previous version of its service returns, and later
+services keep theirs.
+
+The exit code is 0 if the cluster is as the directory describes, and 1 if something failed. With
+--dry-run it is 2 if something would change. With --no-block, the last line has the number of the
+deployment.
+
+Examples:
+  fleetctl apply --dry-run shop
+  fleetctl apply --prune -m \"Raise the memory limit\" shop";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let path = options.directory.as_path();
+    let Some((files, named)) = checked_files(client, options).await else {
+        // `apply || undo` must not go back further; if this fails, the error below matters more
+        if !options.dry_run
+            && let Ok(set) = set_name(options)
+        {
+            let _ = client.note_refusal(&set).await;
+        }
+        return Err(not_applied(path));
+    };
+    let set = set_name(options)?;
+    if !options.dry_run
+        && let Err(error) = named.upload(client).await
+    {
+        let _ = client.note_refusal(&set).await;
+        output::eprint(&format!("{error:#}"));
+        return Err(not_applied(path));
+    }
+    let request = ApplyRequest {
+        files: files.into_iter().map(Into::into).collect(),
+        prune: options.prune,
+        take_over: options.take_over,
+        atomic: options.atomic,
+        default_name: options.set.is_none(),
+        message: options.message.clone().unwrap_or_default(),
+        commit: deployment::commit(path),
+    };
+    let result = send(client, &set, &request, options).await;
+    result.map_err(|error| match error.downcast::<Refusal>() {
+        Ok(refusal) => {
+            output::eprint(&refusal.to_string());
+            not_applied(path)
+        }
+        Err(error) => error,
+    })
+}
+
+/// Reads and checks the files, and pins the images of Quadlets. Prints the problems, and returns `None` if
+/// one of them is an error.
+async fn checked_files(
+    client: &Client,
+    options: &Options,
+) -> Option<(Vec<SourceFile>, DirectoryFiles)> {
+    let path = options.directory.as_path();
+    let mut files = read_source_files(path, &options.variables)
+        .inspect_err(|error| output::eprint(&format!("{error:#}")))
+        .ok()?;
+    let mut quadlets = Quadlets::translate(client, path, &mut files).await;
+    let named = DirectoryFiles::pin(path, &mut files);
+    let mut check = check(client, path, &files, &named).await;
+    check.add(path, quadlets.problems(client, &files).await);
+    output::eprint(&check.to_text());
+    if check.has_errors() {
+        return None;
+    }
+    check.warn_if_unchecked();
+    let pulls = Pulls::new(options.pull, options.dry_run);
+    let pinned = quadlets.pin_images(client, &mut files, pulls).await;
+    pinned
+        .inspect_err(|error| output::eprint(&format!("{error:#}")))
+        .ok()?;
+    quadlets.print_notes();
+    Some((files, named))
+}
+
+async fn send(
+    client: &Client,
+    set: &str,
+    request: &ApplyRequest,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
+    if options.dry_run {
+        let plan = deployment::preview(client, set, request).await?;
+        return deployment::report_dry_run(client, &plan).await;
+    }
+    let succeeded = deployment::apply(client, set, request, &options.blocking).await?;
+    Ok(exit_code(succeeded))
+}
+
+fn not_applied(directory: &Path) -> anyhow::Error {
+    anyhow!(
+        "Nothing was changed: {} cannot be applied",
+        directory.display()
+    )
+}
+
+fn set_name(options: &Options) -> anyhow::Result<String> {
+    match &options.set {
+        Some(set) => Ok(set.clone()),
+        None => default_set(&options.directory),
+    }
+}
+
+/// The name of the directory.
+fn default_set(directory: &Path) -> anyhow::Result<String> {
+    let canonical = std::fs::canonicalize(directory)
+        .with_context(|| format!("cannot read {}", directory.display()))?;
+    match canonical.file_name() {
+        Some(name) => Ok(name.to_string_lossy().into_owned()),
+        None => bail!(
+            "{} has no name: name the set with --set",
+            directory.display()
+        ),
+    }
+}

@@ -1,0 +1,140 @@
+//! `fleetctl check DIR|FILE...`: finds mistakes in unit files, and changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::bail;
+use clap::Args;
+use client::Client;
+use model::v2::ApplyRequest;
+use unit_directory::{FileKind, Refusal, SourceFile, is_quadlet_source};
+
+use super::exit_code;
+use crate::check::check;
+use crate::files::DirectoryFiles;
+use crate::quadlets::{Quadlets, read_siblings};
+use crate::source_files::{read_named_files, read_source_files};
+use crate::variables::VariableOptions;
+use crate::{deployment, output};
+
+/// Find mistakes in unit files, and change nothing
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Directories for `fleetctl apply`, or single unit files
+    #[arg(value_name = "DIR|FILE", required = true)]
+    paths: Vec<PathBuf>,
+    /// Also check that the units and credentials may belong to this set
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    set: Option<String>,
+    /// The values for `{{NAME}}`.
+    #[command(flatten)]
+    variables: VariableOptions,
+}
+
+const HELP: &str = "\
+Prints a line for each problem, with the file and the line: options and sections that have no effect,
+values that systemd does not understand, and what the cluster would refuse. A member of the cluster
+asks its systemd (systemd-analyze verify). A directory also gets the refusals and warnings of
+\"fleetctl apply\". Nothing is stored or started.
+
+Programs and units that a file names may be missing: they may exist on other machines. A template is
+checked as its instances. What a drop-in on a machine or the name of an instance can put right is a
+warning.
+
+The exit code is 0 if there is no problem, and otherwise 1.
+
+Examples:
+  fleetctl check shop
+  fleetctl check web.service backup.timer";
+
+/// Stands for the set if its name is not given.
+const ANY_SET: &str = "check";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let mut is_clean = true;
+    let mut unchecked = None;
+    for (directory, mut files) in read_paths(options)? {
+        let mut quadlets = Quadlets::translate(client, directory, &mut files).await;
+        if !options.paths.iter().any(|path| path == directory) {
+            // single Quadlets were read with those beside them
+            let is_named = |path: &Path| options.paths.contains(&directory.join(path));
+            files.retain(|file| is_named(&file.path));
+            quadlets.keep_problems(is_named);
+        }
+        let named = DirectoryFiles::pin(directory, &mut files);
+        let mut result = check(client, directory, &files, &named).await;
+        result.add(directory, quadlets.problems(client, &files).await);
+        output::print(&result.to_text());
+        is_clean &= result.problems.is_empty();
+        if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
+            is_clean &= is_accepted(client, directory, files, options.set.as_deref()).await;
+        }
+        if result.unchecked.is_some() {
+            unchecked = Some(result);
+        }
+    }
+    if let Some(result) = unchecked {
+        result.warn_if_unchecked();
+    }
+    Ok(exit_code(is_clean))
+}
+
+/// Prints why `apply` would refuse a directory, and its warnings. Those are no problem of the files.
+async fn is_accepted(
+    client: &Client,
+    directory: &Path,
+    files: Vec<SourceFile>,
+    set: Option<&str>,
+) -> bool {
+    let request = ApplyRequest {
+        files: files.into_iter().map(Into::into).collect(),
+        // `apply` may get any name
+        take_over: set.is_none(),
+        ..ApplyRequest::default()
+    };
+    let plan = deployment::preview(client, set.unwrap_or(ANY_SET), &request).await;
+    match plan.map_err(anyhow::Error::downcast::<Refusal>) {
+        Ok(plan) => plan.warnings.iter().for_each(|line| output::eprint(line)),
+        Err(Ok(Refusal(reasons))) => {
+            for reason in reasons {
+                output::print(&format!("{}: error: {reason}", directory.display()));
+            }
+            return false;
+        }
+        Err(Err(error)) => output::eprint(&format!("Not compared with the cluster: {error:#}")),
+    }
+    true
+}
+
+/// Reads the files by their directories. Single files of one directory are checked together.
+fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFile>>> {
+    let (mut directories, variables) = (BTreeMap::new(), &options.variables);
+    let mut named: BTreeMap<&Path, Vec<&Path>> = BTreeMap::new();
+    for path in BTreeSet::from_iter(options.paths.iter().map(PathBuf::as_path)) {
+        if path.is_dir() {
+            directories.insert(path, read_source_files(path, variables)?);
+        } else {
+            let parent = path.parent().unwrap_or(Path::new(""));
+            named.entry(parent).or_default().push(path);
+        }
+    }
+    for (directory, paths) in named {
+        let mut files = read_named_files(directory, &paths, variables)?;
+        if let Some(file) = files
+            .iter()
+            .find(|it| !matches!(it.kind, FileKind::Unit(_)) && !is_quadlet_source(it))
+        {
+            let path = directory.join(&file.path);
+            bail!("{}: not the name of a unit file", path.display());
+        }
+        if files.iter().any(is_quadlet_source) {
+            let mut siblings = read_siblings(directory);
+            siblings.retain(|sibling| files.iter().all(|file| file.path != sibling.path));
+            files.extend(siblings);
+        }
+        directories.entry(directory).or_insert(files);
+    }
+    Ok(directories)
+}

@@ -1,0 +1,187 @@
+//! `fleetctl cluster backup FILE`: writes all records of the cluster and the files of its units
+//! to a file.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use backup::{Output, Recipient, Writer};
+use clap::Args;
+use client::{Client, ClientError};
+use model::content::{Content, Part};
+use model::files::Manifest;
+use model::resources::format_size;
+use model::v2::ManifestCopies;
+use tempfile::NamedTempFile;
+
+use super::key_file::read_keys;
+use crate::output;
+
+/// Write the cluster's store to a file
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// File to write
+    file: PathBuf,
+    /// Replace an existing file
+    #[arg(long)]
+    force: bool,
+    /// Leave out the files of units
+    #[arg(long)]
+    no_files: bool,
+    /// Encrypt the file to this public key of age; repeatable
+    #[arg(short = 'r', long, value_name = "KEY")]
+    recipient: Vec<String>,
+    /// Encrypt the file to the public keys in this file; repeatable
+    #[arg(short = 'R', long, value_name = "FILE")]
+    recipients_file: Vec<PathBuf>,
+}
+
+const HELP: &str = "\
+The file contains the cluster's private key: whoever can read it can control every machine. Encrypt
+it before you copy it elsewhere. It also contains the files of all versions that the cluster keeps
+(Files=).
+
+Examples:
+  fleetctl cluster backup /root/fleet-backup
+  fleetctl cluster backup --recipient age1... fleet-backup.age";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let path = options.file.display();
+    let recipients = recipients(options)?;
+    ensure!(
+        options.force || !options.file.exists(),
+        "{path} exists; --force replaces it"
+    );
+    let directory = options
+        .file
+        .parent()
+        .filter(|path| !path.as_os_str().is_empty());
+    ensure!(
+        directory.is_none_or(Path::is_dir),
+        "cannot write {path}: its directory does not exist"
+    );
+    let (records, manifests) = read_records(client, options).await?;
+    let cannot_write = || format!("cannot write {path}");
+    // temporary files have mode 0600
+    let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
+    let file = file.with_context(cannot_write)?;
+    let stream = Output::new(BufWriter::new(file.as_file()), &recipients);
+    let mut stream = stream.with_context(cannot_write)?;
+    if manifests.is_empty() {
+        stream.write_all(&records).with_context(cannot_write)?;
+    } else {
+        let mut writer = Writer::new(&mut stream, &records).with_context(cannot_write)?;
+        let added = add_files(client, &manifests, &mut writer).await;
+        output::set_status_line("");
+        added?;
+        writer.finish().with_context(cannot_write)?;
+    }
+    stream.finish().with_context(cannot_write)?;
+    file.as_file().sync_all().with_context(cannot_write)?;
+    let persisted = if options.force {
+        file.persist(&options.file)
+    } else {
+        file.persist_noclobber(&options.file)
+    };
+    persisted
+        .map_err(|it| it.error)
+        .with_context(cannot_write)?;
+    if !recipients.is_empty() {
+        output::print(&format!("Encrypted backup written to {path}"));
+        return Ok(());
+    }
+    if options.file.extension().is_some_and(|it| it == "age") {
+        output::eprint(&format!(
+            "WARNING: {path} is not encrypted: give a public key with --recipient."
+        ));
+    }
+    output::print(&format!("Backup written to {path}"));
+    Ok(())
+}
+
+/// The public keys of both options. clap does not parse them, because its errors repeat the value,
+/// which may be a private key.
+fn recipients(options: &Options) -> anyhow::Result<Vec<Recipient>> {
+    let mut recipients = read_keys("--recipients-file", &options.recipients_file)?;
+    for key in &options.recipient {
+        let failed = || format!("cannot use --recipient {:?}", backup::printable(key));
+        recipients.push(key.trim().parse::<Recipient>().with_context(failed)?);
+    }
+    Ok(recipients)
+}
+
+/// Returns the records, and the manifests that they name. Warns of those that no machine has.
+async fn read_records(
+    client: &Client,
+    options: &Options,
+) -> anyhow::Result<(Vec<u8>, Vec<ManifestCopies>)> {
+    // a version may be added or dropped while the records are read
+    let before = list_manifests(client, options).await;
+    let records = client.backup().await.context("Unable to get a backup")?;
+    let after = list_manifests(client, options).await;
+    let all = before.unwrap_or_default().into_iter().chain(match after {
+        Ok(manifests) => manifests,
+        // without a leader, the records are all that can be saved
+        Err(ClientError::Api { code: 503, message }) => {
+            output::eprint(&format!(
+                "WARNING: the backup may lack files of units (Files=): {message}."
+            ));
+            Vec::new()
+        }
+        Err(error) => return Err(error).context("Unable to list the files of units"),
+    });
+    let all = BTreeMap::from_iter(all.map(|it| (it.manifest, it))).into_values();
+    let (lost, available): (Vec<_>, _) = all.partition(|it| it.machines.is_empty());
+    for manifest in lost {
+        output::eprint(&format!(
+            "WARNING: the backup lacks the {}: no machine that is online has them.",
+            manifest.subject()
+        ));
+    }
+    Ok((records.into(), available))
+}
+
+async fn list_manifests(
+    client: &Client,
+    options: &Options,
+) -> Result<Vec<ManifestCopies>, ClientError> {
+    if options.no_files {
+        return Ok(Vec::new());
+    }
+    client.manifests().await
+}
+
+async fn add_files(
+    client: &Client,
+    manifests: &[ManifestCopies],
+    writer: &mut Writer<impl Write>,
+) -> anyhow::Result<()> {
+    let mut written = 0;
+    for listed in manifests {
+        let subject = listed.subject();
+        let failed = || format!("Unable to back up the {subject}");
+        let bytes = client
+            .manifest(listed.manifest)
+            .await
+            .with_context(failed)?;
+        let manifest = Manifest::parse(&bytes).with_context(failed)?;
+        let mut seen = HashSet::new();
+        let is_new = |it: &Content| !writer.has(&it.digest) && seen.insert(it.digest);
+        let new = Vec::from_iter(manifest.contents().filter(is_new));
+        let add = |part: Part<'_>| {
+            let before = written >> 20;
+            written += part.bytes.len() as u64;
+            if written >> 20 > before {
+                let size = format_size(written);
+                output::set_status_line(&format!("Backing up the {subject} ({size} in all)"));
+            }
+            writer.add_part(part)
+        };
+        let downloaded = client.download_files(listed.manifest, &new, add).await;
+        downloaded.with_context(failed)?;
+        writer.add_manifest(&bytes).with_context(failed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! `fleetctl cluster remove MACHINE`: removes a machine from the cluster.
+
+use anyhow::{Context, bail};
+use clap::Args;
+use client::Client;
+use model::v2::{MachineSummary, Member};
+
+use crate::machines::{self, NotFound};
+use crate::{format, output};
+
+/// Remove a machine from the cluster and revoke its certificate
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Machine: ID prefix or address
+    machine: String,
+    /// Also remove a machine that is online; its units may run twice until it is off
+    #[arg(long)]
+    force: bool,
+}
+
+const HELP: &str = "\
+The machine may be off or destroyed. It can join again with a new token.
+
+Example:
+  fleetctl cluster remove 113f16a7";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let members = client
+        .cluster_status()
+        .await
+        .context("Unable to list the members")?
+        .members;
+    let machine_id = find(&members, &options.machine)?;
+    let id = format::machine_id(&machine_id, false);
+    client
+        .remove_member(&machine_id, options.force)
+        .await
+        .with_context(|| format!("Unable to remove machine {id}"))?;
+    output::print(&format!("Machine {id} removed; its certificate is revoked"));
+    Ok(())
+}
+
+/// Finds the ID of a member.
+fn find(members: &[Member], text: &str) -> anyhow::Result<String> {
+    let members: Vec<MachineSummary> = members.iter().map(Member::summary).collect();
+    match machines::select(&members, text) {
+        Err(error) if error.is::<NotFound>() => {
+            bail!("no member matches {text:?}; see \"fleetctl cluster status\"")
+        }
+        found => Ok(found?.machine_id.clone()),
+    }
+}

@@ -1,0 +1,198 @@
+//! `fleetctl cluster replace-ca`: gives the cluster a new CA, and each machine a new key.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use client::{Client, ClientError};
+use identity::{KeyPair, UserFile};
+use model::ca_replacement::Phase;
+use model::v2::{ClusterStatus, RenewedUser, ReplaceCaRequest, User};
+use nix::unistd::{AccessFlags, access};
+use tokio::time::{Instant, sleep};
+
+use super::user::add_command;
+use crate::args::GlobalOptions;
+use crate::connect::{connect, new_client};
+use crate::server_selection::Servers;
+use crate::{confirm, format, output};
+
+/// Replace the CA and the keys of all machines, after a backup or a disk has leaked
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Do not ask for confirmation
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+const HELP: &str = "\
+No unit stops. Credentials are encrypted again, and join tokens are revoked. The cluster finishes even
+if fleetctl is interrupted; \"fleetctl cluster status\" shows what is left.
+
+Machines that are off must join again with a token. If you connect with a user file, fleetctl replaces
+it; all other users must be added again. Remove a machine whose disk has leaked first: until the end,
+its key gives full control.
+
+Example:
+  fleetctl cluster replace-ca";
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which the machines are named that a phase waits for.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Time without an answer after which fleetctl no longer waits.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
+    let connection = connect(global).await?;
+    let (client, user_file) = (connection.client, Servers::select(global)?.user_file);
+    // a link stays a link
+    let user_file = user_file.map(std::fs::canonicalize).transpose()?;
+    user_file.as_deref().map(check_writable).transpose()?;
+    let status = client.cluster_status().await;
+    let status = status.context("Unable to get the state of the cluster")?;
+    let replacement = status.ca_replacement.as_ref();
+    if !options.yes && replacement.is_none_or(|it| it.phase == Phase::Finished) {
+        ask(&status)?;
+    }
+    let key_pair = KeyPair::generate()?;
+    let certificate_request = key_pair.certificate_request;
+    let request = ReplaceCaRequest {
+        certificate_request,
+    };
+    let begun = match client.replace_ca(&request).await {
+        Err(ClientError::NoApiV2) => {
+            bail!("Unable to replace the CA: this fleetd is older than 1.2.0; upgrade it first")
+        }
+        begun => begun.context("Unable to replace the CA")?,
+    };
+    let new_file = match begun.user {
+        Some(user) => Some(save_new_file(user, key_pair.key, user_file.as_deref())?),
+        // an interrupted command has left it
+        None => user_file.as_deref().map(new_path).filter(|it| it.exists()),
+    };
+    // the old certificate works with a machine until that switches, and the new one from then on
+    let mut clients = vec![client];
+    if let Some(path) = &new_file {
+        let servers = Servers::of_user_file(path)?;
+        clients.insert(0, new_client(global, servers, connection.ssh)?);
+    }
+    let status = follow(&clients, begun.generation).await?;
+    output::print("CA replaced; machines have new keys, and credentials are encrypted again");
+    if let (Some(new), Some(old)) = (&new_file, &user_file) {
+        std::fs::rename(new, old).with_context(|| format!("cannot replace {}", old.display()))?;
+        output::print(&format!("{} has your new certificate", old.display()));
+    }
+    let users = clients[0].users().await;
+    print_what_is_left(&status, &users.context("Unable to list the users")?);
+    Ok(())
+}
+
+fn check_writable(user_file: &Path) -> anyhow::Result<()> {
+    let directory = user_file.parent().unwrap_or(user_file);
+    ensure!(
+        access(directory, AccessFlags::W_OK).is_ok(),
+        "cannot write your new certificate to {}: copy the user file to another directory, and select \
+         it with --cluster",
+        directory.display()
+    );
+    Ok(())
+}
+
+fn ask(status: &ClusterStatus) -> anyhow::Result<()> {
+    let offline = status.members.iter().filter(|it| it.online == Some(false));
+    let offline: Vec<String> = offline.map(|it| name(&it.machine_id)).collect();
+    if !offline.is_empty() && status.etcd_servers.is_empty() {
+        let offline = offline.join(", ");
+        output::eprint(&format!("Off, and must join again afterwards: {offline}"));
+    }
+    confirm::ask("Replace the CA? All other users lose their access until they are added again.")
+}
+
+fn name(machine_id: &str) -> String {
+    format::short_id(machine_id).to_owned()
+}
+
+/// Where the new user file is while the old one is still needed.
+fn new_path(user_file: &Path) -> PathBuf {
+    let mut path = user_file.as_os_str().to_owned();
+    path.push(".new");
+    path.into()
+}
+
+fn save_new_file(user: RenewedUser, key: String, old: Option<&Path>) -> anyhow::Result<PathBuf> {
+    let RenewedUser { name, identity } = user;
+    let path = new_path(old.unwrap_or(Path::new(&format!("{name}.json"))));
+    let remedy = format!(
+        "the CA is being replaced, but you will have no certificate: run \"fleetctl cluster user \
+         remove {name}\" and \"add\" on a member"
+    );
+    let file = UserFile {
+        user: name,
+        members: identity.members,
+        ca: identity.ca,
+        certificate: identity.certificate,
+        key,
+    };
+    file.save(&path, true).context(remedy)?;
+    output::eprint(&format!(
+        "Your new user file is {}; use it from now on if this command is interrupted",
+        path.display()
+    ));
+    Ok(path)
+}
+
+/// Prints the progress until the replacement has finished.
+async fn follow(clients: &[Client], generation: u32) -> anyhow::Result<ClusterStatus> {
+    let (mut answered, mut phase) = (Instant::now(), None);
+    let mut explain_at = None;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let status = match first_status(clients).await {
+            Ok(status) => status,
+            Err(_) if answered.elapsed() < ANSWER_TIMEOUT => continue,
+            Err(error) => bail!(
+                "no answer: {}; the cluster continues to replace its CA, see \"fleetctl cluster \
+                 status\" on a member",
+                output::error_chain(&error)
+            ),
+        };
+        answered = Instant::now();
+        let replacement = status.ca_replacement.as_ref();
+        let Some(replacement) = replacement.filter(|it| it.generation >= generation) else {
+            continue;
+        };
+        let Some(activity) = replacement.activity() else {
+            return Ok(status);
+        };
+        if phase < Some(replacement.phase) {
+            output::eprint(&format!("Replacing the CA: {activity}"));
+            (phase, explain_at) = (Some(replacement.phase), Some(answered + PATIENCE));
+        } else if explain_at.take_if(|time| *time <= answered).is_some() {
+            output::eprint(&status.describe_ca_replacement(name).unwrap_or_default());
+        }
+    }
+}
+
+/// The status from the first client that gets an answer, or the error of the last.
+async fn first_status(clients: &[Client]) -> Result<ClusterStatus, ClientError> {
+    let mut status = clients[0].cluster_status().await;
+    for client in &clients[1..] {
+        if status.is_err() {
+            status = client.cluster_status().await;
+        }
+    }
+    status
+}
+
+fn print_what_is_left(status: &ClusterStatus, users: &[User]) {
+    let mut tasks = Vec::from_iter(status.describe_ca_replacement(name));
+    for user in users.iter().filter(|user| user.needs_certificate) {
+        let command = add_command(user);
+        tasks.push(format!("Give {} a new file: {command}", user.name));
+    }
+    tasks.push("Change the secrets that have leaked: fleetctl credential set NAME".to_owned());
+    tasks.push("Copy a new backup elsewhere: the older ones have the old CA.".to_owned());
+    output::print(&format!("\nLeft to do:\n- {}", tasks.join("\n- ")));
+}

@@ -1,0 +1,140 @@
+//! `fleetctl cluster status`: shows the members, and which of them may fail.
+
+use anyhow::Context;
+use clap::Args;
+use client::Client;
+use model::v2::{ClusterStatus, Member, StoreRole};
+
+use super::releases;
+use crate::args::OutputFormat;
+use crate::{format, output, table};
+
+/// Show the members, and which of them may fail
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long, alias = "l")]
+    full: bool,
+}
+
+const HELP: &str = "\
+The members test their disks, their clocks and their links to each other; a warning names each problem
+that they find. Also works while the cluster has no leader.
+
+Roles:
+  leader, voter   their votes count: most of them must be online
+  standby         has a copy of the cluster's store, and replaces a voter that fails
+  joining         is receiving its copy
+  client          has no copy, and takes one when a machine with a copy fails
+
+Example:
+  fleetctl cluster status";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let status = client
+        .diagnose_cluster()
+        .await
+        .context("Unable to get the state of the cluster")?;
+    // without a leader this is the only source of the names
+    format::use_machine_names(&Vec::from_iter(status.members.iter().map(Member::summary)));
+    output::print(&match options.output {
+        OutputFormat::Json => serde_json::to_string_pretty(&status)?,
+        OutputFormat::Text => describe(&status, options.full),
+    });
+    if let Some(warning) = releases::warn_of_later(&status.members) {
+        output::eprint(&warning);
+    }
+    Ok(())
+}
+
+fn describe(status: &ClusterStatus, full: bool) -> String {
+    let header = ["MACHINE", "ADDRESS", "ROLE", "ONLINE", "LAG", "VERSION"];
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    rows.extend(status.members.iter().map(|member| {
+        vec![
+            format::machine_id(&member.machine_id, full),
+            format::or_dash(&member.address),
+            role(member).to_owned(),
+            online(member).to_owned(),
+            lag(member),
+            format::or_dash(&member.version),
+        ]
+    }));
+    let diagnosis = status.diagnose(|id| format::short_id(id).to_owned());
+    let problems = status.etcd_problems.iter().chain(&diagnosis);
+    let problems: String = problems
+        .map(|problem| format!("WARNING: {problem}\n"))
+        .collect();
+    let mut members = status.members.iter();
+    if members.all(|member| member.version.is_empty()) {
+        // without a leader, the versions are not known
+        rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    let mut text = format!(
+        "{}\n{}\n{problems}",
+        table::render(&rows),
+        status.describe(|id| format::short_id(id).to_owned())
+    );
+    text.extend(status.members.iter().flat_map(describe_copies));
+    text.extend(status.members.iter().filter_map(describe_instability));
+    if let Some(note) = releases::describe_mixture(&status.members) {
+        text += &format!("{note}\n");
+    }
+    if !status.previous_records.is_empty() {
+        text.push_str(&format!(
+            "\nThis machine has joined again, because the cluster's store was restored or recovered on another \
+             one. Its previous store is in {}.\n",
+            status.previous_records
+        ));
+    }
+    text
+}
+
+/// One line for each machine that is kept out because it has the ID of a member.
+fn describe_copies(member: &Member) -> impl Iterator<Item = String> {
+    let (id, original) = (format::short_id(&member.machine_id), &member.address);
+    member.copies.iter().map(move |copy| {
+        format!(
+            "WARNING: {copy} is a copy of member {id} at {original}, and is kept out. Switch it off, or run \
+             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token on it.\n"
+        )
+    })
+}
+
+fn describe_instability(member: &Member) -> Option<String> {
+    let text = member
+        .unstable?
+        .describe(format::short_id(&member.machine_id));
+    Some(format!("WARNING: {text}.\n"))
+}
+
+fn role(member: &Member) -> &'static str {
+    match member.store_role {
+        Some(StoreRole::Voter) if member.leader => "leader",
+        Some(StoreRole::Voter) => "voter",
+        Some(StoreRole::Standby) => "standby",
+        Some(StoreRole::Joining) => "joining",
+        None if member.store_client => "client",
+        None => "-",
+    }
+}
+
+fn online(member: &Member) -> &'static str {
+    match member.online {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "-",
+    }
+}
+
+/// How many writes the machine's copy is behind the leader.
+fn lag(member: &Member) -> String {
+    match (member.store_role, member.online) {
+        (Some(_), Some(_)) => member.lag.to_string(),
+        _ => "-".to_owned(),
+    }
+}

@@ -1,0 +1,237 @@
+//! The machine on which fleetctl runs, as a future member of a cluster.
+
+use std::ffi::OsStr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use client::{Client, ClientError};
+use identity::{MachineIdentity, Subject};
+use model::MachineId;
+use model::v2::MachineSummary;
+use nix::unistd::{AccessFlags, access};
+use tokio::process::Command;
+use tokio::time::{Instant, sleep};
+
+use crate::format::short_id;
+use crate::{format, output};
+
+/// Where fleetd keeps its files on this machine.
+#[derive(Debug, Args)]
+pub(crate) struct LocalPaths {
+    /// Directory of fleetd's state
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "/var/lib/fleet",
+        hide = true
+    )]
+    pub(super) state_directory: PathBuf,
+    /// Configuration of fleetd
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/fleet/fleet.conf",
+        hide = true
+    )]
+    pub(super) config: PathBuf,
+    /// File with the ID of the machine
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/machine-id",
+        hide = true
+    )]
+    pub(super) machine_id: PathBuf,
+}
+
+/// Interval between checks whether the machine is a member.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which fleetctl no longer waits for the machine to become a member.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Time for the other voters to answer. Waiting longer is useless if most of them do not.
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The machine on which fleetctl runs.
+pub(super) struct ThisMachine {
+    /// The machine's ID.
+    pub(super) id: MachineId,
+    state_directory: PathBuf,
+}
+
+impl ThisMachine {
+    /// Reads the machine's ID, and checks that this process may change the machine.
+    ///
+    /// # Errors
+    /// If the machine has no valid ID, or fleetctl does not run as root.
+    pub(super) fn new(paths: &LocalPaths) -> anyhow::Result<Self> {
+        let state_directory = paths.state_directory.clone();
+        let is_writable = std::fs::create_dir_all(&state_directory).is_ok()
+            && access(&state_directory, AccessFlags::W_OK).is_ok();
+        ensure!(
+            is_writable,
+            "cannot write to {}: run this command as root",
+            state_directory.display()
+        );
+        let file = paths.machine_id.display();
+        let text = std::fs::read_to_string(&paths.machine_id)
+            .with_context(|| format!("cannot read {file}"))?;
+        let id = MachineId::parse(text.trim())
+            .with_context(|| format!("{file} is malformed; run systemd-machine-id-setup"))?;
+        Ok(ThisMachine {
+            id,
+            state_directory,
+        })
+    }
+
+    /// The host name on a terminal, and otherwise the beginning of the ID.
+    pub(super) fn name(&self) -> String {
+        let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        format::use_machine_names(&[MachineSummary {
+            machine_id: self.id.to_string(),
+            hostname: hostname.trim().to_owned(),
+            ..MachineSummary::default()
+        }]);
+        format::machine_id(self.id.as_str(), false)
+    }
+
+    /// The directory with the machine's certificate and key.
+    pub(super) fn identity_directory(&self) -> PathBuf {
+        self.state_directory.join("identity")
+    }
+
+    /// The saved identity. `None` if there is none, or if it names another machine, of which this
+    /// one is a copy.
+    ///
+    /// # Errors
+    /// If the identity cannot be read.
+    pub(super) fn identity(&self) -> Result<Option<MachineIdentity>, identity::Error> {
+        let Some(identity) = MachineIdentity::load(&self.identity_directory())? else {
+            return Ok(None);
+        };
+        let is_own = identity.owner()?.subject == Subject::Machine(self.id.clone());
+        Ok(is_own.then_some(identity))
+    }
+
+    /// Deletes the saved identity. A running fleetd closes its port.
+    ///
+    /// # Errors
+    /// If the identity cannot be deleted, or fleetd does not restart.
+    pub(super) async fn discard_identity(&self) -> anyhow::Result<()> {
+        let directory = self.identity_directory();
+        if !directory.exists() {
+            return Ok(());
+        }
+        MachineIdentity::remove(&directory)?;
+        // a restart stops no units
+        systemctl(&["try-restart", "fleet.service"]).await
+    }
+
+    /// Saves a member's list of the certificates that count, unless that of fleetd is newer. It also has
+    /// the present addresses.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub(super) fn save_access_list(&self, list: &[u8]) -> Result<(), identity::Error> {
+        let revision = |list: &[u8]| {
+            let list: Option<serde_json::Value> = serde_json::from_slice(list).ok();
+            list.and_then(|list| list["revision"].as_i64())
+        };
+        let file = self.identity_directory().join("access-list.json");
+        let saved = std::fs::read(&file).unwrap_or_default();
+        if revision(list) > revision(&saved) {
+            identity::write_private_file(&file, list, true)?;
+        }
+        Ok(())
+    }
+
+    /// The file with the machine's key and certificate request while it joins.
+    pub(super) fn join_file(&self) -> PathBuf {
+        self.state_directory.join("join.pem")
+    }
+
+    /// Enables fleetd, starts or restarts it, and waits until the machine is a member of its
+    /// cluster.
+    ///
+    /// # Errors
+    /// If fleetd does not start, or the machine is not a member in time.
+    pub(super) async fn start_fleetd(&self, client: &Client) -> anyhow::Result<()> {
+        output::set_status_line("Starting fleetd");
+        systemctl(&["enable", "fleet.socket", "fleet.service"]).await?;
+        systemctl(&["restart", "fleet.service"]).await?;
+        output::set_status_line("Waiting until the machine is a member");
+        let waited = self.wait_until_member(client).await;
+        output::set_status_line("");
+        waited
+    }
+
+    async fn wait_until_member(&self, client: &Client) -> anyhow::Result<()> {
+        let deadline = Instant::now() + MEMBER_TIMEOUT;
+        let mut last_hope = Instant::now();
+        loop {
+            match client.cluster_status().await {
+                Ok(status) if status.lacks_voters() => ensure!(
+                    last_hope.elapsed() < VOTERS_TIMEOUT,
+                    "fleetd runs. {}",
+                    status.describe(|id| short_id(id).to_owned())
+                ),
+                Err(error)
+                    if MachineIdentity::copy_mark(&self.identity_directory()).is_some()
+                        && matches!(error, ClientError::Api { .. }) =>
+                {
+                    return Err(error.into());
+                }
+                _ => last_hope = Instant::now(),
+            }
+            let problem = match self.is_member(client).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => "the cluster does not list it".to_owned(),
+                Err(error) => output::error_chain(&error),
+            };
+            ensure!(
+                Instant::now() < deadline,
+                "fleetd runs, but machine {} has not become a member within {}s: {problem}; see \
+                 \"journalctl -u fleet\"",
+                format::machine_id(self.id.as_str(), false),
+                MEMBER_TIMEOUT.as_secs()
+            );
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Whether the cluster has a record of the machine's certificate, and may assign units to it.
+    async fn is_member(&self, client: &Client) -> Result<bool, ClientError> {
+        let id = self.id.as_str();
+        let members = client.cluster_status().await?.members;
+        let machines = client.machines().await?;
+        Ok(members.iter().any(|member| member.machine_id == id)
+            && machines.iter().any(|machine| machine.id == id))
+    }
+}
+
+pub(super) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+    run("systemctl", arguments).await.map(drop)
+}
+
+/// Runs a program, and returns what it has printed.
+///
+/// # Errors
+/// If the program cannot be started, or fails.
+pub(super) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Result<String> {
+    let name = program.as_ref().display();
+    let output = Command::new(&program)
+        .args(arguments)
+        .output()
+        .await
+        .with_context(|| format!("cannot run {name}"))?;
+    let messages = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "\"{name} {}\" failed: {}",
+        arguments.join(" "),
+        messages.trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

@@ -1,0 +1,215 @@
+//! `fleetctl cluster user ...`: adds, removes and lists the users of the cluster.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
+use identity::{KeyPair, UserFile, check_user_name};
+use model::v2::{Role, User, UserRequest};
+
+use crate::args::{OutputFormat, values};
+use crate::{output, table, timestamp};
+
+/// Manage the people who may use the cluster from elsewhere
+#[derive(Debug, Args)]
+#[command(infer_subcommands = true, after_help = HELP)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl lists the users.
+    #[command(subcommand)]
+    command: Option<UserCommand>,
+}
+
+/// The commands below `cluster user`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Add a user, and write the file with which the user connects
+    #[command(after_help = ADD_HELP)]
+    Add(UserAdd),
+    /// Remove a user and revoke the user's certificate
+    Remove {
+        /// Name of the user
+        name: String,
+    },
+    /// List the users
+    List {
+        /// Output format
+        #[arg(short = 'o', long, value_enum, default_value = "text")]
+        output: OutputFormat,
+    },
+}
+
+/// Options of `cluster user add`.
+#[derive(Debug, Args)]
+pub(crate) struct UserAdd {
+    /// Name of the user
+    name: String,
+    /// What the user may do
+    #[arg(long, value_enum)]
+    role: RoleName,
+    /// Time after which the certificate expires, e.g. 90d [default: never]
+    #[arg(long, value_name = "TIME", value_parser = values::time_span_seconds)]
+    expires: Option<u64>,
+    /// File to write [default: NAME.json]
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+/// The name of a role.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum RoleName {
+    /// Reads units, machines and events
+    Viewer,
+    /// Also changes units and machines
+    Operator,
+    /// Also manages members and users
+    Admin,
+}
+
+impl From<RoleName> for Role {
+    fn from(name: RoleName) -> Self {
+        match name {
+            RoleName::Viewer => Role::Viewer,
+            RoleName::Operator => Role::Operator,
+            RoleName::Admin => Role::Admin,
+        }
+    }
+}
+
+const ADD_HELP: &str = "\
+The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
+if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file. A user
+whose certificate has expired, or is one of a replaced CA, can be added again.
+
+Units run as root, so an operator can take over the cluster: roles prevent mistakes, not attacks.
+
+Example:
+  fleetctl cluster user add alice --role operator
+  fleetctl --cluster alice.json list-units";
+
+const HELP: &str = "\
+Examples:
+  fleetctl cluster user add alice --role operator
+  fleetctl cluster user list
+  fleetctl cluster user remove alice";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    match &options.command {
+        Some(UserCommand::Add(options)) => add(client, options).await,
+        Some(UserCommand::Remove { name }) => remove(client, name).await,
+        Some(UserCommand::List { output }) => list(client, *output).await,
+        None => list(client, OutputFormat::Text).await,
+    }
+}
+
+async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
+    let name = &options.name;
+    check_user_name(name)?;
+    let default_path = || PathBuf::from(format!("{name}.json"));
+    let path = options.file.clone().unwrap_or_else(default_path);
+    ensure!(
+        !path.exists(),
+        "{} exists: delete it or select another file with --file",
+        path.display()
+    );
+    let users = client.users().await.context("Unable to list the users")?;
+    ensure!(
+        users
+            .iter()
+            .all(|user| user.name != *name || user.needs_certificate),
+        "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\""
+    );
+    let key_pair = KeyPair::generate()?;
+    let request = UserRequest {
+        role: options.role.into(),
+        certificate_request: key_pair.certificate_request,
+        valid_seconds: options.expires,
+    };
+    let created = client
+        .put_user(name, &request)
+        .await
+        .with_context(|| format!("Unable to add user {name}"))?;
+    if options.expires.is_some() && created.expires.is_none() {
+        let removed = client.remove_user(name).await;
+        removed.with_context(|| format!("Unable to remove user {name} again"))?;
+        bail!("Unable to add user {name}: this fleetd does not know --expires; upgrade it first");
+    }
+    let file = UserFile {
+        user: name.clone(),
+        members: created.members,
+        ca: created.ca,
+        certificate: created.certificate,
+        key: key_pair.key,
+    };
+    file.save(&path, false)?;
+    output::print(&format!(
+        "User {name} added; fleetctl connects with {}: use --cluster, or copy it to ~/.config/fleetctl/",
+        path.display()
+    ));
+    if let Some(expires) = created.expires {
+        let time = timestamp::format(expires, false);
+        output::print(&format!("The certificate expires at {time}"));
+    }
+    Ok(())
+}
+
+/// The command that gives a user a new certificate.
+pub(super) fn add_command(user: &User) -> String {
+    let (name, role) = (&user.name, role_name(user.role));
+    let expires = user.expires.map_or("", |_| " --expires TIME");
+    format!("fleetctl cluster user add {name} --role {role}{expires}")
+}
+
+async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
+    client
+        .remove_user(name)
+        .await
+        .with_context(|| format!("Unable to remove user {name}"))?;
+    output::print(&format!("User {name} removed; the certificate is revoked"));
+    Ok(())
+}
+
+async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
+    let users = client.users().await.context("Unable to list the users")?;
+    if format == OutputFormat::Json {
+        output::print_json(&users)?;
+        return Ok(());
+    }
+    let mut rows = vec![["USER", "ROLE", "EXPIRES"].map(str::to_owned).to_vec()];
+    rows.extend(users.iter().map(|user| {
+        vec![
+            user.name.clone(),
+            role_name(user.role).to_owned(),
+            expiry(user),
+        ]
+    }));
+    if users
+        .iter()
+        .all(|user| user.expires.is_none() && !user.needs_certificate)
+    {
+        // scripts read the two columns of earlier releases
+        rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    output::print(&table::render(&rows));
+    Ok(())
+}
+
+fn expiry(user: &User) -> String {
+    let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    match (user.expires, user.needs_certificate) {
+        (Some(time), true) if time <= now => {
+            format!("{} (expired)", timestamp::format(time, false))
+        }
+        (_, true) => "ended with the old CA".to_owned(),
+        (Some(time), false) => timestamp::format(time, false),
+        (None, false) => "never".to_owned(),
+    }
+}
+
+fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Viewer => "viewer",
+        Role::Operator => "operator",
+        Role::Admin => "admin",
+    }
+}

@@ -1,0 +1,111 @@
+//! `fleetctl destroy UNIT...`: deletes units. Does not wait until they have stopped, as scripts
+//! expect.
+//!
+//! `fleetctl destroy --set NAME`: takes a whole application down.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use client::{Client, ClientError};
+use model::v2::ApplyRequest;
+use unitfile::UnitName;
+
+use super::stop_unload::Options;
+use super::{exit_code, unit_arguments};
+use crate::args::Blocking;
+use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
+use crate::unit_changes::destroy_units;
+use crate::{deployment, format, output};
+
+/// Stop and delete units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Destroy {
+    #[command(flatten)]
+    options: Options,
+    /// Delete a set with its units, credentials and history
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "units",
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
+    )]
+    set: Option<String>,
+}
+
+const HELP: &str = "\
+With --set, a last deployment removes the units, after their running jobs have ended. The history is
+deleted after that, so --no-block leaves it. The data of the units stays on the machines.
+
+Examples:
+  fleetctl destroy hello.service
+  fleetctl destroy --set shop";
+
+pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<ExitCode> {
+    let options = &destroy.options;
+    if let Some(set) = &destroy.set {
+        return destroy_set(client, set, &options.blocking).await;
+    }
+    let Some(arguments) = unit_arguments(&options.units) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let arguments = expand_patterns(client, arguments, |_| true).await?;
+    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
+    let names = arguments
+        .iter()
+        .filter(|argument| argument.has_valid_name())
+        .map(|argument| argument.name.as_str());
+    let (any_found, all_succeeded) = destroy_units(client, names).await?;
+    if !any_found {
+        output::eprint("Units not found in registry");
+    }
+    for UnitArgument { name, .. } in &arguments {
+        if let Some(instances) = instances_argument(name) {
+            report_instances(client, name, &instances).await?;
+        }
+    }
+    Ok(exit_code(all_succeeded))
+}
+
+async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow::Result<ExitCode> {
+    let failed = || format!("Unable to destroy set {set}");
+    let sets = client.sets().await.with_context(failed)?;
+    ensure!(
+        sets.iter().any(|it| it.name == set),
+        "Set {set} does not exist; \"fleetctl list-sets\" lists the sets"
+    );
+    let nothing = ApplyRequest {
+        prune: true,
+        message: "destroy".to_owned(),
+        ..ApplyRequest::default()
+    };
+    let succeeded = deployment::apply(client, set, &nothing, blocking).await?;
+    if succeeded && !blocking.no_block {
+        client.delete_set(set).await.with_context(failed)?;
+        output::print(&format!("Set {set} destroyed"));
+    }
+    Ok(exit_code(succeeded))
+}
+
+/// Names the instances of a deleted template: they remain, as in fleet 1.0.
+async fn report_instances(
+    client: &Client,
+    template: &str,
+    argument: &str,
+) -> Result<(), ClientError> {
+    let is_instance = |unit: &String| {
+        let template_of = UnitName::parse(unit).ok().and_then(|name| name.template());
+        template_of.is_some_and(|name| name.as_str() == template)
+    };
+    let units = client.units().await?.into_iter().map(|unit| unit.name);
+    let instances: Vec<String> = units.filter(is_instance).collect();
+    if !instances.is_empty() {
+        let names: Vec<&str> = instances.iter().map(String::as_str).collect();
+        output::eprint(&format!(
+            "The instances of {template} remain: {}; delete them with \"fleetctl destroy {argument}\"",
+            format::names(&names)
+        ));
+    }
+    Ok(())
+}

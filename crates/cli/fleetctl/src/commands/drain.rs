@@ -1,0 +1,251 @@
+//! `fleetctl drain MACHINE...`: moves the units of machines to other machines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use client::{Client, UnitWatch};
+use model::v2::Cordon;
+use tokio::time::{Instant, interval};
+
+use super::cordon::Reason;
+use super::exit_code;
+use crate::args::values;
+use crate::handover::still_running_note;
+use crate::machine_selection::{MachineArguments, report_failure, select};
+use crate::machines::{self, MachineRef};
+use crate::output;
+use crate::wait::{MoveOutcome, drain_outcome};
+
+/// Cordon machines and move their units to other machines
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    machines: MachineArguments,
+    #[command(flatten)]
+    reason: Reason,
+    /// Number of units per machine to move concurrently
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
+    max: u32,
+    /// Also move units with Sticky=yes; their data stays behind
+    #[arg(long)]
+    sticky: bool,
+    /// Move all remaining units at once after this time, e.g. 10min
+    #[arg(long, value_name = "TIME", value_parser = values::time_span)]
+    pub(crate) deadline: Option<Duration>,
+    /// Return immediately; cannot be combined with --deadline
+    #[arg(long)]
+    pub(crate) no_block: bool,
+}
+
+const HELP: &str = "\
+The leader moves the next unit when the previous one has started on its new machine. The drain
+continues if this command is interrupted; \"fleetctl uncordon\" ends it.
+
+These units are not moved: global units, units that no other machine can run, and units with
+Sticky=yes, unless --sticky is given.
+
+With several machines, --max applies to each machine and --deadline to all.
+
+Examples:
+  fleetctl drain 113f16a7 8d8c2b1f
+  fleetctl drain 113f16a7 --max 10 --deadline 10min";
+
+/// How often the deadline and the units that cannot be moved are checked.
+const TICK: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let selection = select(client, &options.machines, "drain", machines::find_live).await?;
+    let mut succeeded = selection.complete;
+    let mut drains = Vec::new();
+    // start all drains before waiting: units must not move from one of the machines to another
+    for machine in selection.machines {
+        match report_failure(Drain::start(client, machine, options).await)? {
+            Some(drain) => drains.push(drain),
+            None => succeeded = false,
+        }
+    }
+    if options.no_block {
+        for Drain { machine, .. } in &drains {
+            output::print(&format!("Triggered machine {machine} drain"));
+        }
+        return Ok(exit_code(succeeded));
+    }
+    let remaining = wait(client, options.deadline, &drains)
+        .await
+        .context("Error waiting for units")?;
+    remaining.report();
+    for drain in &drains {
+        if remaining.affects(drain) {
+            succeeded = false
+        } else {
+            output::eprint(&format!("Machine {} drained", drain.machine))
+        }
+    }
+    Ok(exit_code(succeeded))
+}
+
+/// A machine that is being drained.
+struct Drain {
+    machine: MachineRef,
+    cordon: Cordon,
+    /// The units of the machine when the drain started.
+    units: Vec<String>,
+}
+
+impl Drain {
+    async fn start(
+        client: &Client,
+        machine: MachineRef,
+        options: &Options,
+    ) -> anyhow::Result<Self> {
+        let failed = || format!("Unable to drain {machine}");
+        // list the units first: some may move as soon as the drain starts
+        let before = client.machine(&machine.id).await.with_context(failed)?;
+        let cordon = Cordon {
+            reason: options.reason.or_previous(before.cordon.as_ref()),
+            drain: Some(options.max),
+            sticky: options.sticky,
+            grace: before.cordon.map_or(0, |cordon| cordon.grace),
+        };
+        client
+            .cordon(&machine.id, &cordon)
+            .await
+            .with_context(failed)?;
+        Ok(Drain {
+            machine,
+            cordon,
+            units: before.units,
+        })
+    }
+
+    /// Lifts the limit on concurrent moves.
+    async fn move_all_now(&self, client: &Client) -> anyhow::Result<()> {
+        let unlimited = Cordon {
+            drain: Some(u32::MAX),
+            ..self.cordon.clone()
+        };
+        client
+            .cordon(&self.machine.id, &unlimited)
+            .await
+            .with_context(|| format!("Unable to drain {}", self.machine))
+    }
+}
+
+/// A unit that a drain cannot move.
+struct BlockedUnit {
+    machine_id: String,
+    reason: String,
+}
+
+/// Units that drains have not moved successfully, by name.
+#[derive(Default)]
+struct RemainingUnits {
+    blocked: BTreeMap<String, BlockedUnit>,
+    /// Units that failed on their new machines, with the error.
+    failed: BTreeMap<String, String>,
+}
+
+impl RemainingUnits {
+    fn report(&self) {
+        for (unit, BlockedUnit { reason, .. }) in &self.blocked {
+            output::eprint(&format!("Unit {unit} was not moved: {reason}"));
+        }
+        for (unit, error) in &self.failed {
+            output::eprint(&format!("Unit {unit} failed after the move: {error}"));
+        }
+    }
+
+    /// Whether any of the units belongs to this drain.
+    fn affects(&self, drain: &Drain) -> bool {
+        let mut blocked = self.blocked.values();
+        let mut units = drain.units.iter();
+        blocked.any(|unit| unit.machine_id == drain.machine.id)
+            || units.any(|unit| self.failed.contains_key(unit))
+    }
+}
+
+/// Requests the units that cannot leave the machines.
+async fn blocked_units(
+    client: &Client,
+    drains: &[Drain],
+) -> anyhow::Result<BTreeMap<String, BlockedUnit>> {
+    let is_drain = |cordon: Option<&Cordon>| cordon.is_some_and(|it| it.drain.is_some());
+    let mut blocked = BTreeMap::new();
+    for Drain { machine, .. } in drains {
+        let mut status = client.machine(&machine.id).await?;
+        // the status may be older than the drain; the list of cordons is not
+        if !is_drain(status.cordon.as_ref()) && !is_drain(client.cordons().await?.get(&machine.id))
+        {
+            let ended = |unit| (unit, "another client has ended the drain".to_owned());
+            status.drain_blocked = status.units.into_iter().map(ended).collect();
+        }
+        for (unit, reason) in status.drain_blocked {
+            let machine_id = machine.id.clone();
+            blocked.insert(unit, BlockedUnit { machine_id, reason });
+        }
+    }
+    Ok(blocked)
+}
+
+/// Waits until all units that can leave have reached their desired state on other machines, and
+/// reports each of them. Returns the others.
+async fn wait(
+    client: &Client,
+    time_limit: Option<Duration>,
+    drains: &[Drain],
+) -> anyhow::Result<RemainingUnits> {
+    let units = drains.iter().flat_map(|drain| drain.units.iter().cloned());
+    let mut waiting: BTreeSet<String> = units.collect();
+    if waiting.is_empty() {
+        return Ok(RemainingUnits::default());
+    }
+    let total = waiting.len();
+    let drained: BTreeSet<&str> = drains
+        .iter()
+        .map(|drain| drain.machine.id.as_str())
+        .collect();
+    let mut failed = BTreeMap::new();
+    let mut watch = UnitWatch::open(client.clone(), waiting.iter().cloned().collect()).await?;
+    let mut deadline = time_limit.map(|limit| Instant::now() + limit);
+    let mut ticks = interval(TICK);
+    loop {
+        tokio::select! {
+            received = watch.next() => {
+                let status = received?;
+                match drain_outcome(&status, &drained).filter(|_| waiting.remove(&status.name)) {
+                    Some(MoveOutcome::Failed(problem)) => {
+                        let error = problem + &still_running_note(&status);
+                        failed.insert(status.name, error);
+                    }
+                    Some(MoveOutcome::Arrived(message) | MoveOutcome::Skipped(message)) => {
+                        output::print(&message);
+                    }
+                    None => {}
+                }
+            }
+            _ = ticks.tick() => {
+                if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    output::eprint("Deadline reached: moving all remaining units now");
+                    for drain in drains {
+                        drain.move_all_now(client).await?;
+                    }
+                    deadline = None;
+                }
+                let mut blocked = blocked_units(client, drains).await?;
+                if waiting.iter().all(|unit| blocked.contains_key(unit)) {
+                    output::set_status_line("");
+                    blocked.retain(|unit, _| waiting.contains(unit));
+                    return Ok(RemainingUnits { blocked, failed });
+                }
+            }
+        }
+        output::set_status_line(&format!(
+            "drain: {} of {total} moved",
+            total - waiting.len()
+        ));
+    }
+}

@@ -1,0 +1,98 @@
+//! `fleetctl forget MACHINE...`: reschedules the units of lost machines.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use client::Client;
+use model::v2::{MachineSummary, StickyUnit};
+
+use crate::machines::{self, NotFound};
+use crate::{format, output};
+
+/// Give up lost machines and reschedule their units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Lost machines: name or ID prefix
+    #[arg(required = true, value_name = "MACHINE")]
+    machines: Vec<String>,
+    /// Confirm that the machines are off: start their fenced units elsewhere at once
+    #[arg(long)]
+    powered_off: bool,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    full: bool,
+}
+
+const HELP: &str = "\
+The units of a lost machine are rescheduled automatically, except in these cases:
+  - the unit has Sticky= or MoveDelaySec=, or the machine has a grace period
+  - many machines were lost at once, which looks like a network failure
+\"fleetctl forget\" reschedules them immediately. Sticky units start without their data.
+
+A unit with Fence=yes still waits until the machine must have stopped it. --powered-off ends that
+wait. Check first that the machine is off: otherwise the unit runs twice.
+
+Examples:
+  fleetctl forget 113f16a7
+  fleetctl forget web-3 --powered-off";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let failed = "Unable to forget";
+    let lost = client.lost_machines().await.context(failed)?;
+    let candidates = if options.powered_off {
+        // a claim may outlast the record of the loss; the server refuses live machines
+        let mut known = client.machine_summaries().await.context(failed)?;
+        machines::add_lost(&mut known, &lost);
+        known
+    } else {
+        machines::describe_lost(client, &lost)
+            .await
+            .context(failed)?
+    };
+    // find all machines before forgetting the first one
+    let selected = options.machines.iter().map(|text| find(&candidates, text));
+    for id in selected.collect::<anyhow::Result<Vec<_>>>()? {
+        let mut results = vec![format!(
+            "Machine {} forgotten",
+            format::machine_id(id, options.full)
+        )];
+        if let Some(machine) = lost
+            .iter()
+            .find(|it| it.machine_id == id && it.retained_units > 0)
+        {
+            results.push(format!(
+                "rescheduling {}",
+                format::unit_count(machine.retained_units)
+            ));
+            if let Some(data) = StickyUnit::describe_data(&machine.sticky_units) {
+                let machine = format::machine_id(id, options.full);
+                output::eprint(&format!(
+                    "This leaves {data} behind on {machine} (Sticky=yes)"
+                ));
+            }
+        }
+        if options.powered_off {
+            let off = client.forget_powered_off(id).await.context(failed)?;
+            let units: Vec<&str> = off.released_units.iter().map(String::as_str).collect();
+            if !units.is_empty() {
+                results.push(format!("{} may start elsewhere", format::names(&units)));
+            }
+        } else {
+            client.forget_machine(id).await.context(failed)?;
+        }
+        output::print(&results.join("; "));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Finds the ID of a lost machine.
+fn find<'a>(lost: &'a [MachineSummary], text: &str) -> anyhow::Result<&'a str> {
+    match machines::select(lost, text) {
+        Err(error) if error.is::<NotFound>() => bail!(
+            "No lost machine matches {text:?}; \"fleetctl events --kind machine-lost\" shows them"
+        ),
+        found => Ok(&found?.machine_id),
+    }
+}

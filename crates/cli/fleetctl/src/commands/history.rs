@@ -1,0 +1,163 @@
+//! `fleetctl history UNIT|--set SET`: lists the versions of a unit, or the deployments of a set.
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use client::{Client, ClientError};
+use model::rollout::TargetState;
+use model::v2::{Deployment, Rollout, UnitVersion};
+use unitfile::UnitName;
+
+use crate::args::OutputFormat;
+use crate::format::or_dash;
+use crate::similar_units::unit_not_found;
+use crate::unit_argument::find_argument;
+use crate::{output, table, timestamp};
+
+/// Show the deployments of a set, or the versions of a unit
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// The unit or the set.
+    #[command(flatten)]
+    subject: Subject,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
+}
+
+/// A unit or a set.
+#[derive(Debug, Args)]
+pub(super) struct Subject {
+    /// Unit name, or a template such as web@
+    #[arg(required_unless_present = "set")]
+    unit: Option<String>,
+    /// Name of a set, in place of a unit
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "unit",
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
+    )]
+    pub(super) set: Option<String>,
+}
+
+impl Subject {
+    /// The unit; empty if a set is given.
+    pub(super) fn unit(&self) -> &str {
+        self.unit.as_deref().unwrap_or_default()
+    }
+}
+
+const HELP: &str = "\
+The cluster keeps the last 20 deployments of a set, and five earlier versions of a unit. \"fleetctl
+undo\" returns to one of them; \"fleetctl diff\" compares two deployments.
+
+Examples:
+  fleetctl history --set shop
+  fleetctl history web@1";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    match &options.subject.set {
+        Some(set) => list_deployments(client, set, options.output).await?,
+        None => list_versions(client, options.subject.unit(), options.output).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list_deployments(client: &Client, set: &str, format: OutputFormat) -> anyhow::Result<()> {
+    let deployments = client.deployments(set).await;
+    let deployments = deployments.context("Error retrieving deployments")?;
+    let header = [
+        "DEPLOYMENT",
+        "TIME",
+        "AUTHOR",
+        "COMMIT",
+        "MESSAGE",
+        "OUTCOME",
+    ];
+    let rows = deployments.iter().map(deployment_row);
+    match format {
+        OutputFormat::Json => output::print_json(&deployments)?,
+        OutputFormat::Text => output::print(&table::with_header(header, rows)),
+    }
+    Ok(())
+}
+
+fn deployment_row(deployment: &Deployment) -> [String; 6] {
+    let outcome = match deployment.failures.first() {
+        Some(failure) => format!("{}: {}: {}", deployment.state, failure.unit, failure.reason),
+        None => deployment.state.to_string(),
+    };
+    [
+        deployment.number.to_string(),
+        timestamp::format(deployment.time.saturating_mul(1000), false),
+        or_dash(&deployment.author),
+        or_dash(&deployment.short_commit()),
+        or_dash(&deployment.description()),
+        outcome,
+    ]
+}
+
+async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> anyhow::Result<()> {
+    let name = find_argument(client, unit).await.name;
+    let response = client.unit_versions(&name).await;
+    if let Err(ClientError::Api { code: 404, .. }) = response {
+        return Err(unit_not_found(client, &name).await);
+    }
+    let versions = response.with_context(|| format!("Error retrieving the versions of {name}"))?;
+    if format == OutputFormat::Json {
+        return Ok(output::print_json(&versions)?);
+    }
+    let service = model::Rollout::service(&UnitName::parse(&name)?);
+    let rollouts = client.rollouts(Some(service.as_str())).await?;
+    let rows = versions.iter().map(row);
+    output::print(&match rollouts
+        .iter()
+        .find_map(|it| withdrawn_row(it, &name, &versions))
+    {
+        None => table::with_header(["VERSION", "SUBMITTED", "AUTHOR"], rows),
+        Some(withdrawn) => {
+            let kept = rows.map(|[hash, time, author]| [hash, time, author, "-".to_owned()]);
+            let header = ["VERSION", "SUBMITTED", "AUTHOR", "OUTCOME"];
+            table::with_header(header, std::iter::once(withdrawn).chain(kept))
+        }
+    });
+    Ok(())
+}
+
+/// The version that a rollout has given to a unit and taken back, unless a later one has come since.
+/// The unit does not keep it.
+fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Option<[String; 4]> {
+    let (failure, present) = (rollout.failure.as_ref()?, versions.first()?);
+    let target = rollout.units.iter().find(|it| {
+        let has_returned = it.state == TargetState::Restoring || it.state == TargetState::Restored;
+        it.name == unit && has_returned && it.from == present.hash && it.to != it.from
+    })?;
+    let [hash, time, author] = row(&UnitVersion {
+        hash: target.to.clone(),
+        time: rollout.time,
+        author: rollout.author.clone(),
+        options: Vec::new(),
+    });
+    let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);
+    (rollout.time >= present.time).then_some([hash, time, author, outcome])
+}
+
+fn row(version: &UnitVersion) -> [String; 3] {
+    let hash = version.hash.get(..7).unwrap_or(&version.hash);
+    [
+        hash.to_owned(),
+        submitted(version),
+        or_dash(&version.author),
+    ]
+}
+
+/// When a version was submitted.
+pub(super) fn submitted(version: &UnitVersion) -> String {
+    match version.time {
+        0 => "-".to_owned(),
+        time => timestamp::format(time.saturating_mul(1000), false),
+    }
+}

@@ -1,0 +1,215 @@
+//! `fleetctl import`: imports the units of another cluster, of an export, or of the machines.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::{Args, ValueEnum};
+use client::{Client, put_error};
+use model::{DesiredState, v1};
+
+use super::exit_code;
+use crate::args::GlobalOptions;
+use crate::connect::{self, Connection};
+use crate::files::LocalTrees;
+use crate::server_selection::Servers;
+use crate::transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
+use crate::unit_argument::{is_selected, parse_arguments};
+use crate::{orphans, output, table};
+
+/// Import the units of another cluster or of an export
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// API endpoint of the cluster to import from
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Restore units that machines run but the cluster's store has lost
+    #[arg(long, conflicts_with = "from")]
+    from_machines: bool,
+    /// Export directory (without --from and --from-machines), then units [default: all]
+    #[arg(value_name = "DIR] [UNIT")]
+    arguments: Vec<String>,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Replace the unit files and desired states of existing units
+    #[arg(long)]
+    replace: bool,
+    /// Desired state of new units
+    #[arg(long, value_name = "STATE", value_enum, default_value = "keep")]
+    state: NewState,
+}
+
+/// Desired state of units that an import creates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum NewState {
+    /// The state at the source.
+    Keep,
+    /// Not scheduled.
+    Inactive,
+    /// Scheduled, not started.
+    Loaded,
+    /// Started.
+    Launched,
+}
+
+const HELP: &str = "\
+Existing units keep their unit files and desired states unless --replace is given, so importing the
+same units again changes nothing. The exit code is 1 if a unit is skipped.
+
+Examples:
+  fleetctl import --from http://10.0.0.1:49153 --dry-run
+  fleetctl import --from http://10.0.0.1:49153 --state inactive 'web@*.service'
+  fleetctl import backup";
+
+pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<ExitCode> {
+    let cluster = connect::connect(global).await?;
+    let (candidates, files) = candidates(global, &cluster, options).await?;
+    if options.from_machines && candidates.is_empty() {
+        output::print("No orphaned units");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let existing = cluster
+        .client
+        .units()
+        .await
+        .context("Error retrieving list of units from repository")?;
+    let new_state = match options.state {
+        NewState::Keep => None,
+        NewState::Inactive => Some(DesiredState::Inactive),
+        NewState::Loaded => Some(DesiredState::Loaded),
+        NewState::Launched => Some(DesiredState::Launched),
+    };
+    let planned = plan(&candidates, &existing, options.replace, new_state);
+    output::print(&format_plan(&planned));
+    warn_of_misread_options(&candidates);
+    let any_skipped = planned.iter().any(|unit| unit.action.is_skipped());
+    if options.dry_run {
+        output::eprint(&summary(&planned, "would be imported"));
+        return Ok(exit_code(!any_skipped));
+    }
+    let new_files = Vec::from_iter(planned.iter().filter_map(PlannedImport::new_file));
+    match files {
+        FileSource::ThisCluster => {}
+        FileSource::OtherCluster(source) => {
+            export_files::copy(&source, &cluster.client, &new_files).await?;
+        }
+        FileSource::Export(trees) => trees.upload(&cluster.client, new_files).await?,
+    }
+    let all_accepted = send(&cluster.client, &planned).await?;
+    output::eprint(&summary(&planned, "imported"));
+    Ok(exit_code(all_accepted && !any_skipped))
+}
+
+/// Where the files of the imported units are (`Files=`).
+enum FileSource {
+    ThisCluster,
+    OtherCluster(Client),
+    Export(LocalTrees),
+}
+
+/// The units of the source that the arguments select.
+async fn candidates(
+    global: &GlobalOptions,
+    cluster: &Connection,
+    options: &Options,
+) -> anyhow::Result<(Vec<ImportCandidate>, FileSource)> {
+    match (&options.from, options.arguments.as_slice()) {
+        (_, selected) if options.from_machines => {
+            let orphans = cluster
+                .client
+                .orphans()
+                .await
+                .context("Error retrieving orphaned units")?;
+            let units = select(orphans::import_candidates(orphans), selected)?;
+            Ok((units, FileSource::ThisCluster))
+        }
+        (Some(endpoint), selected) => {
+            let (source, units) = units_of_other_cluster(global, cluster, endpoint).await?;
+            Ok((select(units, selected)?, FileSource::OtherCluster(source)))
+        }
+        (None, [directory, selected @ ..]) => {
+            let directory = Path::new(directory);
+            let mut units = select(export_dir::read(directory)?, selected)?;
+            let trees = export_files::read(directory, &mut units);
+            Ok((units, FileSource::Export(trees)))
+        }
+        (None, []) => bail!(
+            "Nothing to import: use --from, --from-machines or a directory written by \"fleetctl export\""
+        ),
+    }
+}
+
+fn select(all: Vec<ImportCandidate>, selected: &[String]) -> anyhow::Result<Vec<ImportCandidate>> {
+    if selected.is_empty() {
+        return Ok(all);
+    }
+    let selection = parse_arguments(selected);
+    let is_candidate = |candidate: &ImportCandidate| is_selected(&selection, &candidate.name);
+    let matching: Vec<ImportCandidate> = all.into_iter().filter(is_candidate).collect();
+    if matching.is_empty() {
+        let names: Vec<String> = selection
+            .into_iter()
+            .map(|argument| argument.name)
+            .collect();
+        bail!("the source has no unit {}", names.join(", "));
+    }
+    Ok(matching)
+}
+
+async fn units_of_other_cluster(
+    global: &GlobalOptions,
+    cluster: &Connection,
+    endpoint: &str,
+) -> anyhow::Result<(Client, Vec<ImportCandidate>)> {
+    let source = Servers::at(global, endpoint)
+        .and_then(|servers| Ok(connect::new_client(global, servers, cluster.ssh.clone())?))
+        .context("Unable to initialize client of --from")?;
+    let units = source
+        .units()
+        .await
+        .context("Error retrieving list of units of --from")?;
+    let candidates = units.iter().map(ImportCandidate::from_other_cluster);
+    Ok((source, candidates.collect()))
+}
+
+/// Names the units whose files systemd reads in another way than the lists of their options suggest.
+/// They are imported as they are, and mean what they have meant at the source.
+fn warn_of_misread_options(candidates: &[ImportCandidate]) {
+    for unit in candidates.iter().filter_map(|it| it.unit.as_ref().ok()) {
+        if let Err(error) = unit.file.check_read_options() {
+            output::eprint(&format!("WARNING: {}: {error}", unit.name));
+        }
+    }
+}
+
+fn format_plan(planned: &[PlannedImport]) -> String {
+    let row = |unit: &PlannedImport| [unit.name.clone(), unit.action.describe()];
+    table::with_header(["UNIT", "ACTION"], planned.iter().map(row))
+}
+
+/// Sends the changes and reports refused ones. Returns whether all were accepted.
+async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<bool> {
+    let requests: Vec<v1::Unit> = planned.iter().filter_map(PlannedImport::request).collect();
+    let response = client.put_units(&requests).await;
+    let mut all_accepted = true;
+    for result in response.context("Error importing units")? {
+        if let Some(error) = put_error(&result) {
+            output::eprint(&format!("Error importing unit {}: {error}", result.name));
+            all_accepted = false;
+        }
+    }
+    Ok(all_accepted)
+}
+
+fn summary(planned: &[PlannedImport], imported: &str) -> String {
+    let changed = planned.iter().filter(|unit| unit.action.is_change());
+    let skipped = planned.iter().filter(|unit| unit.action.is_skipped());
+    let (changed, skipped) = (changed.count(), skipped.count());
+    let unchanged = planned.len() - changed - skipped;
+    format!(
+        "{changed} of {} units {imported}, {unchanged} unchanged, {skipped} skipped",
+        planned.len()
+    )
+}

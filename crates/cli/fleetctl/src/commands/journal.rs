@@ -1,0 +1,181 @@
+//! `fleetctl journal UNIT...`: prints the journals of units from all machines.
+
+mod over_ssh;
+mod printer;
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use client::{Client, ClientError, JournalItem, JournalStream};
+use model::v2::JournalRequest;
+use unitfile::UnitName;
+
+use crate::args::{PointInTime, SshPort, values};
+use crate::connect::Connection;
+use crate::journal_format::JournalMode;
+use crate::similar_units::unit_not_found;
+use crate::unit_argument::{UnitArgument, find_arguments};
+use crate::{format, machines, output};
+use printer::Printer;
+
+/// Show the journal of units, from all machines
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// Number of past entries to show, or "all" [default: 10, with --since and --until all]
+    #[arg(short = 'n', long, value_name = "N", value_parser = values::line_count)]
+    lines: Option<String>,
+    /// Continue to print new entries
+    #[arg(short = 'f', long, alias = "f", conflicts_with = "until")]
+    follow: bool,
+    /// Show only entries of the last 10min, 2h, 1d, or since a date
+    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
+    since: Option<PointInTime>,
+    /// Show only entries until a time or date
+    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
+    until: Option<PointInTime>,
+    /// Show only the journal of this machine; can be repeated
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Vec<String>,
+    /// Output mode, as in journalctl
+    #[arg(
+        short = 'o',
+        long,
+        value_name = "MODE",
+        default_value = "short",
+        value_enum
+    )]
+    output: JournalMode,
+    /// Run journalctl with sudo, if the server is so old that SSH is needed
+    #[arg(long)]
+    sudo: bool,
+    /// The machine's SSH port.
+    #[command(flatten)]
+    port: SshPort,
+}
+
+const HELP: &str = "\
+Shows the entries of all machines, ordered by time. Dates are in local time.
+
+Examples:
+  fleetctl journal hello.service
+  fleetctl journal --follow 'web@*' db         follow several units
+  fleetctl journal --since 1h -o json web@1    the last hour as JSON";
+
+/// Number of past entries without `--lines`, `--since` and `--until`.
+const DEFAULT_LINES: u64 = 10;
+
+pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
+    let client = &cluster.client;
+    let arguments = find_arguments(client, &options.units).await;
+    let several_units = arguments.len() > 1 || arguments.iter().any(UnitArgument::is_pattern);
+    let names: Vec<String> = arguments
+        .into_iter()
+        .map(|argument| argument.name)
+        .collect();
+    if names.is_empty() {
+        bail!("One unit file must be provided.");
+    }
+    let stopped_unit = check_units(client, &names).await?;
+    let request = request(client, options, names.clone()).await?;
+    let machine_ids = request.machines.clone();
+    let mut stream = match client.journal(request).await {
+        Ok(stream) => stream,
+        Err(ClientError::NoApiV2 | ClientError::Api { code: 501, .. }) => {
+            return over_ssh::run(cluster, options, &names, &machine_ids).await;
+        }
+        Err(error) => return Err(error).context("Unable to read the journal"),
+    };
+    let mut printer = Printer::new(options, last_lines(options), several_units);
+    let is_complete = print(&mut stream, &mut printer, stopped_unit.as_deref()).await?;
+    Ok(super::exit_code(is_complete || printer.has_entries()))
+}
+
+/// Checks that all units exist. Patterns are not checked. If the only unit is not scheduled,
+/// returns its name.
+async fn check_units(client: &Client, names: &[String]) -> anyhow::Result<Option<String>> {
+    let mut stopped = None;
+    let is_unit = |name: &&String| UnitName::parse(name).is_ok_and(|name| !name.is_template());
+    for name in names.iter().filter(is_unit) {
+        let Some(unit) = client
+            .unit(name)
+            .await
+            .with_context(|| format!("Error retrieving unit {name}"))?
+        else {
+            return Err(unit_not_found(client, name).await);
+        };
+        if names.len() == 1 && unit.desired_state == "inactive" {
+            stopped = Some(name.clone());
+        }
+    }
+    Ok(stopped)
+}
+
+async fn request(
+    client: &Client,
+    options: &Options,
+    units: Vec<String>,
+) -> anyhow::Result<JournalRequest> {
+    let mut machines = Vec::with_capacity(options.machine.len());
+    for machine in &options.machine {
+        machines.push(machines::find_known(client, machine).await?.id);
+    }
+    Ok(JournalRequest {
+        units,
+        machines,
+        since: options.since.map(|time| time.to_millis()),
+        until: options.until.map(|time| time.to_millis()),
+        // the API cannot combine the two, and needs at least one line
+        lines: last_lines(options)
+            .filter(|_| options.until.is_none())
+            .map(|lines| lines.max(1)),
+        follow: options.follow,
+        fields: options.output.fields(),
+        ..JournalRequest::default()
+    })
+}
+
+/// The number of past entries to print; all if `None`.
+fn last_lines(options: &Options) -> Option<u64> {
+    match options.lines.as_deref() {
+        Some(lines) => lines.parse().ok(),
+        None if options.since.is_some() || options.until.is_some() => None,
+        None => Some(DEFAULT_LINES),
+    }
+}
+
+/// Prints a journal until it ends or stdout is closed. Returns whether every machine answered.
+async fn print(
+    stream: &mut JournalStream,
+    printer: &mut Printer,
+    stopped_unit: Option<&str>,
+) -> anyhow::Result<bool> {
+    let mut is_complete = true;
+    let failed = "Unable to read the journal";
+    while let Some(item) = stream.next().await.context(failed)? {
+        let is_open = match item {
+            JournalItem::Entry(line) => printer.add(line),
+            JournalItem::Missing { machine_id, error } => {
+                let machine = format::machine_id(&machine_id, false);
+                output::eprint(&format!("No journal from machine {machine}: {error}"));
+                is_complete = false;
+                true
+            }
+            JournalItem::Idle => match stopped_unit {
+                // the message of fleet 1.0
+                Some(name) if !printer.has_entries() => {
+                    bail!("Unit {name} does not appear to be running.")
+                }
+                _ => printer.finish_past(),
+            },
+        };
+        if !is_open {
+            return Ok(is_complete);
+        }
+    }
+    printer.finish();
+    Ok(is_complete)
+}

@@ -1,0 +1,67 @@
+//! `fleetctl list-endpoints [UNIT...]`: lists where running units listen (`Port=`).
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::Args;
+use client::Client;
+use model::v2::Endpoint;
+
+use crate::args::{OutputFormat, TableOptions};
+use crate::columns::{self, Column, Context};
+use crate::format::{machine_id, or_dash};
+use crate::output;
+use crate::similar_units::checked_names;
+
+/// List the addresses and ports of running units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Show only these units (names or patterns)
+    units: Vec<String>,
+    /// Show only ports with this name or number
+    #[arg(long)]
+    port: Option<String>,
+    /// Comma-separated columns
+    #[arg(long, default_value = "unit,endpoint,name,machine")]
+    fields: String,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+const HELP: &str = "\
+A running unit has an endpoint for each Port= in its [X-Fleet] section.
+
+Example:
+  fleetctl list-endpoints 'web@*' --no-legend --fields=endpoint";
+
+const COLUMNS: [Column<Endpoint>; 4] = [
+    Column::new("unit", |endpoint, _| endpoint.unit.clone()),
+    Column::new("endpoint", |endpoint, _| endpoint.host_and_port()),
+    Column::new("name", |endpoint, _| or_dash(&endpoint.port_name)),
+    Column::new("machine", |endpoint, context| {
+        machine_id(&endpoint.machine_id, context.full)
+    }),
+];
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let columns = columns::select(&COLUMNS, &options.fields)?;
+    let units = checked_names(client, &options.units).await?;
+    let endpoints = client
+        .unit_endpoints(&units, options.port.as_deref())
+        .await
+        .context("Error retrieving endpoints")?;
+    if options.table.output == OutputFormat::Json {
+        output::print_json(&endpoints)?;
+    } else if !endpoints.is_empty() {
+        let context = Context {
+            full: options.table.full,
+            ..Context::default()
+        };
+        columns::print(&columns, &endpoints, &context, &options.table);
+    } else if !options.table.no_legend {
+        output::eprint("No endpoints; a running unit has one for each Port= in [X-Fleet]");
+    }
+    Ok(ExitCode::SUCCESS)
+}

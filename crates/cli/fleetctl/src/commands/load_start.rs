@@ -1,0 +1,177 @@
+//! `fleetctl load UNIT...` and `fleetctl start UNIT...`: schedule units, and start them.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use client::Client;
+use model::v2::{MachineUnitState, UnitStatus};
+use model::{ActiveState, Activity};
+
+use super::{exit_code, unit_arguments};
+use crate::args::{Blocking, FileOptions};
+use crate::output;
+use crate::quadlets::{with_members, with_needed};
+use crate::resolve::{FileAction, ResolvedUnit, resolve};
+use crate::unit_argument::{expand_patterns, is_template};
+use crate::unit_changes::{UnitChange, apply_changes};
+use crate::wait::{Goal, describe};
+
+/// Schedule units without starting them
+#[derive(Debug, Args)]
+#[command(after_help = LOAD_HELP)]
+pub(crate) struct Load {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Schedule and start units
+#[derive(Debug, Args)]
+#[command(after_help = START_HELP)]
+pub(crate) struct Start {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Options of `load` and `start`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names, paths of unit files, or patterns for units of the cluster
+    units: Vec<String>,
+    /// How to treat unit files.
+    #[command(flatten)]
+    files: FileOptions,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+const LOAD_HELP: &str = "\
+Example:
+  fleetctl load hello.service";
+
+const START_HELP: &str = "\
+Submits units that the cluster does not have, and waits until systemd has started them. The command
+fails if a unit fails within 100 ms, or if no machine can run it. With --block-attempts=N it waits
+for at most 2*N seconds. As in fleet 1.0, it does not wait for the first start of a global unit;
+\"fleetctl apply\" does.
+
+With --replace, several running units are updated one after the other. If one fails with its new
+unit file, all of them get the previous one back, and the command fails. See UpdateParallelism= and
+UpdateSettleSec= in the documentation of unit options.
+
+Examples:
+  fleetctl start hello.service
+  fleetctl start --replace hello.service       replace the unit file with ./hello.service
+  fleetctl start --no-block units/*.service";
+
+pub(crate) async fn run(
+    client: &Client,
+    goal: Goal,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
+    let Some(arguments) = unit_arguments(&options.units) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
+    let arguments = with_members(client, with_needed(client, arguments).await, true).await?;
+    let replace_up_to = options.files.replace.then_some(goal.desired_state());
+    let (units, watch) = resolve(client, &arguments, replace_up_to)
+        .await
+        .context(Goal::Submitted.error_prefix())?;
+    refuse_templates(&units).context(goal.error_prefix())?;
+    let changes: Vec<UnitChange> = units
+        .into_iter()
+        .filter_map(|unit| change(unit, goal))
+        .collect();
+    let failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
+    Ok(exit_code(failed.is_empty()))
+}
+
+fn refuse_templates(units: &[ResolvedUnit]) -> anyhow::Result<()> {
+    for ResolvedUnit { name, .. } in units {
+        ensure!(!name.is_template(), "cannot activate template \"{name}\"");
+    }
+    Ok(())
+}
+
+/// The change that a unit needs. `None` if it has reached the goal.
+fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
+    if unit.file != FileAction::Keep {
+        return UnitChange::submit(unit);
+    }
+    // machines that have skipped the unit, or on which it has failed, get another attempt
+    if goal == Goal::Started && (unit.status.skipped || unit.status.waits_for_machine()) {
+        return Some(UnitChange::start_again(unit.status, unit.global));
+    }
+    if goal.is_state_of(&unit.status) {
+        if goal == Goal::Started && is_down(&unit.status) {
+            return Some(UnitChange::start_again(unit.status, unit.global));
+        }
+        if goal == Goal::Started && unit.status.states.iter().any(awaits_result) {
+            return Some(UnitChange::awaited(unit.status, unit.global));
+        }
+        mention_finished(&unit.status);
+        return None;
+    }
+    Some(UnitChange::set_state(unit.status, unit.global))
+}
+
+/// Whether a machine does not run the launched unit, which has not finished either.
+fn is_down(status: &UnitStatus) -> bool {
+    let mut activities = status.states.iter().map(MachineUnitState::activity);
+    activities.any(Activity::needs_start)
+}
+
+/// Whether systemd lists the unit as failed, while the result of its start is still to come.
+fn awaits_result(state: &MachineUnitState) -> bool {
+    state.starting && state.active_state() == ActiveState::Failed
+}
+
+/// Mentions that a job has finished. fleet 1.0 prints nothing for a launched unit.
+fn mention_finished(status: &UnitStatus) {
+    let mut states = status.states.iter();
+    let is_finished = |state: &MachineUnitState| state.activity() == Activity::Finished;
+    if states.any(is_finished) {
+        let (name, details) = (&status.name, describe(status));
+        output::eprint(&format!(
+            "Unit {name} has finished: {details}; start it again with \"fleetctl restart {name}\""
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use model::DesiredState;
+
+    use super::*;
+
+    #[test]
+    fn a_unit_that_is_listed_as_failed_never_counts_as_started() {
+        let change_of = |active: &str, starting: bool| {
+            let state = MachineUnitState {
+                active: active.to_owned(),
+                current_state: DesiredState::Launched.into(),
+                starting,
+                ..MachineUnitState::default()
+            };
+            let unit = ResolvedUnit {
+                name: "a.service".parse().unwrap(),
+                status: UnitStatus {
+                    desired_state: DesiredState::Launched.into(),
+                    global: true,
+                    states: vec![state],
+                    ..UnitStatus::default()
+                },
+                global: true,
+                file: FileAction::Keep,
+            };
+            change(unit, Goal::Started).map(|it| (it.start_again, it.settle_time.is_some()))
+        };
+        assert_eq!(change_of("active", false), None);
+        assert_eq!(change_of("failed", false), Some((true, true)));
+        assert_eq!(change_of("failed", true), Some((false, true)));
+    }
+}

@@ -1,0 +1,46 @@
+//! `fleetctl reload UNIT...`: has the cluster run the `ExecReload=` of units, one after the other.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use client::Client;
+use model::Verb;
+
+use super::{exit_code, suggest_instances, unit_arguments};
+use crate::args::Blocking;
+use crate::orders::give_order;
+use crate::unit_argument::{expand_patterns, is_template};
+
+/// Reload the configuration of running units, one after the other
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    #[arg(required = true)]
+    units: Vec<String>,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+const HELP: &str = "\
+Runs ExecReload= where the units run. Each unit must stay healthy for UpdateSettleSec=
+before the next one follows. The first failure ends the reload.
+
+Example:
+  fleetctl reload 'proxy@*'                    all instances of proxy@.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let arguments = unit_arguments(&options.units).unwrap_or_default();
+    let arguments = expand_patterns(client, arguments, super::is_scheduled).await?;
+    let names: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
+    if let Some(template) = names.iter().find(|name| is_template(name)) {
+        suggest_instances("reload", template);
+        bail!("Unable to reload unit {template}: a template does not run");
+    }
+    let failed = give_order(client, Verb::Reload, names, &options.blocking).await?;
+    Ok(exit_code(
+        failed.context("Unable to reload units")?.is_empty(),
+    ))
+}

@@ -1,0 +1,87 @@
+//! `fleetctl restart UNIT...`: has the cluster restart units, one after the other.
+
+mod stop_and_start;
+
+use std::io::{IsTerminal, stderr};
+use std::process::ExitCode;
+
+use clap::Args;
+use client::Client;
+use model::{DesiredState, Verb};
+
+use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use crate::args::Blocking;
+use crate::orders::give_order;
+use crate::output;
+use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
+use crate::similar_units::{unit_not_found, with_similar_units};
+use crate::unit_argument::expand_patterns;
+use crate::unit_changes::{UnitChange, send_changes};
+use crate::wait::Goal;
+
+/// Restart units, one after the other
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+    /// Accepted for scripts; the command uses only the API.
+    #[arg(long, hide = true)]
+    ssh_port: Option<u16>,
+}
+
+const HELP: &str = "\
+Each unit must stay healthy for UpdateSettleSec= before the next one follows. The
+first failure ends the restart. The cluster continues if the command is interrupted.
+
+Example:
+  fleetctl restart 'web@*'                     all instances of web@.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let Some(arguments) = unit_arguments(&options.units) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let arguments = expand_patterns(client, arguments, is_scheduled).await?;
+    let units = match resolve(client, &arguments, None).await {
+        Ok((units, _)) => units,
+        Err(error) => return Err(unresolved(client, error).await),
+    };
+    let (new, mut existing): (Vec<ResolvedUnit>, Vec<ResolvedUnit>) = units
+        .into_iter()
+        .partition(|unit| matches!(unit.file, FileAction::Submit(_)));
+    // as in fleet 1.0, a new unit is submitted and not started
+    let submissions: Vec<UnitChange> = new.into_iter().filter_map(UnitChange::submit).collect();
+    let sent = send_changes(client, Goal::Submitted, &submissions).await?;
+    existing.retain(may_restart);
+    let names = existing.iter().map(|unit| unit.name.to_string()).collect();
+    let restarted = match give_order(client, Verb::Restart, names, &options.blocking).await? {
+        Ok(failed) => failed.is_empty(),
+        Err(_) => stop_and_start::restart_all(client, &options.blocking, &existing).await?,
+    };
+    Ok(exit_code(restarted && sent.refused.is_empty()))
+}
+
+/// Scripts get the message of fleet 1.0, which would have submitted an unknown unit.
+async fn unresolved(client: &Client, error: anyhow::Error) -> anyhow::Error {
+    let prefix = Goal::Submitted.error_prefix();
+    match error.downcast::<UnknownUnit>() {
+        Ok(unit) if stderr().is_terminal() => unit_not_found(client, unit.name.as_str()).await,
+        Ok(unit) => {
+            with_similar_units(client, unit.name.as_str(), &format!("{prefix}: {unit}")).await
+        }
+        Err(error) => error.context(prefix),
+    }
+}
+
+/// Reports a unit that is inactive. As in fleet 1.0, that is no failure.
+fn may_restart(ResolvedUnit { name, status, .. }: &ResolvedUnit) -> bool {
+    let is_scheduled = status.desired_state.known() > Some(DesiredState::Inactive);
+    if !is_scheduled {
+        output::eprint(&format!("Unable to restart unit {name} in state inactive"));
+        suggest_instances("restart", name.as_str());
+    }
+    is_scheduled
+}

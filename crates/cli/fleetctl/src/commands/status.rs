@@ -1,0 +1,236 @@
+//! `fleetctl status UNIT...`: shows what `systemctl status` prints on the machines of the units.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use client::{Client, ClientError, unit_file};
+use model::requirements::ADDRESS;
+use model::v2::UnitReport;
+use model::{glob, v1};
+
+use super::why;
+use crate::args::{IgnoredBlocking, SshPort};
+use crate::color::{self, Color};
+use crate::connect::Connection;
+use crate::machines::{self, MachineRef, machines_of_unit};
+use crate::similar_units::unit_not_found;
+use crate::unit_argument::{find_arguments, instances_pattern};
+use crate::{escape, output, remote};
+
+/// Show the systemd status of units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    units: Vec<String>,
+    /// The machine's SSH port.
+    #[command(flatten)]
+    port: SshPort,
+    /// Show only this machine (name or ID prefix)
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Option<String>,
+    /// Accepted for scripts; there is nothing to wait for.
+    #[command(flatten)]
+    blocking: IgnoredBlocking,
+}
+
+const HELP: &str = "\
+Shows what `systemctl status` prints on the units' machines. The exit code is that of systemctl: 0
+for an active unit, 3 for an inactive one. Ends at the first unit that is not active, unless a
+pattern is given.
+
+Examples:
+  fleetctl status hello.service
+  fleetctl status 'web@*'";
+
+/// Shows units. As in fleet 1.0, ends at the first one that is not active, with the exit code of
+/// systemctl. All units that match a pattern are shown.
+pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
+    let client = &cluster.client;
+    let machine_ids = match &options.machine {
+        Some(machine) => vec![machines::find_live(client, machine).await?.id],
+        None => Vec::new(),
+    };
+    let mut first_failure = 0;
+    let mut is_first = true;
+    for argument in find_arguments(client, &options.units).await {
+        // a template stands for its instances
+        let instances = instances_pattern(&argument.name);
+        let is_pattern = argument.is_pattern() || instances.is_some();
+        let name = instances.unwrap_or(argument.name);
+        let units = if is_pattern {
+            matching_units(client, &name).await?
+        } else {
+            vec![loaded_unit(client, &name).await?]
+        };
+        for unit in units {
+            let shown = show(cluster, options, &unit, &machine_ids, is_first).await;
+            let exit_code = match shown {
+                Err(error) if is_pattern => {
+                    output::eprint(&format!("{error:#}"));
+                    1
+                }
+                shown => shown?,
+            };
+            is_first = false;
+            if exit_code != 0 && !is_pattern {
+                return Ok(ExitCode::from(exit_code));
+            }
+            if first_failure == 0 {
+                first_failure = exit_code;
+            }
+        }
+    }
+    Ok(ExitCode::from(first_failure))
+}
+
+/// Shows a unit on all its machines. Returns the first exit code of systemctl that is not 0.
+async fn show(
+    cluster: &Connection,
+    options: &Options,
+    unit: &v1::Unit,
+    machine_ids: &[String],
+    is_first: bool,
+) -> anyhow::Result<u8> {
+    let machines = machines_of_unit(&cluster.client, unit, machine_ids).await?;
+    if machines.is_empty() {
+        return report_no_machine(unit);
+    }
+    let mut first_failure = 0;
+    for (index, machine) in machines.iter().enumerate() {
+        if !is_first || index > 0 {
+            output::print("\n");
+        }
+        if machines.len() > 1 {
+            output::eprint(&format!("{} on {machine}:", unit.name));
+        }
+        let exit_code = show_on(cluster, options, &unit.name, machine).await?;
+        // fleet 1.0 does not connect to the machines of a global unit, and exits with 0
+        let is_unreachable = exit_code == remote::SSH_FAILED && is_global(unit);
+        if first_failure == 0 && !is_unreachable {
+            first_failure = exit_code;
+        }
+    }
+    show_addresses(&cluster.client, unit).await;
+    Ok(first_failure)
+}
+
+/// Says which machine has the addresses of a unit, which systemctl does not know.
+async fn show_addresses(client: &Client, unit: &v1::Unit) {
+    if unit.options.iter().any(|option| option.name == ADDRESS)
+        && let Ok(Some(explanation)) = client.explain(&unit.name).await
+    {
+        for address in &explanation.status.addresses {
+            output::eprint(&why::describe_address(address, &explanation.status, false));
+        }
+    }
+}
+
+/// Shows a unit on one machine: with the API, or over SSH if the server cannot ask the machine.
+async fn show_on(
+    cluster: &Connection,
+    options: &Options,
+    unit: &str,
+    machine: &MachineRef,
+) -> anyhow::Result<u8> {
+    let Connection { client, ssh } = cluster;
+    // colors of systemctl could not be told from those in the texts of users
+    match client.unit_report(unit, &machine.id, false).await {
+        Ok(report) => {
+            print(&report);
+            Ok(report.exit_code)
+        }
+        Err(ClientError::NoApiV2 | ClientError::Api { code: 501, .. }) => {
+            let command_line = ["systemctl", "status", "-l", "--", unit];
+            let (port, terminal) = (options.port.ssh_port, remote::has_terminal());
+            remote::run(ssh, machine, port, &command_line, terminal).await
+        }
+        Err(error) => {
+            // the machine may be lost
+            if let Ok(Some(explanation)) = client.explain(unit).await {
+                let placement = why::placement(&explanation.status, false);
+                output::eprint(&format!("Last known state: {placement}"));
+            }
+            Err(error).with_context(|| format!("Unable to show {unit}"))
+        }
+    }
+}
+
+fn print(report: &UnitReport) {
+    let text = escape::text(&report.stdout);
+    if color::is_enabled() {
+        output::write_bytes(with_colors(&text).as_bytes());
+    } else {
+        output::write_bytes(text.as_bytes());
+    }
+    output::eprint(&report.stderr);
+}
+
+/// Colors the state of the unit as systemctl does: the mark before its name, and `active (running)`.
+fn with_colors(text: &str) -> String {
+    const ACTIVE: &str = "Active: ";
+    let state = text
+        .lines()
+        .find_map(|line| line.trim_start().strip_prefix(ACTIVE));
+    let state = state.map(|state| state.split_inclusive(')').next().unwrap_or(state));
+    let color = match state.and_then(|state| state.split(' ').next()) {
+        Some("active" | "reloading") => Color::Green,
+        Some("failed") => Color::Red,
+        _ => return text.to_owned(),
+    };
+    let state = state.unwrap_or_default();
+    let (mark, rest) = text.split_at(text.find(' ').unwrap_or(0));
+    let colored = format!("{ACTIVE}{}", color.paint(state));
+    color.paint(mark) + &rest.replacen(&format!("{ACTIVE}{state}"), &colored, 1)
+}
+
+/// Reports a unit without a machine. A global unit may have none, which is not an error: scripts
+/// for fleet 1.0 expect exit code 0.
+fn report_no_machine(unit: &v1::Unit) -> anyhow::Result<u8> {
+    if !is_global(unit) {
+        bail!("Unit {} does not appear to be loaded.", unit.name);
+    }
+    output::eprint(&format!("No machine reports global unit {}", unit.name));
+    Ok(0)
+}
+
+/// Requests a unit, which must be loaded.
+async fn loaded_unit(client: &Client, name: &str) -> anyhow::Result<v1::Unit> {
+    let Some(unit) = client.unit(name).await.context("Error retrieving unit")? else {
+        return Err(unit_not_found(client, name).await);
+    };
+    if unit.desired_state == "inactive" && !is_global(&unit) {
+        bail!("Unit {name} does not appear to be loaded.");
+    }
+    Ok(unit)
+}
+
+/// Requests the loaded units that match a pattern.
+async fn matching_units(client: &Client, pattern: &str) -> anyhow::Result<Vec<v1::Unit>> {
+    let mut units = client.units().await.context("Error retrieving units")?;
+    units.retain(|unit| unit.desired_state != "inactive" && glob::matches(pattern, &unit.name));
+    if units.is_empty() {
+        bail!("No loaded unit matches {pattern}")
+    } else {
+        Ok(units)
+    }
+}
+
+fn is_global(unit: &v1::Unit) -> bool {
+    unit_file(unit).is_ok_and(|file| client::is_global(&unit.name, &file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_colors;
+
+    #[test]
+    fn only_the_state_is_colored() {
+        let text = "● a.service - Active: failed (x)\n     Active: active (running) since\n";
+        let colored = "\x1b[1;32m●\x1b[0m a.service - Active: failed (x)\n     \
+                       Active: \x1b[1;32mactive (running)\x1b[0m since\n";
+        assert_eq!(with_colors(text), colored);
+        assert_eq!(with_colors("○ a.service\n"), "○ a.service\n");
+    }
+}

@@ -1,0 +1,199 @@
+//! `fleetctl stop UNIT...` and `fleetctl unload UNIT...`: stop units, and take them off their
+//! machines.
+
+use std::collections::HashSet;
+use std::process::ExitCode;
+
+use clap::Args;
+use client::{Client, ClientError, UnitWatch};
+use model::v2::UnitStatus;
+use model::{DesiredState, Verb};
+use unitfile::UnitName;
+
+use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use crate::activated::{is_activated, launch};
+use crate::args::Blocking;
+use crate::orders::give_order;
+use crate::unit_argument::{UnitArgument, expand_patterns};
+use crate::unit_changes::{UnitChange, apply_changes};
+use crate::wait::{Goal, on_previous_machine};
+use crate::{orphans, output};
+
+/// Stop units; they stay scheduled
+#[derive(Debug, Args)]
+#[command(after_help = STOP_HELP)]
+pub(crate) struct Stop {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Stop and unschedule units; the cluster keeps their unit files
+#[derive(Debug, Args)]
+#[command(after_help = UNLOAD_HELP)]
+pub(crate) struct Unload {
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+/// Options of `stop`, `unload` and `destroy`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Unit names or patterns, such as 'web@*'
+    pub(super) units: Vec<String>,
+    /// How long to wait.
+    #[command(flatten)]
+    pub(super) blocking: Blocking,
+}
+
+const STOP_HELP: &str = "\
+Example:
+  fleetctl stop hello.service";
+
+const UNLOAD_HELP: &str = "\
+Example:
+  fleetctl unload hello.service";
+
+pub(crate) async fn run(
+    client: &Client,
+    goal: Goal,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
+    let Some(arguments) = unit_arguments(&options.units) else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let arguments = expand_patterns(client, arguments, is_scheduled).await?;
+    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
+    let Some((units, watch)) = existing_units(client, &arguments).await? else {
+        output::eprint("Units not found in registry");
+        return Ok(report_orphans(client, &arguments).await);
+    };
+    let any_refused = goal == Goal::Stopped && report_unstoppable(&units);
+    if goal == Goal::Unloaded && !units.iter().any(is_instance) {
+        for unit in &units {
+            suggest_instances("unload", &unit.name);
+        }
+    }
+    let (activated, others): (Vec<UnitStatus>, _) = units
+        .into_iter()
+        .partition(|unit| goal == Goal::Stopped && runs_while_loaded(unit));
+    let changes = Vec::from_iter(others.into_iter().filter_map(|unit| change(goal, unit)));
+    // a socket that is stopped, too, must not start its service again
+    let mut failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
+    failed.extend(stop_activated(client, &activated, &options.blocking).await?);
+    let done: Vec<&str> = changes
+        .iter()
+        .map(|change| &change.before)
+        .chain(&activated)
+        .filter(|unit| !unit.global && !failed.contains(&unit.name))
+        .map(|unit| unit.name.as_str())
+        .collect();
+    print_success(goal, &done, failed.is_empty());
+    Ok(exit_code(failed.is_empty() && !any_refused))
+}
+
+/// Whether a unit runs that the cluster has not started, on its machine or, if it is global, on any.
+fn runs_while_loaded(unit: &UnitStatus) -> bool {
+    let is_loaded = unit.desired_state == DesiredState::Loaded;
+    let mut states = unit.states.iter();
+    is_activated(unit) || unit.global && is_loaded && states.any(|it| it.active_state().is_up())
+}
+
+/// Stops units that a socket, timer or path unit has started. Returns those that failed.
+async fn stop_activated(
+    client: &Client,
+    units: &[UnitStatus],
+    blocking: &Blocking,
+) -> anyhow::Result<HashSet<String>> {
+    let names = Vec::from_iter(units.iter().map(|unit| unit.name.clone()));
+    if let Ok(failed) = give_order(client, Verb::Stop, names.clone(), blocking).await? {
+        return Ok(failed);
+    }
+    for unit in units.iter().filter(|unit| is_activated(unit)) {
+        launch(client, unit).await?;
+    }
+    let (units, watch) = client.watch_units(names).await?;
+    let changes = Vec::from_iter(units.into_iter().filter_map(|it| change(Goal::Stopped, it)));
+    apply_changes(client, Goal::Stopped, &changes, blocking, watch).await
+}
+
+/// The status of the units that the cluster has, and a watch on them. `None` if it has none.
+async fn existing_units(
+    client: &Client,
+    arguments: &[UnitArgument],
+) -> Result<Option<(Vec<UnitStatus>, UnitWatch)>, ClientError> {
+    let names: Vec<String> = arguments
+        .iter()
+        .filter(|argument| argument.has_valid_name())
+        .map(|argument| argument.name.clone())
+        .collect();
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let (mut statuses, watch) = client.watch_units(names).await?;
+    statuses.retain(|status| status.exists);
+    Ok((!statuses.is_empty()).then_some((statuses, watch)))
+}
+
+/// Reports units that run although the cluster's records do not have them. The command fails if
+/// there are any: it has not stopped them.
+async fn report_orphans(client: &Client, arguments: &[UnitArgument]) -> ExitCode {
+    let mut orphans = client.orphans().await.unwrap_or_default();
+    orphans.retain(|orphan| {
+        arguments
+            .iter()
+            .any(|argument| argument.name == orphan.name)
+    });
+    match orphans::describe(&orphans) {
+        Some(description) => {
+            output::eprint(&description);
+            ExitCode::FAILURE
+        }
+        None => ExitCode::SUCCESS,
+    }
+}
+
+/// Reports units that cannot be stopped because they are not loaded, or are jobs that finish a run on
+/// their previous machine. Returns whether there are any.
+fn report_unstoppable(units: &[UnitStatus]) -> bool {
+    let mut any = false;
+    for unit in units {
+        let name = &unit.name;
+        if let Some(state) =
+            on_previous_machine(unit).filter(|_| unit.desired_state == DesiredState::Loaded)
+        {
+            output::eprint(&format!(
+                "Unable to stop unit {name}: {state}; \"fleetctl unload {name}\" stops it there"
+            ));
+            any = true;
+        } else if unit.desired_state == DesiredState::Inactive && !unit.global {
+            output::eprint(&format!("Unable to stop unit {name} in state inactive"));
+            suggest_instances("stop", name);
+            any = true;
+        }
+    }
+    any
+}
+
+fn is_instance(unit: &UnitStatus) -> bool {
+    UnitName::parse(&unit.name).is_ok_and(|name| name.template().is_some())
+}
+
+/// The change that a unit needs. `None` if it has reached the goal.
+fn change(goal: Goal, status: UnitStatus) -> Option<UnitChange> {
+    // stopping an inactive unit would load it
+    if goal == Goal::Stopped && status.desired_state == DesiredState::Inactive {
+        return None;
+    }
+    let is_global = status.global;
+    (!goal.is_state_of(&status)).then(|| UnitChange::set_state(status, is_global))
+}
+
+fn print_success(goal: Goal, units: &[&str], all: bool) {
+    let done = match goal {
+        Goal::Stopped => "stopped",
+        _ => "unloaded",
+    };
+    if all || !units.is_empty() {
+        output::eprint(&format!("Successfully {done} units [{}].", units.join(" ")));
+    }
+}

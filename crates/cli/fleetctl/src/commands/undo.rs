@@ -1,0 +1,141 @@
+//! `fleetctl undo UNIT|--set SET`: returns a unit, a service or a whole set to an earlier state.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use client::{Client, Undo};
+use model::text::shell_word;
+use model::v2::UndoRequest;
+use unitfile::UnitName;
+
+use super::exit_code;
+use super::history::{Subject, submitted};
+use crate::args::Blocking;
+use crate::similar_units::unit_not_found;
+use crate::unit_argument::find_argument;
+use crate::unit_changes::replace_files;
+use crate::{deployment, output};
+
+/// Return a set to an earlier deployment, or units to an earlier version
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// The unit or the set.
+    #[command(flatten)]
+    subject: Subject,
+    /// Number of a deployment, or version of the unit [default: the previous one]
+    #[arg(long, value_name = "N|VERSION")]
+    to: Option<String>,
+    /// Describe the deployment for "fleetctl history"
+    #[arg(short, long, value_name = "TEXT", conflicts_with = "unit")]
+    message: Option<String>,
+    /// Show what would change in the set, and change nothing
+    #[arg(long, conflicts_with = "unit")]
+    dry_run: bool,
+    /// How long to wait.
+    #[command(flatten)]
+    blocking: Blocking,
+}
+
+const HELP: &str = "\
+With --set, the unit files, credentials and numbers of instances return together, as the next
+deployment. By default, that is the last deployment that succeeded before the present one.
+
+With a unit, or a template for all its instances, running units are updated one after the other, as
+with `fleetctl start --replace`. A second `undo` returns to the state before the first one.
+
+After an apply that has failed, `undo` never goes back further than to the state before that apply,
+unless --to says so. \"fleetctl history\" lists the numbers and versions.
+
+Examples:
+  fleetctl undo --set shop
+  fleetctl undo --set shop --to 9
+  fleetctl undo hello.service --to 3fa2b1c
+  fleetctl undo web@                           all instances of web@.service";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    match &options.subject.set {
+        Some(set) => undo_set(client, set, options).await,
+        None => undo_unit(client, options.subject.unit(), options).await,
+    }
+}
+
+async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Result<ExitCode> {
+    let parse = |to: &String| {
+        let number = to.parse().ok();
+        number.with_context(|| format!("{to:?} is not the number of a deployment"))
+    };
+    let request = UndoRequest {
+        to: options.to.as_ref().map(parse).transpose()?,
+        message: options.message.clone().unwrap_or_default(),
+        dry_run: options.dry_run,
+    };
+    let plan = client.undo_set(set, &request).await;
+    let plan = plan.with_context(|| format!("Unable to undo {set}"))?;
+    if let Some(number) = plan
+        .deployment
+        .returns_to
+        .filter(|_| !plan.deployment.has_ended())
+    {
+        output::eprint(&format!("Returning set {set} to deployment {number}"));
+    }
+    if options.dry_run {
+        return deployment::report_dry_run(client, &plan).await;
+    }
+    let succeeded = deployment::follow(client, &plan, &options.blocking).await?;
+    Ok(exit_code(succeeded))
+}
+
+async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Result<ExitCode> {
+    let argument = find_argument(client, unit).await.name;
+    let name = UnitName::parse(&argument)
+        .with_context(|| format!("{argument:?} is not a valid unit name"))?;
+    let failed = || format!("Error retrieving {name}");
+    let undo = match &options.to {
+        Some(to) => client.plan_undo_to(&name, to).await?,
+        None => match client.plan_undo(&name).await.with_context(failed)? {
+            Some(undo) => undo,
+            None if client
+                .unit(name.as_str())
+                .await
+                .with_context(failed)?
+                .is_some() =>
+            {
+                return Err(anyhow!("{name} has no earlier version"));
+            }
+            None => return Err(unit_not_found(client, name.as_str()).await),
+        },
+    };
+    let Undo {
+        present,
+        previous,
+        files,
+    } = undo;
+    if options.to.is_none()
+        && client
+            .was_change_withdrawn(&name, &present)
+            .await
+            .with_context(failed)?
+    {
+        output::eprint(&format!(
+            "Nothing to undo: the last change of {name} has failed, and it keeps version {:.7}; \
+             \"fleetctl undo {} --to {:.7}\" goes back further",
+            present.hash,
+            shell_word(name.as_str()),
+            previous.hash
+        ));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let author = match previous.author.as_str() {
+        "" => String::new(),
+        author => format!(" by {author}"),
+    };
+    output::eprint(&format!(
+        "Returning {name} to version {:.7} ({}{author})",
+        previous.hash,
+        submitted(&previous)
+    ));
+    let is_complete = replace_files(client, files, &options.blocking).await?;
+    Ok(exit_code(is_complete))
+}

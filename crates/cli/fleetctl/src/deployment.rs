@@ -1,0 +1,209 @@
+//! Sends the next deployment of a set, prints its plan, and waits for its outcome.
+//!
+//! | file | content |
+//! |---|---|
+//! | `table` | the plan as the operator sees it |
+//! | `git` | the commit of a directory |
+//! | `earlier_release` | applies a directory to a cluster that takes no deployments |
+
+mod earlier_release;
+mod git;
+mod table;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use client::{Client, ClientError};
+use model::deployment::{CredentialAction, Phase};
+use model::text::shell_word;
+use model::v2::{ApplyRequest, Deployment, Plan};
+use unit_directory::Refusal;
+
+use crate::args::Blocking;
+use crate::format::MachineAddresses;
+use crate::{output, overrides, wait};
+
+pub(crate) use git::commit;
+
+/// The exit code of a dry run that found changes.
+const WOULD_CHANGE: u8 = 2;
+
+/// Returns what a directory would change. Prints nothing.
+///
+/// # Errors
+/// A [`Refusal`] of the directory, or a failed request.
+pub(crate) async fn preview(
+    client: &Client,
+    set: &str,
+    request: &ApplyRequest,
+) -> anyhow::Result<Plan> {
+    match client.plan_set(set, request).await {
+        Err(error) if needs_separate_requests(&error) => {
+            earlier_release::preview(client, set, request, &error).await
+        }
+        result => result.map_err(refusal),
+    }
+}
+
+/// Deploys a directory. Returns whether that has succeeded; failures of units have been reported.
+///
+/// # Errors
+/// A [`Refusal`] of the directory, or a failed request.
+pub(crate) async fn apply(
+    client: &Client,
+    set: &str,
+    request: &ApplyRequest,
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    match client.apply_set(set, request).await {
+        Err(error) if needs_separate_requests(&error) => {
+            earlier_release::apply(client, set, request, blocking, &error).await
+        }
+        result => follow(client, &result.map_err(refusal)?, blocking).await,
+    }
+}
+
+fn needs_separate_requests(error: &ClientError) -> bool {
+    error.lacks_deployments() || matches!(error, ClientError::Api { code: 413, .. })
+}
+
+fn refusal(error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::Api {
+            code: 400 | 409,
+            message,
+        } => Refusal(message.lines().map(str::to_owned).collect()).into(),
+        error => anyhow::Error::new(error).context("Error sending the directory"),
+    }
+}
+
+/// Prints the plan of a dry run, and returns its exit code.
+///
+/// # Errors
+/// If a request fails.
+pub(crate) async fn report_dry_run(client: &Client, plan: &Plan) -> anyhow::Result<ExitCode> {
+    print_plan(client, plan).await?;
+    let deployment = &plan.deployment;
+    for name in credentials(deployment, CredentialAction::Set) {
+        output::print(&format!("Credential {name} would be set"));
+    }
+    for name in credentials(deployment, CredentialAction::Delete) {
+        output::print(&format!("Credential {name} would be deleted"));
+    }
+    if plan.joined {
+        output::eprint(&format!("{} is making these changes", title(deployment)));
+    }
+    Ok(ExitCode::from(if plan.changes { WOULD_CHANGE } else { 0 }))
+}
+
+/// Prints the plan of a recorded deployment, and waits for it. Returns whether it has succeeded.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn follow(
+    client: &Client,
+    plan: &Plan,
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    let deployment = &plan.deployment;
+    let title = title(deployment);
+    let continues = || {
+        let set = shell_word(&deployment.set);
+        format!("{title} continues; \"fleetctl history --set {set}\" shows its outcome")
+    };
+    print_plan(client, plan).await.with_context(continues)?;
+    if blocking.no_block {
+        if !deployment.has_ended() {
+            wait::until_deployment_begins(client, deployment).await;
+        }
+        output::print(&title);
+        return Ok(true);
+    }
+    if deployment.has_ended() {
+        return Ok(true);
+    }
+    output::eprint(&if plan.joined {
+        format!("{title} is making these changes already; waiting for it")
+    } else {
+        format!("{title} started")
+    });
+    let waited = wait::until_deployment_ends(client, deployment, blocking.block_attempts).await;
+    let Some(state) = waited.inspect_err(|_| output::eprint(&continues()))? else {
+        output::eprint(&format!("Stopped waiting: {}", continues()));
+        return Ok(false);
+    };
+    let succeeded = state == Phase::Succeeded;
+    report_credentials(client, deployment, succeeded).await;
+    output::eprint(&match state.known() {
+        Some(Phase::Replaced) => format!("{title} was replaced by a later one"),
+        Some(Phase::Cancelled) => format!("{title} was cancelled: the store has lost records"),
+        _ => format!("{title} {state}"),
+    });
+    warn_of_overrides(client, deployment).await;
+    Ok(succeeded)
+}
+
+fn title(deployment: &Deployment) -> String {
+    format!("Deployment {} of set {}", deployment.number, deployment.set)
+}
+
+async fn print_plan(client: &Client, plan: &Plan) -> anyhow::Result<()> {
+    let deployment = &plan.deployment;
+    for warning in &plan.warnings {
+        output::eprint(warning);
+    }
+    if !deployment.units.is_empty() {
+        let machines = client.machines().await;
+        let machines = machines.context("Error retrieving list of machines")?;
+        let machines = MachineAddresses::new(machines);
+        output::print(&table::format_units(deployment, &machines));
+    }
+    let summary = table::summarize(deployment);
+    output::eprint(&format!("Set {}: {summary}", deployment.set));
+    output::eprint(&table::format_order(deployment));
+    Ok(())
+}
+
+/// The names of the credentials that a deployment sets, or deletes.
+fn credentials(deployment: &Deployment, action: CredentialAction) -> Vec<String> {
+    let selected = deployment.credentials.iter();
+    let selected = selected.filter(|credential| credential.action == action);
+    selected.map(|credential| credential.name.clone()).collect()
+}
+
+/// Says what has become of the credentials of a deployment that has ended.
+async fn report_credentials(client: &Client, deployment: &Deployment, succeeded: bool) {
+    let changed = deployment.credentials.iter();
+    let mut changed = changed
+        .filter(|it| it.action != CredentialAction::Unchanged)
+        .peekable();
+    if changed.peek().is_none() {
+        return;
+    }
+    // the outcome does not depend on this report
+    let Ok(latest) = client.credentials().await else {
+        return;
+    };
+    for credential in changed {
+        let name = &credential.name;
+        let found = latest.binary_search_by(|it| it.name.cmp(name)).ok();
+        let is_set = credential.action == CredentialAction::Set;
+        match found.map(|index| &latest[index]) {
+            Some(latest) if is_set && latest.version == credential.version => {
+                output::print(&format!("Credential {name} set"));
+            }
+            _ if is_set => output::eprint(&format!("Credential {name} was not set")),
+            None => output::print(&format!("Credential {name} deleted")),
+            Some(latest) if succeeded => output::eprint(&format!(
+                "Credential {name} stays: it is used by {}",
+                latest.units.join(", ")
+            )),
+            Some(_) => {}
+        }
+    }
+}
+
+async fn warn_of_overrides(client: &Client, deployment: &Deployment) {
+    let changed = deployment.units.iter().map(|unit| unit.name.as_str());
+    overrides::warn(client, &changed.collect()).await;
+}

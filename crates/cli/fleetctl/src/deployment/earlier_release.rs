@@ -1,0 +1,230 @@
+//! Applies a directory without a deployment, as fleetctl 1.1.0 does: for a server or a cluster with an
+//! earlier release. The plan comes from the same code as that of a deployment; fleetctl makes the
+//! changes itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::Context;
+use client::{Client, ClientError, unit_file};
+use model::deployment::{Action, CredentialAction, DeployedUnit, Origin};
+use model::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
+use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
+use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
+use unitfile::{Hash, UnitName};
+
+use super::{credentials, print_plan, warn_of_overrides};
+use crate::args::Blocking;
+use crate::output;
+use crate::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
+
+/// A directory with what the API tells about the cluster.
+struct Comparison<'a> {
+    set: &'a str,
+    request: &'a ApplyRequest,
+    directory: UnitDirectory,
+    cluster: Cluster,
+    credentials: KnownCredentials,
+}
+
+/// Returns what a directory would change. `cause` is why the cluster does not plan it.
+pub(super) async fn preview(
+    client: &Client,
+    set: &str,
+    request: &ApplyRequest,
+    cause: &ClientError,
+) -> anyhow::Result<v2::Plan> {
+    let mut comparison = Comparison::new(client, set, request).await?;
+    let plan = comparison.plan()?;
+    Ok(comparison.describe(&plan, cause))
+}
+
+/// Makes the changes. Returns whether all have succeeded; failures of units have been reported.
+pub(super) async fn apply(
+    client: &Client,
+    set: &str,
+    request: &ApplyRequest,
+    blocking: &Blocking,
+    cause: &ClientError,
+) -> anyhow::Result<bool> {
+    let mut comparison = Comparison::new(client, set, request).await?;
+    let mut plan = comparison.plan()?;
+    let described = comparison.describe(&plan, cause);
+    print_plan(client, &described).await?;
+    let deployment = &described.deployment;
+    let new = credentials(deployment, CredentialAction::Set);
+    if !new.is_empty() {
+        let stored = comparison.find_versions(client, false).await;
+        stored.context("Unable to set the credentials")?;
+        for name in new {
+            output::print(&format!("Credential {name} set"));
+        }
+        plan = comparison.plan()?;
+    }
+    let units = plan.deployment.content.units.iter();
+    let units: Vec<PlannedUnit> = units.filter_map(|it| planned_unit(&plan, it)).collect();
+    let succeeded = make_changes(client, set, &units, blocking).await?
+        && (blocking.no_block || others_have_survived(client, deployment).await?);
+    warn_of_overrides(client, deployment).await;
+    if succeeded {
+        for name in credentials(deployment, CredentialAction::Delete) {
+            delete_credential(client, &name).await?;
+        }
+    }
+    Ok(succeeded)
+}
+
+impl<'a> Comparison<'a> {
+    async fn new(client: &Client, set: &'a str, request: &'a ApplyRequest) -> anyhow::Result<Self> {
+        let directory = UnitDirectory::from_request(&request.files)?;
+        let cluster = read_cluster(client).await;
+        let cluster = cluster.context("Error retrieving list of units")?;
+        let latest = client.credentials().await;
+        let latest = latest.context("Error retrieving the credentials")?;
+        let mut comparison = Comparison {
+            set,
+            request,
+            directory,
+            cluster,
+            credentials: KnownCredentials::new(latest),
+        };
+        let compared = comparison.find_versions(client, true).await;
+        compared.context("Error comparing the credentials")?;
+        Ok(comparison)
+    }
+
+    /// Finds the versions of the directory's values. Without `dry_run`, it stores them.
+    async fn find_versions(&mut self, client: &Client, dry_run: bool) -> Result<(), ClientError> {
+        let values = self.directory.credentials.iter();
+        let values: Vec<(&str, &[u8])> = values.map(|(name, it)| (&**name, &**it)).collect();
+        let changes = client.set_credentials(&values, self.set, dry_run).await?;
+        let names = values.iter().map(|(name, _)| (*name).to_owned());
+        let versions = names.zip(changes.into_iter().map(|change| change.version));
+        self.credentials.versions = Some(versions.filter(|(_, it)| !it.is_empty()).collect());
+        Ok(())
+    }
+
+    fn plan(&mut self) -> Result<Plan, Refusal> {
+        Plan::apply(
+            self.set,
+            &mut self.directory,
+            self.request,
+            Origin::default(),
+            &self.cluster,
+            &self.credentials,
+        )
+    }
+
+    fn describe(&self, plan: &Plan, cause: &ClientError) -> v2::Plan {
+        let mut described = plan.describe(&self.cluster);
+        described.without_deployment(&cause.to_string());
+        described
+    }
+}
+
+/// The units of the cluster, as far as a plan depends on them.
+async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
+    let summaries = client.unit_summaries().await?;
+    let units = client.units().await?;
+    let mut files: BTreeMap<&String, _> = units
+        .iter()
+        .filter_map(|unit| Some((&unit.name, Arc::new(unit_file(unit).ok()?))))
+        .collect();
+    let mut cluster = Cluster::default();
+    for unit in &summaries {
+        let (Ok(name), Ok(hash)) = (UnitName::parse(&unit.name), unit.hash.parse()) else {
+            continue;
+        };
+        // a unit in a rollout is submitted again, whichever file it has
+        let (hash, file) = match unit.next_hash.as_str() {
+            "" => (hash, files.remove(&unit.name)),
+            next => (Hash::of(next), None),
+        };
+        if let Some(file) = file {
+            let record = FileRecord { file, revision: 0 };
+            cluster.apply(RecordChange::File(hash, Some(record)));
+        }
+        let record = UnitRecord {
+            set: (!unit.set.is_empty()).then(|| unit.set.as_str().into()),
+            ..UnitRecord::new(hash, unit.desired_state.known().unwrap_or_default())
+        };
+        cluster.apply(RecordChange::Unit(name.clone(), Some(record)));
+        let target = MachineId::parse(&unit.machine_id).ok();
+        cluster.apply(RecordChange::Target(name.clone(), target.clone()));
+        if let Some(machine) = target.or_else(|| MachineId::parse("global").ok())
+            && let Some(state) = summarized_state(unit, hash)
+        {
+            cluster.apply(RecordChange::UnitState(name, machine, Some(state)));
+        }
+    }
+    Ok(cluster)
+}
+
+/// A record that stands for the states of a unit on all its machines.
+fn summarized_state(unit: &UnitSummary, hash: Hash) -> Option<model::UnitState> {
+    let (active, sub) = match unit {
+        UnitSummary { failed: true, .. } => ("failed", "failed"),
+        UnitSummary { down: true, .. } => ("activating", "auto-restart"),
+        UnitSummary { running: true, .. } => ("active", "running"),
+        _ => return None,
+    };
+    let record = serde_json::json!({
+        "load": "loaded", "active": active, "sub": sub, "hash": hash, "current": unit.desired_state,
+    });
+    serde_json::from_value(record).ok()
+}
+
+fn planned_unit(plan: &Plan, unit: &DeployedUnit) -> Option<PlannedUnit> {
+    let change = match unit.action {
+        action if action.is_removal() => Change::Remove,
+        action if action.is_change() => {
+            let file = plan.deployment.files.get(&unit.hash);
+            Change::Put(PutChange {
+                file: file
+                    .filter(|_| unit.has_new_version())
+                    .map(|it| (**it).clone()),
+                state: unit.desired(),
+                is_retry: action == Action::Retry,
+                in_set: !unit.outside,
+                started_by: plan.started_by.get(&unit.name).cloned(),
+            })
+        }
+        _ => return None,
+    };
+    let name = unit.name.clone();
+    Some(PlannedUnit { name, change })
+}
+
+/// Deletes a credential, unless a unit still uses it.
+async fn delete_credential(client: &Client, name: &str) -> anyhow::Result<()> {
+    match client.delete_credential(name).await {
+        Ok(()) => output::print(&format!("Credential {name} deleted")),
+        Err(ClientError::Api { code: 409, message }) => {
+            output::eprint(&format!("Credential {name} stays: {message}"));
+        }
+        Err(error) => return Err(error).context(format!("Unable to delete {name}")),
+    }
+    Ok(())
+}
+
+/// Whether the units of the set that stay as they are have survived the changes: they restart with
+/// the units that they depend on. Failures are reported.
+async fn others_have_survived(client: &Client, deployment: &Deployment) -> anyhow::Result<bool> {
+    let is_new = |unit: &DeploymentUnit| unit.action == Action::Add;
+    if deployment.unchanged == 0 || deployment.units.iter().all(is_new) {
+        return Ok(true);
+    }
+    let units = client.unit_summaries().await;
+    let units = units.context("Error retrieving list of units")?;
+    let planned: BTreeSet<&String> = deployment.units.iter().map(|unit| &unit.name).collect();
+    let has_failed = |unit: &&UnitSummary| {
+        unit.set == deployment.set && unit.down && unit.failed && !planned.contains(&unit.name)
+    };
+    let failed: Vec<&UnitSummary> = units.iter().filter(has_failed).collect();
+    for UnitSummary { name, .. } in &failed {
+        output::eprint(&format!(
+            "Unit {name} has failed during the update; see \"fleetctl why {name}\""
+        ));
+    }
+    Ok(failed.is_empty())
+}

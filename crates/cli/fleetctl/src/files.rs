@@ -1,0 +1,189 @@
+//! The files that travel with units (`Files=`); see [`model::files`].
+//!
+//! | file | content |
+//! |---|---|
+//! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
+//! | `summary` | reads the files: their digests, and what `check` wants to know |
+//! | `directory` | gives the units of a directory the digests of their manifests |
+//! | `changes` | how the files of two versions differ |
+//! | `download` | writes the files of a version to a directory |
+
+mod changes;
+mod directory;
+mod download;
+mod scan;
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use client::{Client, UploadProgress};
+use model::content::Digest;
+use model::files::{Manifest, files_version, named_paths, with_files_version};
+use model::requirements::check_named_paths;
+use model::resources::format_size;
+use unitfile::{UnitFile, UnitName};
+
+use crate::output;
+pub(crate) use changes::describe_changes;
+pub(crate) use directory::{
+    DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,
+};
+pub(crate) use download::download;
+pub(crate) use scan::ScanError;
+pub(crate) use summary::FileType;
+use summary::Summaries;
+
+/// The number of characters of the progress bar.
+const BAR_WIDTH: u64 = 24;
+
+/// The files of one version, on this computer.
+#[derive(Debug)]
+pub(crate) struct LocalTree {
+    pub(crate) manifest: Manifest,
+    /// The digest of the manifest.
+    pub(crate) digest: Digest,
+    /// The programs and private keys, by their paths in the manifest.
+    pub(crate) types: BTreeMap<String, FileType>,
+    /// Where each content is.
+    sources: HashMap<Digest, PathBuf>,
+}
+
+/// The files that a command has read. It reads each of them once.
+#[derive(Debug, Default)]
+pub(crate) struct LocalTrees {
+    /// By the directory of the unit file, and the paths that `Files=` names.
+    trees: BTreeMap<(PathBuf, Vec<String>), Arc<LocalTree>>,
+    summaries: Summaries,
+}
+
+impl LocalTrees {
+    /// Reads files and directories below `directory`.
+    ///
+    /// # Errors
+    /// One cannot be read, or must not reach a machine.
+    pub(crate) fn read(
+        &mut self,
+        directory: &Path,
+        paths: Vec<String>,
+    ) -> Result<Arc<LocalTree>, ScanError> {
+        let key = (directory.to_owned(), paths);
+        if let Some(tree) = self.trees.get(&key) {
+            return Ok(Arc::clone(tree));
+        }
+        let tree = Arc::new(scan::scan(directory, &key.1, &mut self.summaries)?);
+        self.trees.insert(key, Arc::clone(&tree));
+        Ok(tree)
+    }
+
+    /// Returns a unit file of `directory` with the digest of its files, if it names any.
+    ///
+    /// # Errors
+    /// `Files=` is invalid, or a file cannot be read or must not reach a machine.
+    pub(crate) fn pin(
+        &mut self,
+        unit: &UnitName,
+        file: UnitFile,
+        directory: &Path,
+    ) -> anyhow::Result<UnitFile> {
+        let paths = named_paths(&file);
+        if paths.is_empty() {
+            return Ok(file);
+        }
+        check_named_paths(unit, &paths)?;
+        let tree = self.read(directory, paths)?;
+        Ok(with_files_version(&file, tree.digest))
+    }
+
+    /// As [`pin`](Self::pin), for the unit file at `path`.
+    pub(crate) fn pin_beside(
+        &mut self,
+        unit: &UnitName,
+        file: UnitFile,
+        path: &Path,
+    ) -> anyhow::Result<UnitFile> {
+        self.pin(unit, file, path.parent().unwrap_or(Path::new("")))
+    }
+
+    /// Sends what the cluster lacks for these unit files, as far as their files were read here.
+    ///
+    /// # Errors
+    /// The cluster refuses the files, or one has changed since it was read.
+    pub(crate) async fn upload<'a>(
+        &self,
+        client: &Client,
+        units: impl IntoIterator<Item = &'a UnitFile>,
+    ) -> anyhow::Result<()> {
+        let mut needed: BTreeSet<Digest> = units.into_iter().filter_map(files_version).collect();
+        let trees = self.trees.values().filter(|it| needed.remove(&it.digest));
+        upload(client, trees.map(|tree| &**tree).collect()).await
+    }
+}
+
+/// Sends what the cluster lacks of these trees, with a progress bar.
+///
+/// # Errors
+/// The cluster refuses the files, or one has changed since it was read.
+pub(crate) async fn upload(client: &Client, trees: Vec<&LocalTree>) -> anyhow::Result<()> {
+    let mut all_sent = 0;
+    for tree in trees {
+        let mut tree_sent = 0;
+        let show = |progress: UploadProgress| {
+            if let UploadProgress::Sending { sent, .. } = progress {
+                tree_sent = tree_sent.max(sent);
+            }
+            output::set_status_line(&format_progress(&progress));
+        };
+        let path_of = |digest: &Digest| tree.sources.get(digest).cloned();
+        let manifest = tree.manifest.to_bytes();
+        let result = client.upload_files(&manifest, path_of, show).await;
+        output::set_status_line("");
+        result.context("Error sending files")?;
+        all_sent += tree_sent;
+    }
+    if all_sent > 0 {
+        output::eprint(&format!("Sent {} of files", format_bytes(all_sent)));
+    }
+    Ok(())
+}
+
+fn format_progress(progress: &UploadProgress) -> String {
+    match *progress {
+        UploadProgress::Sending { sent, total } => format_bar("Sending files", sent, total),
+        UploadProgress::Copying { copies, required } => {
+            format!("Copying files: {copies} of {required} machines have them")
+        }
+    }
+}
+
+/// Formats a line such as `Sending files [######------] 50% of 200M`.
+fn format_bar(title: &str, done: u64, total: u64) -> String {
+    let part_of = |whole: u64| {
+        (done.min(total) * whole)
+            .checked_div(total)
+            .unwrap_or(whole)
+    };
+    let mark = |position| {
+        if position < part_of(BAR_WIDTH) {
+            '#'
+        } else {
+            '-'
+        }
+    };
+    let bar: String = (0..BAR_WIDTH).map(mark).collect();
+    format!(
+        "{title} [{bar}] {}% of {}",
+        part_of(100),
+        format_bytes(total)
+    )
+}
+
+fn format_bytes(bytes: u64) -> String {
+    match bytes {
+        1 => "1 byte".to_owned(),
+        ..1024 => format!("{bytes} bytes"),
+        _ => format_size(bytes),
+    }
+}

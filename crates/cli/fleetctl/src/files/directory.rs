@@ -1,0 +1,172 @@
+//! Gives the units of a directory the digests of their manifests.
+//!
+//! Each gets a drop-in that sorts after all others. That of an instance replaces that of its template,
+//! as in systemd.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use client::Client;
+use model::content::Digest;
+use model::files::{DIRECTORY, named_paths};
+use model::requirements::{FILES, FILES_VERSION, SECTION, check_named_paths};
+use unit_directory::{FileKind, SourceFile, UnitDirectory};
+use unitfile::{UnitFile, UnitName};
+
+use super::{LocalTree, LocalTrees, ScanError};
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::variables::Substitution;
+
+const DROP_IN: &str = "~fleet-files.conf";
+
+/// The files that the units of a directory name.
+#[derive(Debug, Default)]
+pub(crate) struct DirectoryFiles {
+    /// The units that have a unit file or drop-ins of their own. Empty if none has to do with files.
+    pub(crate) units: BTreeMap<UnitName, UnitFiles>,
+}
+
+/// A unit with its files.
+#[derive(Debug)]
+pub(crate) struct UnitFiles {
+    /// The unit file with its drop-ins.
+    pub(crate) file: UnitFile,
+    /// None if the unit names no files.
+    pub(crate) tree: Option<Result<Arc<LocalTree>, ScanError>>,
+}
+
+impl DirectoryFiles {
+    /// Reads the files that the units of a directory name, and takes them out of `sources`. Adds the
+    /// drop-ins with their digests. [`check`](crate::check::check) reports the errors.
+    pub(crate) fn pin(root: &Path, sources: &mut Vec<SourceFile>) -> DirectoryFiles {
+        let mut found = DirectoryFiles::default();
+        let is_concerned = |source: &SourceFile| {
+            let text = unitfile::decode_lossy(&source.content);
+            text.contains(FILES) || text.contains(DIRECTORY)
+        };
+        if !sources.iter().any(is_concerned) {
+            return found;
+        }
+        let Ok(directory) = UnitDirectory::new(sources) else {
+            return found;
+        };
+        let (mut trees, mut named) = (LocalTrees::default(), BTreeSet::new());
+        for (name, parent) in units_with_directories(sources) {
+            let Ok(Some(file)) = directory.unit_file(&name) else {
+                continue;
+            };
+            let paths = named_paths(&file);
+            if check_named_paths(&name, &paths).is_ok() {
+                named.extend(paths.iter().map(|path| parent.join(path)));
+                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), paths));
+                found.units.insert(name, UnitFiles { file, tree });
+            }
+        }
+        sources.retain(|source| {
+            source.kind != FileKind::Other || !source.path.ancestors().any(|it| named.contains(it))
+        });
+        sources.extend(found.units.keys().filter_map(|name| found.drop_in(name)));
+        found
+    }
+
+    /// Sends what the cluster lacks.
+    ///
+    /// # Errors
+    /// The cluster refuses the files, or one has changed since it was read.
+    pub(crate) async fn upload(&self, client: &Client) -> anyhow::Result<()> {
+        let trees = self.units.values();
+        let trees = trees.filter_map(|unit| unit.tree.as_ref()?.as_deref().ok());
+        let by_digest: BTreeMap<Digest, &LocalTree> = trees.map(|it| (it.digest, it)).collect();
+        super::upload(client, by_digest.into_values().collect()).await
+    }
+
+    fn drop_in(&self, name: &UnitName) -> Option<SourceFile> {
+        let digest = |name: &UnitName| match self.units.get(name)?.tree.as_ref()? {
+            Ok(tree) => Some(tree.digest),
+            // lets the other checks proceed
+            Err(_) => Some(Digest::of(&[])),
+        };
+        let mut text = format!("[{SECTION}]\n{FILES_VERSION}=\n");
+        match digest(name) {
+            Some(digest) => text += &format!("{FILES_VERSION}={digest}\n"),
+            None => drop(digest(&name.template()?)?),
+        }
+        let file = SourceFile::new(format!("{name}.d/{DROP_IN}").into()).ok()?;
+        let content = text.into_bytes();
+        Some(SourceFile { content, ..file })
+    }
+}
+
+/// Whether [`DirectoryFiles::pin`] has added a file.
+pub(crate) fn is_added_drop_in(source: &SourceFile) -> bool {
+    source.path.ends_with(DROP_IN)
+}
+
+/// Returns what `Files=` names in the unit files and drop-ins of one directory, as paths below `root`.
+/// Errors are reported when these files are read again.
+pub(crate) fn named_by_units(
+    root: &Path,
+    directory: &Path,
+    substitution: &mut Substitution,
+) -> Vec<PathBuf> {
+    let list = |below: &Path| {
+        let entries = fs::read_dir(root.join(below)).into_iter().flatten();
+        Vec::from_iter(entries.flatten().map(|it| below.join(it.file_name())))
+    };
+    let mut paths = list(directory);
+    let drop_ins = paths.extract_if(.., |path| is_drop_in_directory(path));
+    let drop_ins: Vec<PathBuf> = drop_ins.flat_map(|path| list(&path)).collect();
+    let read = |path: PathBuf| {
+        let mut file = SourceFile::new(path).ok()?;
+        let is_quadlet = unit_directory::is_quadlet_source(&file);
+        if !is_quadlet && !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
+            return None;
+        }
+        file.content = local_file::read_found(&root.join(&file.path), MAX_SOURCE_BYTES).ok()?;
+        if !is_quadlet && !unitfile::decode_lossy(&file.content).contains(FILES) {
+            return None;
+        }
+        substitution.apply_to(&mut file);
+        Some(
+            [
+                named_paths(&file.parse().ok()?),
+                crate::quadlets::mounted_paths(&file),
+            ]
+            .concat(),
+        )
+    };
+    let named = paths.into_iter().chain(drop_ins).filter_map(read).flatten();
+    named.map(|path| directory.join(path)).collect()
+}
+
+/// Whether a path has the name of a directory with drop-ins.
+pub(crate) fn is_drop_in_directory(path: &Path) -> bool {
+    let file = SourceFile::new(path.join(DROP_IN));
+    file.is_ok_and(|file| {
+        matches!(file.kind, FileKind::DropIn { .. }) || unit_directory::is_quadlet_source(&file)
+    })
+}
+
+/// The units with a file or drop-ins of their own, each with the directory of its unit file.
+fn units_with_directories(sources: &[SourceFile]) -> BTreeMap<UnitName, PathBuf> {
+    let mut files: BTreeMap<&UnitName, &SourceFile> = BTreeMap::new();
+    let mut names = BTreeSet::new();
+    for source in sources {
+        match &source.kind {
+            FileKind::Unit(name) => {
+                files.insert(name, source);
+                names.insert(name.clone());
+            }
+            FileKind::DropIn { target, .. } => names.extend(UnitName::parse(target)),
+            FileKind::Credential(_) | FileKind::Other => {}
+        }
+    }
+    let with_directory = |name: UnitName| {
+        let own = *files.get(&name).or_else(|| files.get(&name.template()?))?;
+        let linked = own.link_target.as_ref().and_then(|it| files.get(it));
+        Some((name, linked.unwrap_or(&own).path.parent()?.to_owned()))
+    };
+    names.into_iter().filter_map(with_directory).collect()
+}

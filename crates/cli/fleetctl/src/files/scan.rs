@@ -1,0 +1,200 @@
+//! Lists the files that `Files=` names, and refuses what must not reach a machine.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use model::content::Digest;
+use model::files::{Entry, Manifest, ManifestError, PathError, check_link, check_path};
+use model::limits::{self, LimitExceeded};
+use unit_directory::CREDENTIALS;
+
+use super::LocalTree;
+use super::summary::Summaries;
+
+/// The set-user-ID and set-group-ID bits.
+const SET_ID: u32 = 0o6000;
+/// The only executable bit that git keeps.
+const OWNER_MAY_EXECUTE: u32 = 0o100;
+
+/// Why a unit cannot have the files that it names. Paths are relative to its unit file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScanError {
+    #[error("cannot read {path}")]
+    Io { path: String, source: io::Error },
+    #[error("{0} does not exist; Files= takes no patterns or specifiers, but whole directories")]
+    Pattern(String),
+    #[error("{0}: {1}")]
+    Path(String, PathError),
+    #[error("{0}: the name is not valid UTF-8")]
+    Name(String),
+    #[error("{0} is a device, socket or named pipe; only files, directories and links travel")]
+    Special(String),
+    #[error("{0} has the set-user-ID or set-group-ID bit; remove it with \"chmod ug-s\"")]
+    SetId(String),
+    #[error("{0} would publish credentials: every user can read files; use LoadCredential=")]
+    Credentials(String),
+    #[error("Files= names more than {} files, directories and links", limits::FILES.max)]
+    TooMany,
+    #[error(transparent)]
+    Limit(#[from] LimitExceeded),
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+}
+
+/// The entries of a manifest, before the files are read.
+#[derive(Default)]
+struct Listing {
+    /// Directories and links.
+    entries: BTreeMap<String, Entry>,
+    files: Vec<ListedFile>,
+}
+
+pub(super) struct ListedFile {
+    /// The path in the manifest.
+    pub(super) path: String,
+    /// The path on this computer.
+    pub(super) source: PathBuf,
+    executable: bool,
+}
+
+/// Reads valid `paths` below a directory. Whatever is refused is refused before any file is read.
+///
+/// A link among `paths` stands for its target. Links within the directories that they name stay links.
+pub(super) fn scan(
+    directory: &Path,
+    paths: &[String],
+    summaries: &mut Summaries,
+) -> Result<LocalTree, ScanError> {
+    let root = fs::canonicalize(directory.join(".")).map_err(read_error("its directory"))?;
+    let named: BTreeSet<&str> = paths.iter().map(String::as_str).collect();
+    let mut listing = Listing::default();
+    for path in &named {
+        let source = locate(&root, path)?;
+        let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
+        if !parents.clone().any(|parent| named.contains(parent)) {
+            let parents = parents.map(|parent| (parent.to_owned(), Entry::Directory));
+            listing.entries.extend(parents);
+            listing.add_all(path, source)?;
+        }
+    }
+    summaries.read(&listing.files)?;
+    listing.into_tree(summaries)
+}
+
+/// Follows the links in a path that `Files=` names.
+fn locate(root: &Path, path: &str) -> Result<PathBuf, ScanError> {
+    let source = fs::canonicalize(root.join(path)).map_err(|error| {
+        if error.kind() == io::ErrorKind::NotFound && path.contains(['*', '?', '%']) {
+            ScanError::Pattern(path.to_owned())
+        } else {
+            read_error(path)(error)
+        }
+    })?;
+    if !source.starts_with(root) || source == root {
+        return Err(ScanError::Path(path.to_owned(), PathError::LinkOutside));
+    }
+    let credentials = fs::canonicalize(root.join(CREDENTIALS));
+    if credentials.is_ok_and(|it| source.starts_with(&it) || it.starts_with(&source)) {
+        return Err(ScanError::Credentials(path.to_owned()));
+    }
+    Ok(source)
+}
+
+impl Listing {
+    /// Adds a file, or a directory with all that it contains.
+    fn add_all(&mut self, path: &str, source: PathBuf) -> Result<(), ScanError> {
+        let mut open = vec![(path.to_owned(), source)];
+        while let Some((path, source)) = open.pop() {
+            let invalid = |error| ScanError::Path(path.clone(), error);
+            check_path(&path).map_err(invalid)?;
+            let found = source.symlink_metadata().map_err(read_error(&path))?;
+            if found.is_dir() {
+                open.extend(children(&path, &source)?);
+                self.entries.insert(path, Entry::Directory);
+            } else if found.is_symlink() {
+                let target = fs::read_link(&source).map_err(read_error(&path))?;
+                let target = target
+                    .to_str()
+                    .ok_or_else(|| ScanError::Name(path.clone()))?;
+                check_link(&path, target).map_err(invalid)?;
+                self.entries.insert(path, Entry::Link(target.to_owned()));
+            } else {
+                self.add_file(path, source, &found)?;
+            }
+            if self.entries.len() + self.files.len() + open.len() > limits::FILES.max {
+                return Err(ScanError::TooMany);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_file(
+        &mut self,
+        path: String,
+        source: PathBuf,
+        found: &Metadata,
+    ) -> Result<(), ScanError> {
+        if !found.is_file() {
+            return Err(ScanError::Special(path));
+        }
+        if found.mode() & SET_ID != 0 {
+            return Err(ScanError::SetId(path));
+        }
+        limits::check_file(&path, found.len())?;
+        self.files.push(ListedFile {
+            path,
+            source,
+            executable: found.mode() & OWNER_MAY_EXECUTE != 0,
+        });
+        Ok(())
+    }
+
+    fn into_tree(mut self, summaries: &Summaries) -> Result<LocalTree, ScanError> {
+        let (mut types, mut sources) = (BTreeMap::new(), HashMap::new());
+        for file in self.files {
+            let (content, file_type) = summaries.of(&file);
+            types.extend(file_type.map(|it| (file.path.clone(), it)));
+            let entry = Entry::File {
+                content,
+                executable: file.executable,
+            };
+            self.entries.insert(file.path, entry);
+            sources.insert(content.digest, file.source);
+        }
+        let manifest = Manifest::new(self.entries)?;
+        let text = manifest.to_bytes();
+        limits::MANIFEST.check(text.len())?;
+        Ok(LocalTree {
+            manifest,
+            digest: Digest::of(&text),
+            types,
+            sources,
+        })
+    }
+}
+
+/// The entries of a directory, the first name last.
+fn children(path: &str, source: &Path) -> Result<Vec<(String, PathBuf)>, ScanError> {
+    let mut children = Vec::new();
+    for entry in fs::read_dir(source).map_err(read_error(path))? {
+        let entry = entry.map_err(read_error(path))?;
+        let name = entry.file_name();
+        let child = format!("{path}/{}", name.to_string_lossy());
+        if name.to_str().is_none() {
+            return Err(ScanError::Name(child));
+        }
+        children.push((child, entry.path()));
+    }
+    children.sort_unstable_by(|a, b| b.0.cmp(&a.0));
+    Ok(children)
+}
+
+pub(super) fn read_error(path: &str) -> impl Fn(io::Error) -> ScanError + '_ {
+    move |source| ScanError::Io {
+        path: path.to_owned(),
+        source,
+    }
+}

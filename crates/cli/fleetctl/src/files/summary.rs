@@ -1,0 +1,137 @@
+//! Reads files on all processors: their digests, and whether they are programs or private keys.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read};
+use std::num::NonZero;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::{panic, thread};
+
+use model::content::{Content, Hasher};
+
+use super::scan::{ListedFile, ScanError, read_error};
+
+/// How much of a file is in memory at a time. Its type is told from the first part.
+const PART: u64 = 128 << 10;
+/// More threads would only wait for the disk.
+const MAX_THREADS: usize = 8;
+
+/// The processors by their numbers in ELF, with the names that machines register.
+const PROCESSORS: [(u16, &str); 9] = [
+    (3, "x86"),
+    (20, "powerpc"),
+    (21, "powerpc64"),
+    (22, "s390x"),
+    (40, "arm"),
+    (62, "x86_64"),
+    (183, "aarch64"),
+    (243, "riscv64"),
+    (258, "loongarch64"),
+];
+
+/// What `check` wants to know about a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileType {
+    /// Machine code for this kind of processor, or for this other operating system.
+    Program(&'static str),
+    /// A text with a private key in the format of OpenSSL, OpenSSH or OpenPGP.
+    PrivateKey,
+    /// A script whose first line ends in CRLF. Linux takes the CR for a part of the interpreter's name.
+    ScriptWithCrlf,
+}
+
+type Summary = (Content, Option<FileType>);
+
+/// The files that were read, by their paths on this computer.
+#[derive(Debug, Default)]
+pub(super) struct Summaries(HashMap<OsString, Summary>);
+
+impl Summaries {
+    /// Reads the files that are not known yet.
+    pub(super) fn read(&mut self, files: &[ListedFile]) -> Result<(), ScanError> {
+        let is_new = |file: &&ListedFile| !self.0.contains_key(file.source.as_os_str());
+        let new: Vec<&ListedFile> = files.iter().filter(is_new).collect();
+        let next = AtomicUsize::new(0);
+        let work = || -> Result<Vec<(OsString, Summary)>, ScanError> {
+            let (mut read, mut buffer) = (Vec::new(), Vec::with_capacity(PART as usize));
+            while let Some(file) = new.get(next.fetch_add(1, Relaxed)) {
+                let summary = summarize(&file.source, &mut buffer);
+                let summary = summary.map_err(read_error(&file.path))?;
+                read.push((file.source.clone().into(), summary));
+            }
+            Ok(read)
+        };
+        let processors = thread::available_parallelism().map_or(1, NonZero::get);
+        let count = processors.min(MAX_THREADS).min(new.len());
+        thread::scope(|scope| {
+            let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
+            threads.into_iter().try_for_each(|thread| {
+                let read = thread.join().unwrap_or_else(|it| panic::resume_unwind(it));
+                read.map(|read| self.0.extend(read))
+            })
+        })
+    }
+
+    /// The summary of a file that was read.
+    pub(super) fn of(&self, file: &ListedFile) -> Summary {
+        self.0[file.source.as_os_str()]
+    }
+}
+
+fn summarize(path: &Path, buffer: &mut Vec<u8>) -> io::Result<Summary> {
+    let mut file = File::open(path)?;
+    let (mut hasher, mut size, mut found) = (Hasher::default(), 0, None);
+    loop {
+        buffer.clear();
+        let length = file.by_ref().take(PART).read_to_end(buffer)? as u64;
+        if size == 0 {
+            found = file_type(buffer);
+        }
+        hasher.update(buffer);
+        size += length;
+        if length < PART {
+            let digest = hasher.finish();
+            return Ok((Content { digest, size }, found));
+        }
+    }
+}
+
+fn file_type(start: &[u8]) -> Option<FileType> {
+    match *start {
+        [0x7f, b'E', b'L', b'F', _, byte_order, ..] => {
+            let number: [u8; 2] = start.get(18..20)?.try_into().ok()?;
+            let number = match byte_order {
+                1 => u16::from_le_bytes(number),
+                _ => u16::from_be_bytes(number),
+            };
+            let known = PROCESSORS.iter().find(|(known, _)| *known == number);
+            known.map(|(_, name)| FileType::Program(name))
+        }
+        [0xcf, 0xfa, 0xed, 0xfe, ..] => Some(FileType::Program("macOS")),
+        _ => {
+            let text = start.utf8_chunks().next()?.valid();
+            if has_private_key(text) {
+                return Some(FileType::PrivateKey);
+            }
+            let (first_line, _) = text.split_once('\n')?;
+            let has_crlf = first_line.starts_with("#!") && first_line.ends_with('\r');
+            has_crlf.then_some(FileType::ScriptWithCrlf)
+        }
+    }
+}
+
+/// Whether the header of a key is followed by another line, also within a string of JSON. Programs that
+/// only mention the header do not count.
+fn has_private_key(text: &str) -> bool {
+    text.split("-----BEGIN ").skip(1).any(|block| {
+        block.split_once("-----").is_some_and(|(label, rest)| {
+            let body = rest.trim_start().trim_start_matches("\\n");
+            let is_data = |c: char| c.is_ascii_alphanumeric() || "+/-:".contains(c);
+            label.contains("PRIVATE KEY")
+                && body.len() < rest.len()
+                && body.get(..8).is_some_and(|it| it.chars().all(is_data))
+        })
+    })
+}

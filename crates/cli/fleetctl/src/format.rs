@@ -1,0 +1,108 @@
+//! How machines and lists of names are written in messages and tables.
+
+use std::collections::HashMap;
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+
+use client::MachineNames;
+pub(crate) use model::text::{duration, names, unit_count};
+use model::v1;
+use model::v2::MachineSummary;
+
+use crate::escape;
+
+/// People read these names instead of IDs.
+static MACHINE_NAMES: OnceLock<MachineNames> = OnceLock::new();
+
+/// Shows machines by their names from now on: in messages, and on stdout if that is a terminal. Scripts
+/// depend on the IDs.
+pub(crate) fn use_machine_names(machines: &[MachineSummary]) {
+    MACHINE_NAMES.get_or_init(|| MachineNames::new(machines));
+}
+
+/// Whether [`use_machine_names`] has been called.
+pub(crate) fn has_machine_names() -> bool {
+    MACHINE_NAMES.get().is_some()
+}
+
+fn names_for_stdout() -> Option<&'static MachineNames> {
+    let names = MACHINE_NAMES.get();
+    names.filter(|_| std::io::stdout().is_terminal())
+}
+
+fn machine_name(id: &str) -> Option<&'static str> {
+    names_for_stdout()?.get(id)
+}
+
+/// A text for stdout that has reasons of the cluster, with names in place of IDs unless `full`.
+pub(crate) fn with_names(text: &str, full: bool) -> String {
+    let names = names_for_stdout().filter(|_| !full);
+    names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
+}
+
+/// As [`with_names`], for stderr.
+pub(crate) fn message_with_names(text: &str) -> String {
+    let names = MACHINE_NAMES.get();
+    names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
+}
+
+/// Formats a machine by its name or as `1f8dd964...`, or with the whole ID if `full`.
+pub(crate) fn machine_id(id: &str, full: bool) -> String {
+    match (full, machine_name(id)) {
+        (true, _) => id.to_owned(),
+        (false, Some(name)) => name.to_owned(),
+        (false, None) => format!("{id:.8}..."),
+    }
+}
+
+/// Formats a machine by its name or as `1f8dd964.../10.99.0.11`. An empty address is left out.
+pub(crate) fn machine(id: &str, address: &str, full: bool) -> String {
+    let is_named = !full && machine_name(id).is_some();
+    let id = machine_id(id, full);
+    match address {
+        "" => id,
+        _ if is_named => id,
+        address => format!("{id}/{}", escape::cell(address)),
+    }
+}
+
+/// The name of a machine or the first characters of its ID, to be typed in a command.
+pub(crate) fn short_id(id: &str) -> &str {
+    machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
+}
+
+/// The text, or `-` if it is empty.
+pub(crate) fn or_dash(text: &str) -> String {
+    match text {
+        "" => "-".to_owned(),
+        _ => text.to_owned(),
+    }
+}
+
+/// The addresses of machines by machine ID.
+#[derive(Debug, Default)]
+pub(crate) struct MachineAddresses(HashMap<String, String>);
+
+impl MachineAddresses {
+    /// The addresses of `machines`.
+    pub(crate) fn new(machines: Vec<v1::Machine>) -> Self {
+        let addresses = machines
+            .into_iter()
+            .map(|machine| (machine.id, machine.primary_ip));
+        MachineAddresses(addresses.collect())
+    }
+
+    /// As [`Self::machine`], for stderr.
+    pub(crate) fn machine_in_message(&self, id: &str) -> String {
+        let name = MACHINE_NAMES.get().and_then(|names| names.get(id));
+        name.map_or_else(|| self.machine(id, false), str::to_owned)
+    }
+
+    /// Formats a machine with its address, or `-` for an empty ID.
+    pub(crate) fn machine(&self, id: &str, full: bool) -> String {
+        match id {
+            "" => "-".to_owned(),
+            _ => machine(id, self.0.get(id).map_or("", String::as_str), full),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! fleetctl: the command line of a Flotilla cluster.
+
+mod activated;
+mod args;
+mod check;
+mod color;
+mod columns;
+mod commands;
+mod confirm;
+mod connect;
+mod credentials;
+mod deployment;
+mod files;
+mod format;
+mod handover;
+mod journal_format;
+mod known_members;
+mod local_file;
+mod machine_selection;
+mod machines;
+mod orders;
+mod orphans;
+mod output;
+mod overrides;
+mod planned_changes;
+mod quadlets;
+mod remote;
+mod resolve;
+mod server_selection;
+mod similar_units;
+mod source_files;
+mod ssh;
+mod table;
+mod terminal_table;
+mod timestamp;
+mod transfer;
+mod unit_argument;
+mod unit_changes;
+mod variables;
+mod wait;
+mod wording;
+
+use std::io::IsTerminal;
+use std::process::ExitCode;
+
+use args::{Cli, usage_error};
+use client::ClientError;
+use model::{escape, v1, v2};
+
+/// The exit code of a usage error.
+const USAGE_ERROR: u8 = 2;
+
+fn main() -> ExitCode {
+    if let Some(exit_code) = ssh::run_helper() {
+        return exit_code;
+    }
+    match Cli::parse_args(std::env::args_os()) {
+        Ok(cli) => run(&cli),
+        Err(error) if error.use_stderr() => {
+            let args: Vec<_> = std::env::args_os().collect();
+            output::eprint(&usage_error::explain(&error, &args, &Cli::definition()));
+            ExitCode::from(USAGE_ERROR)
+        }
+        Err(help) => {
+            output::print(&help.to_string());
+            ExitCode::SUCCESS
+        }
+    }
+}
+
+fn run(cli: &Cli) -> ExitCode {
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return fail(&anyhow::Error::new(error).context("cannot start the async runtime"));
+        }
+    };
+    let result = runtime.block_on(async {
+        let result = commands::run(cli).await;
+        if result.is_ok() {
+            known_members::update().await;
+        }
+        result
+    });
+    // an orderly shutdown would wait for a pending read of stdin
+    runtime.shutdown_background();
+    result.unwrap_or_else(|error| fail(&error))
+}
+
+/// Prints an error and its causes in one line. If the server cannot be reached, prints only that
+/// and the remedy.
+fn fail(error: &anyhow::Error) -> ExitCode {
+    let unreachable = error.chain().find_map(|cause| {
+        let client_error = cause.downcast_ref::<ClientError>()?;
+        Some((client_error, client_error.remedy()?))
+    });
+    let message = match unreachable {
+        Some((cause, remedy)) => format!("{}; {remedy}", output::error_chain(cause)),
+        None => format!("{error:#}"),
+    };
+    let is_outage = error.chain().any(|cause| {
+        matches!(
+            cause.downcast_ref(),
+            Some(ClientError::Api { code: 503, .. } | ClientError::ApiV1 { code: 503, .. })
+        )
+    });
+    if is_outage && std::io::stderr().is_terminal() {
+        // only scripts need the message of fleet 1.0, which names etcd whatever the store is
+        let message = message.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE);
+        output::eprint(&format!("{message}; \"fleetctl cluster status\" says why"));
+    } else {
+        output::eprint(&message);
+    }
+    ExitCode::FAILURE
+}

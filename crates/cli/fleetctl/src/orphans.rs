@@ -1,0 +1,54 @@
+//! Units that machines run although the cluster's records do not have them.
+
+use std::collections::BTreeMap;
+
+use model::DesiredState;
+use model::v1;
+use model::v2::Orphan;
+
+use crate::format;
+use crate::transfer::ImportCandidate;
+
+/// Describes orphans and what to do about them. `None` if there are none.
+pub(crate) fn describe(orphans: &[Orphan]) -> Option<String> {
+    let mut machines_by_unit: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for orphan in orphans {
+        let machines = machines_by_unit.entry(&orphan.name).or_default();
+        machines.push(format::machine_id(&orphan.machine_id, false));
+    }
+    if machines_by_unit.is_empty() {
+        return None;
+    }
+    let units: Vec<String> = machines_by_unit
+        .iter()
+        .map(|(unit, machines)| format!("{unit} on {}", machines.join(", ")))
+        .collect();
+    Some(format!(
+        "Orphaned units are on machines although the cluster's store does not have them: {}.\n\
+         \"fleetctl import --from-machines\" writes them back to the store, \
+         \"fleetctl destroy\" stops and removes them.",
+        units.join("; ")
+    ))
+}
+
+/// The orphans as units to import. If several machines have a unit, a launched one is preferred.
+pub(crate) fn import_candidates(orphans: Vec<Orphan>) -> Vec<ImportCandidate> {
+    let mut units: BTreeMap<String, v1::Unit> = BTreeMap::new();
+    for orphan in orphans {
+        let other = units.get(&orphan.name);
+        let other_is_launched =
+            other.is_some_and(|other| other.desired_state == DesiredState::Launched.as_str());
+        if other_is_launched && orphan.desired_state != DesiredState::Launched {
+            continue;
+        }
+        let unit = v1::Unit {
+            name: orphan.name.clone(),
+            desired_state: orphan.desired_state.to_string(),
+            machine_id: orphan.machine_id,
+            options: orphan.options,
+            ..v1::Unit::default()
+        };
+        units.insert(orphan.name, unit);
+    }
+    units.values().map(ImportCandidate::new).collect()
+}

@@ -1,0 +1,47 @@
+//! Warns of machines' own drop-ins that override the cluster's unit files.
+
+use std::collections::BTreeSet;
+
+use client::Client;
+use model::v2::Override;
+
+use crate::{format, output};
+
+/// The number of drop-ins that `apply` names.
+const MAX_NAMED: usize = 20;
+
+/// Describes the overrides of one unit, a line for each.
+pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
+    let found = find(client, &[unit.to_owned()]).await;
+    found.iter().map(|it| warning(it, full) + "\n").collect()
+}
+
+/// Prints the overrides of these units.
+pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
+    if units.is_empty() {
+        return;
+    }
+    let mut found = find(client, &[]).await;
+    found.retain(|it| units.contains(it.unit.as_str()));
+    for it in found.iter().take(MAX_NAMED) {
+        output::eprint(&warning(it, false));
+    }
+    if found.len() > MAX_NAMED {
+        let more = found.len() - MAX_NAMED;
+        output::eprint(&format!(
+            "WARNING: {more} more drop-ins override unit files"
+        ));
+    }
+}
+
+/// An earlier release of fleetd does not know the request, and the warning is worth no failure.
+async fn find(client: &Client, units: &[String]) -> Vec<Override> {
+    client.overrides(units).await.unwrap_or_default().overrides
+}
+
+fn warning(found: &Override, full: bool) -> String {
+    let Override { unit, path, .. } = found;
+    let machine = format::machine(&found.machine_id, &found.primary_ip, full);
+    let options = found.options.join("=, ");
+    format!("WARNING: {path} on {machine} overrides {options}= of {unit}")
+}

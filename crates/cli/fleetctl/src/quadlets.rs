@@ -1,0 +1,214 @@
+//! Quadlets: fleetctl submits each as the unit of its service.
+//!
+//! | file | content |
+//! |---|---|
+//! | `generator` | what podman's generator on a machine says about them |
+//! | `images` | pins their images to digests |
+//! | `arguments` | Quadlets as arguments of commands, without a directory to apply |
+
+mod arguments;
+mod generator;
+mod images;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context;
+use client::{Client, ClientError, unit_file};
+use model::v2::FileProblem;
+use quadlet::{MountSource, Quadlet, QuadletName, REGISTRY_LOGIN, with_pinned_image};
+use unit_directory::{
+    FileKind, Found, PresentUnit, QuadletReport, SourceFile, Surroundings, is_quadlet_source,
+    translate_quadlets,
+};
+use unitfile::UnitName;
+
+use crate::{local_file, output};
+pub(crate) use arguments::{LocalQuadlets, find_service, read_siblings, with_members, with_needed};
+pub(crate) use generator::for_systemd;
+pub(crate) use images::Pulls;
+
+/// Larger files are not searched for the cluster's names.
+const MAX_SEARCHED_BYTES: usize = 256 << 10;
+
+/// The Quadlets of one directory.
+#[derive(Default)]
+pub(crate) struct Quadlets {
+    report: QuadletReport,
+    /// The units of the cluster, if the directory has Quadlets.
+    present: BTreeMap<UnitName, PresentUnit>,
+    /// Why they could not be read. Without them, a group could move and an image change.
+    error: Option<ClientError>,
+}
+
+impl Quadlets {
+    /// Replaces the Quadlets among the files of a directory with the unit files of their services.
+    pub(crate) async fn translate(
+        client: &Client,
+        root: &Path,
+        files: &mut Vec<SourceFile>,
+    ) -> Quadlets {
+        let mut quadlets = Quadlets::default();
+        if !files.iter().any(is_quadlet_source) {
+            return quadlets;
+        }
+        match present_units(client).await {
+            Ok(present) => quadlets.present = present,
+            Err(error) => quadlets.error = Some(error),
+        }
+        let around = Surroundings {
+            look: &|path| look(&Path::new(".").join(root).join(path)),
+            present: &quadlets.present,
+        };
+        quadlets.report = translate_quadlets(files, &around);
+        quadlets
+    }
+
+    /// The problems of the Quadlets among `files`, including those that podman finds.
+    pub(crate) async fn problems(&self, client: &Client, files: &[SourceFile]) -> Vec<FileProblem> {
+        let mut problems = self.report.problems.clone();
+        let is_refused = |file: &SourceFile| {
+            let mut errors = problems.iter().filter(|problem| problem.error);
+            errors.any(|error| Path::new(&error.path) == file.path)
+        };
+        let others = Vec::from_iter(files.iter().filter(|file| !is_refused(file)));
+        problems.extend(generator::problems(client, &others).await);
+        problems
+    }
+
+    /// Forgets the problems of other files than those for which `is_kept` is true, and their drop-ins.
+    pub(crate) fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
+        self.report.problems.retain(|problem| {
+            let owner = problem
+                .path
+                .split_once(".d/")
+                .map_or(&*problem.path, |it| it.0);
+            is_kept(Path::new(owner))
+        });
+    }
+
+    /// Says which Quadlets run together, and which have become sticky.
+    pub(crate) fn print_notes(&self) {
+        self.report
+            .notes
+            .iter()
+            .for_each(|note| output::eprint(note));
+    }
+
+    /// Gives the Quadlets among `files` the digests of their images.
+    ///
+    /// # Errors
+    /// An image cannot be pulled, or the cluster does not answer.
+    pub(crate) async fn pin_images(
+        &mut self,
+        client: &Client,
+        files: &mut [SourceFile],
+        pulls: Pulls,
+    ) -> anyhow::Result<()> {
+        self.require_present()?;
+        let login = files
+            .iter()
+            .find(|it| it.kind == FileKind::Credential(REGISTRY_LOGIN.to_owned()));
+        let login = login.map(|file| String::from_utf8_lossy(&file.content).into_owned());
+        let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
+        let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
+        for file in files {
+            if let Some((_, quadlet)) = quadlet_of(file)
+                && let Some(pin) = quadlet.moving_image().and_then(|image| pins.get(&image))
+            {
+                file.content = with_pinned_image(&quadlet.file, pin)
+                    .to_string()
+                    .into_bytes();
+            }
+        }
+        Ok(())
+    }
+
+    fn require_present(&mut self) -> anyhow::Result<()> {
+        self.error
+            .take()
+            .map_or(Ok(()), Err)
+            .context("Error retrieving list of units")
+    }
+}
+
+/// The Quadlet whose service a file describes.
+fn quadlet_of(file: &SourceFile) -> Option<(UnitName, Quadlet)> {
+    let FileKind::Unit(name) = &file.kind else {
+        return None;
+    };
+    // most directories have none, and need not be parsed again
+    if !unitfile::decode_lossy(&file.content).contains(model::requirements::QUADLET) {
+        return None;
+    }
+    Some((name.clone(), Quadlet::of(&file.parse().ok()?)?))
+}
+
+/// Reads a source by itself, without its drop-ins.
+fn parse_source(file: &SourceFile) -> Option<Quadlet> {
+    let name = file
+        .path
+        .file_name()
+        .and_then(|it| QuadletName::parse(it.to_str()?));
+    let directory = || {
+        file.path
+            .parent()?
+            .file_name()?
+            .to_str()?
+            .strip_suffix(".d")
+    };
+    // of a drop-in, only the kind is known
+    let name =
+        name.or_else(|| QuadletName::parse(&format!("any.{}", directory()?.rsplit('.').next()?)))?;
+    Some(Quadlet {
+        name,
+        file: file.parse().ok()?,
+    })
+}
+
+/// The paths beside a source that it mounts. They have data, and no units.
+pub(crate) fn mounted_paths(file: &SourceFile) -> Vec<String> {
+    let mounts = parse_source(file).into_iter().flat_map(|it| it.mounts());
+    let paths = mounts.filter_map(|mount| match mount.source {
+        MountSource::Relative(path) => Some(path),
+        _ => None,
+    });
+    paths.collect()
+}
+
+/// The credentials that a source may need.
+pub(crate) fn named_credentials(file: &SourceFile) -> Vec<String> {
+    let quadlet = parse_source(file).filter(|_| is_quadlet_source(file));
+    quadlet.map_or(Vec::new(), |it| {
+        [it.credentials(), vec![REGISTRY_LOGIN.to_owned()]].concat()
+    })
+}
+
+async fn present_units(client: &Client) -> Result<BTreeMap<UnitName, PresentUnit>, ClientError> {
+    let units = client.units().await?.into_iter().filter_map(|unit| {
+        let present = PresentUnit {
+            file: unit_file(&unit).ok()?,
+            machine: Some(unit.machine_id).filter(|id| !id.is_empty()),
+        };
+        Some((UnitName::parse(&unit.name).ok()?, present))
+    });
+    Ok(units.collect())
+}
+
+fn look(path: &Path) -> Found {
+    if let Ok(entries) = fs::read_dir(path) {
+        let mut names = Vec::from_iter(
+            entries
+                .flatten()
+                .flat_map(|it| it.file_name().into_string()),
+        );
+        names.retain(|name| !name.starts_with('.'));
+        names.sort();
+        Found::Directory(names)
+    } else if path.exists() {
+        Found::File(local_file::read_found(path, MAX_SEARCHED_BYTES).unwrap_or_default())
+    } else {
+        Found::Missing
+    }
+}

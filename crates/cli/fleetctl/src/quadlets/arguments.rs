@@ -1,0 +1,230 @@
+//! Quadlets as arguments of commands such as `start`. Each is read with those beside it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use client::{Client, ClientError};
+use quadlet::{Quadlet, QuadletName, with_pinned_image};
+use unit_directory::{FileKind, SourceFile, is_quadlet_source};
+use unitfile::{UnitFile, UnitName};
+
+use super::images::{self, Pulls};
+use super::{Quadlets, parse_source, present_units, quadlet_of};
+use crate::check::Check;
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::output;
+use crate::unit_argument::UnitArgument;
+
+/// Reads the Quadlets of a directory and their drop-ins, without those of sub-directories.
+pub(crate) fn read_siblings(directory: &Path) -> Vec<SourceFile> {
+    let root = Path::new(".").join(directory);
+    let list = |below: &Path| {
+        let entries = fs::read_dir(root.join(below))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let names = entries.map(|it| it.file_name());
+        Vec::from_iter(
+            names
+                .filter(|it| !it.as_encoded_bytes().starts_with(b"."))
+                .map(|it| below.join(it)),
+        )
+    };
+    let is_drop_ins = |path: &&PathBuf| path.extension().is_some_and(|it| it == "d");
+    let own = list(Path::new(""));
+    let drop_ins = Vec::from_iter(own.iter().filter(is_drop_ins).flat_map(|path| list(path)));
+    let mut files = Vec::from_iter(own.into_iter().chain(drop_ins).flat_map(SourceFile::new));
+    files.retain_mut(|file| {
+        let read = |path| local_file::read_found(&root.join(path), MAX_SOURCE_BYTES).ok();
+        let content = is_quadlet_source(file).then(|| read(&file.path)).flatten();
+        content.map(|content| file.content = content).is_some()
+    });
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    files
+}
+
+/// The Quadlets in the directories of one command's arguments.
+#[derive(Default)]
+pub(crate) struct LocalQuadlets(BTreeMap<PathBuf, (Quadlets, Vec<SourceFile>)>);
+
+impl LocalQuadlets {
+    async fn beside(&mut self, client: &Client, path: &Path) -> &mut (Quadlets, Vec<SourceFile>) {
+        let directory = path.parent().unwrap_or(Path::new(""));
+        if !self.0.contains_key(directory) {
+            let mut files = read_siblings(directory);
+            let quadlets = Quadlets::translate(client, directory, &mut files).await;
+            self.0.insert(directory.to_owned(), (quadlets, files));
+        }
+        self.0.entry(directory.to_owned()).or_default()
+    }
+
+    /// The unit file that a Quadlet gives in place of `path`, with the digest that its image has in the
+    /// cluster. `None` if there is no such Quadlet.
+    ///
+    /// # Errors
+    /// The Quadlet has an error, or the cluster does not answer.
+    pub(crate) async fn unit_file(
+        &mut self,
+        client: &Client,
+        path: &Path,
+    ) -> anyhow::Result<Option<UnitFile>> {
+        let (quadlets, files) = self.beside(client, path).await;
+        let is_unit = |name: &UnitName| path.file_name().is_some_and(|it| it == name.as_str());
+        let source = files
+            .iter()
+            .find(|it| matches!(&it.kind, FileKind::Unit(name) if is_unit(name)));
+        let mut errors = quadlets.report.problems.iter().filter(|it| it.error);
+        let error = errors.find(|error| {
+            let owner = error.path.split_once(".d/").map_or(&*error.path, |it| it.0);
+            source.is_some_and(|it| it.path == Path::new(owner))
+                || QuadletName::parse(owner).is_some_and(|it| is_unit(it.default_service()))
+        });
+        if let Some(error) = error {
+            bail!("{}: {}", error.path, error.message);
+        }
+        let Some((name, quadlet)) = source.and_then(quadlet_of) else {
+            return Ok(None);
+        };
+        quadlets.require_present()?;
+        let pin = quadlets.present.get(&name).and_then(images::pin_of);
+        let pin = pin.filter(|(image, _)| Some(image) == quadlet.moving_image().as_ref());
+        Ok(Some(pin.map_or(quadlet.file.clone(), |(_, pin)| {
+            with_pinned_image(&quadlet.file, &pin)
+        })))
+    }
+
+    /// Checks the local Quadlets among the files that are to be submitted, and pins their new images.
+    ///
+    /// # Errors
+    /// podman rejects one, or an image cannot be pulled.
+    pub(crate) async fn prepare(
+        &mut self,
+        client: &Client,
+        mut submitted: Vec<(&UnitName, &mut UnitFile)>,
+    ) -> anyhow::Result<()> {
+        let is_submitted = |name: &UnitName| {
+            let mut names = submitted.iter().map(|(name, _)| *name);
+            names.any(|it| it == name || it.template().as_ref() == Some(name))
+        };
+        let mut check = Check::default();
+        for (directory, (quadlets, files)) in &mut self.0 {
+            files.retain(|file| matches!(&file.kind, FileKind::Unit(name) if is_submitted(name)));
+            quadlets.keep_problems(|path| files.iter().any(|file| file.path == path));
+            check.add(directory, quadlets.problems(client, files).await);
+        }
+        output::eprint(&check.to_text());
+        if check.has_errors() {
+            bail!("podman rejects a Quadlet");
+        }
+        let units = submitted
+            .iter()
+            .filter_map(|(name, file)| Some(((*name).clone(), Quadlet::of(file)?)));
+        let new = Vec::from_iter(units.filter(|(_, quadlet)| quadlet.pinned_image().is_none()));
+        let pins = images::resolve(client, &new, &BTreeMap::new(), Pulls::New, None).await?;
+        for (_, file) in &mut submitted {
+            let image = Quadlet::of(file).and_then(|it| it.moving_image());
+            if let Some(pin) = image.and_then(|image| pins.get(&image)) {
+                **file = with_pinned_image(file, pin);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The service of a Quadlet with `ServiceName=`, by the local file or by the units of the cluster.
+pub(crate) async fn find_service(client: &Client, path: &Path) -> Option<UnitName> {
+    let name = QuadletName::parse(path.file_name()?.to_str()?)?;
+    if let Ok(content) = local_file::read_found(path, MAX_SOURCE_BYTES) {
+        return parse_source(&SourceFile {
+            content,
+            ..SourceFile::new(path.to_owned()).ok()?
+        })?
+        .service()
+        .ok();
+    }
+    let mut units = present_units(client).await.ok()?.into_iter();
+    let (service, _) =
+        units.find(|(_, unit)| QuadletName::of(&unit.file).as_ref() == Some(&name))?;
+    Some(service)
+}
+
+/// Adds the local Quadlets that those of the arguments need, and the members of pods, as systemd would
+/// start them.
+pub(crate) async fn with_needed(
+    client: &Client,
+    mut arguments: Vec<UnitArgument>,
+) -> Vec<UnitArgument> {
+    let mut local = LocalQuadlets::default();
+    let mut next = 0;
+    while let Some(argument) = arguments.get(next).cloned() {
+        next += 1;
+        let Ok(name) = UnitName::parse(&argument.name) else {
+            continue;
+        };
+        if argument.path.exists() {
+            continue;
+        }
+        let (_, files) = local.beside(client, &argument.path).await;
+        let quadlets = BTreeMap::from_iter(files.iter().filter_map(quadlet_of));
+        let Some(own) = quadlets
+            .get(&name)
+            .or_else(|| quadlets.get(&name.template()?))
+        else {
+            continue;
+        };
+        let required = model::UnitSpec::new(&name, &own.file).starts;
+        for (other, quadlet) in quadlets.iter().filter(|(other, _)| !other.is_template()) {
+            let is_needed = required.contains(other) || starts_with_pod(quadlet, name.as_str());
+            if is_needed && arguments.iter().all(|it| it.name != other.as_str()) {
+                arguments.push(argument.for_sibling(other.as_str()));
+            }
+        }
+    }
+    arguments
+}
+
+fn starts_with_pod(member: &Quadlet, pod: &str) -> bool {
+    is_member(member, pod)
+        && member
+            .file
+            .values("Install", "WantedBy")
+            .any(|it| it == pod)
+}
+
+fn is_member(quadlet: &Quadlet, pod: &str) -> bool {
+    let own = quadlet.pod();
+    quadlet
+        .uses()
+        .iter()
+        .any(|used| Some(&used.name) == own.as_ref() && used.service.as_str() == pod)
+}
+
+/// Adds the units of the cluster that are members of the pods among the arguments. `is_start`: only those
+/// that start with their pod.
+///
+/// # Errors
+/// There is a pod, and the request fails.
+pub(crate) async fn with_members(
+    client: &Client,
+    mut arguments: Vec<UnitArgument>,
+    is_start: bool,
+) -> Result<Vec<UnitArgument>, ClientError> {
+    let may_be_pod =
+        |it: &&UnitArgument| it.name.ends_with("-pod.service") || it.text.ends_with(".pod");
+    let pods = Vec::from_iter(arguments.iter().filter(may_be_pod).cloned());
+    if pods.is_empty() {
+        return Ok(arguments);
+    }
+    let belongs_to = if is_start { starts_with_pod } else { is_member };
+    for (name, unit) in present_units(client).await? {
+        let quadlet = Quadlet::of(&unit.file).filter(|_| !name.is_template());
+        let pod =
+            quadlet.and_then(|quadlet| pods.iter().find(|pod| belongs_to(&quadlet, &pod.name)));
+        if let Some(pod) = pod.filter(|_| arguments.iter().all(|it| it.name != name.as_str())) {
+            arguments.push(pod.for_sibling(name.as_str()));
+        }
+    }
+    Ok(arguments)
+}

@@ -1,0 +1,132 @@
+//! Finds the digests of images. A tag keeps the digest that it has in the cluster, until `--pull`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use client::{Client, ClientError};
+use model::v2::{ImageRequest, PullState};
+use quadlet::{Quadlet, with_pinned_image};
+use unit_directory::PresentUnit;
+use unitfile::UnitName;
+
+use crate::format::short_id;
+use crate::output;
+
+/// The status of the answer that no machine has podman.
+const NO_PODMAN: u16 = 409;
+
+/// How often the progress is printed as a line of its own, for logs.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Which images are pulled to find their digests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pulls {
+    /// None: a new image gets no digest.
+    None,
+    /// Those that the units do not have in the cluster.
+    New,
+    /// All of them.
+    All,
+}
+
+impl Pulls {
+    /// A dry run pulls only on request: a viewer may make it.
+    pub(crate) fn new(is_requested: bool, is_dry_run: bool) -> Pulls {
+        match (is_requested, is_dry_run) {
+            (true, _) => Pulls::All,
+            (false, true) => Pulls::None,
+            (false, false) => Pulls::New,
+        }
+    }
+}
+
+/// Returns the names with digests, by the names with tags.
+pub(super) async fn resolve(
+    client: &Client,
+    units: &[(UnitName, Quadlet)],
+    present: &BTreeMap<UnitName, PresentUnit>,
+    pulls: Pulls,
+    login: Option<String>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let known = units
+        .iter()
+        .filter_map(|(name, _)| pin_of(present.get(name)?));
+    let mut pins = BTreeMap::from_iter(known);
+    let pulling = units
+        .iter()
+        .filter_map(|unit| Some((unit.1.tagged_image(&unit.0)?.reference, unit)));
+    for (image, (unit, quadlet)) in BTreeMap::from_iter(pulling) {
+        let known = pins.get(&image);
+        if pulls == Pulls::None || (pulls == Pulls::New && known.is_some()) {
+            continue;
+        }
+        let file = known.map_or(quadlet.file.clone(), |pin| {
+            with_pinned_image(&quadlet.file, pin)
+        });
+        let request = ImageRequest {
+            unit: unit.to_string(),
+            text: file.to_string(),
+            login: login.clone(),
+            machine_id: String::new(),
+        };
+        let pulled = pull(client, &image, request).await;
+        output::set_status_line("");
+        let Some(pin) = pulled? else {
+            break;
+        };
+        let digest = pin
+            .split_once('@')
+            .and_then(|(_, digest)| digest.get(..19))
+            .unwrap_or(&pin);
+        let state = if known == Some(&pin) {
+            "is still"
+        } else {
+            "is"
+        };
+        output::eprint(&format!("Image {image} {state} {digest}"));
+        pins.insert(image, pin);
+    }
+    Ok(pins)
+}
+
+/// The image of a unit in the cluster: with its tag, and with its digest.
+pub(super) fn pin_of(unit: &PresentUnit) -> Option<(String, String)> {
+    let quadlet = Quadlet::of(&unit.file)?;
+    Some((quadlet.moving_image()?, quadlet.pinned_image()?.to_owned()))
+}
+
+/// Returns `None` if no machine has podman. The unit then waits for one, and has no digest.
+async fn pull(
+    client: &Client,
+    image: &str,
+    mut request: ImageRequest,
+) -> anyhow::Result<Option<String>> {
+    let mut next_line = Instant::now();
+    loop {
+        let status = match client.pull_image(&request).await {
+            Err(ClientError::Api {
+                code: NO_PODMAN,
+                message,
+            }) => {
+                output::eprint(&format!("WARNING: {image} gets no digest: {message}"));
+                return Ok(None);
+            }
+            status => status.with_context(|| format!("cannot pull {image}"))?,
+        };
+        let machine = short_id(&status.machine_id);
+        match status.state {
+            PullState::Image(pin) => return Ok(Some(pin)),
+            PullState::Error(error) => bail!("machine {machine} cannot pull {image}: {error}"),
+            PullState::Progress(progress) => {
+                let line = format!("Machine {machine} is {progress}");
+                if Instant::now() >= next_line {
+                    next_line = Instant::now() + LINE_INTERVAL;
+                    output::eprint(&line);
+                }
+                output::set_status_line(&line);
+            }
+        }
+        request.machine_id = status.machine_id;
+    }
+}

@@ -1,0 +1,345 @@
+//! Finds the unit files for unit arguments: in the cluster, in a local file, or in a template.
+//!
+//! All units are resolved and validated before a command changes anything. Most errors have the
+//! texts of fleet 1.0.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use client::{Client, UnitWatch, is_global, unit_file};
+use model::requirements::instance_file;
+use model::v2::UnitStatus;
+use model::{DesiredState, requirements};
+use unitfile::{UnitFile, UnitName};
+
+use crate::credentials::CredentialVersions;
+use crate::files::LocalTrees;
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::output;
+use crate::quadlets::LocalQuadlets;
+use crate::unit_argument::UnitArgument;
+
+/// A unit with what to do about its unit file.
+#[derive(Debug, Clone)]
+pub(crate) struct ResolvedUnit {
+    /// The unit's name.
+    pub(crate) name: UnitName,
+    /// Its current status.
+    pub(crate) status: UnitStatus,
+    /// Whether it runs on every eligible machine.
+    pub(crate) global: bool,
+    /// What to do about its unit file.
+    pub(crate) file: FileAction,
+}
+
+/// What to do about the unit file of a unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum FileAction {
+    /// Submit this file: the unit is new, or is to be replaced.
+    Submit(UnitFile),
+    /// The cluster has the file.
+    Keep,
+    /// The file cannot be replaced in the unit's current state; the unit is to be left alone.
+    CannotReplace,
+}
+
+/// Neither the cluster nor a local file has a unit.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct UnknownUnit {
+    /// The unit's name.
+    pub(crate) name: UnitName,
+    /// The text of fleet 1.0.
+    message: String,
+}
+
+/// Resolves all arguments, sends the files of the units that are to be submitted (`Files=`), and opens
+/// a watch on the units. `replace_up_to` is the highest desired state in which a unit file may be
+/// replaced; with `None`, a differing file only causes a warning.
+///
+/// # Errors
+/// If one argument cannot be resolved.
+pub(crate) async fn resolve(
+    client: &Client,
+    arguments: &[UnitArgument],
+    replace_up_to: Option<DesiredState>,
+) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
+    let mut trees = LocalTrees::default();
+    let mut quadlets = LocalQuadlets::default();
+    let (mut units, watch) =
+        find_units(client, arguments, replace_up_to, &mut trees, &mut quadlets).await?;
+    let submitted = units.iter_mut().filter_map(|unit| match &mut unit.file {
+        FileAction::Submit(file) => Some((&unit.name, file)),
+        FileAction::Keep | FileAction::CannotReplace => None,
+    });
+    quadlets.prepare(client, submitted.collect()).await?;
+    let submitted = units.iter().filter_map(|unit| match &unit.file {
+        FileAction::Submit(file) => Some(file),
+        FileAction::Keep | FileAction::CannotReplace => None,
+    });
+    trees.upload(client, submitted).await?;
+    Ok((units, watch))
+}
+
+/// As [`resolve`], but only reads the files of the units into `trees`.
+///
+/// # Errors
+/// If one argument cannot be resolved.
+pub(crate) async fn find_units(
+    client: &Client,
+    arguments: &[UnitArgument],
+    replace_up_to: Option<DesiredState>,
+    trees: &mut LocalTrees,
+    quadlets: &mut LocalQuadlets,
+) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
+    arguments.iter().try_for_each(refuse_directory)?;
+    let names: Vec<UnitName> = arguments.iter().map(parse_name).collect::<Result<_, _>>()?;
+    let (statuses, watch) = client
+        .watch_units(names.iter().map(ToString::to_string).collect())
+        .await
+        .with_context(|| request_failed(names.first().map_or("", UnitName::as_str)))?;
+    let mut resolver = Resolver {
+        client,
+        replace_up_to,
+        templates: HashMap::new(),
+        credentials: CredentialVersions::new(client),
+        trees,
+        quadlets,
+    };
+    let mut units = Vec::with_capacity(names.len());
+    for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
+        let file = if status.exists {
+            resolver.compare_file(argument, &name, &status).await?
+        } else {
+            FileAction::Submit(resolver.find_file(argument, &name).await?)
+        };
+        units.push(validate(name, status, file)?);
+    }
+    Ok((units, watch))
+}
+
+/// Finds the unit files for one command.
+struct Resolver<'a> {
+    client: &'a Client,
+    /// With `--replace`: the highest desired state in which a unit file may be replaced.
+    replace_up_to: Option<DesiredState>,
+    /// Templates that have been requested.
+    templates: HashMap<UnitName, Option<UnitFile>>,
+    credentials: CredentialVersions<'a>,
+    trees: &'a mut LocalTrees,
+    quadlets: &'a mut LocalQuadlets,
+}
+
+impl Resolver<'_> {
+    /// Finds the file of a unit that the cluster does not have: a local file, or a template.
+    async fn find_file(
+        &mut self,
+        argument: &UnitArgument,
+        name: &UnitName,
+    ) -> anyhow::Result<UnitFile> {
+        if let Some(file) = self.read_file(argument, &argument.path).await? {
+            return Ok(file);
+        }
+        let unknown = |message| UnknownUnit {
+            name: name.clone(),
+            message,
+        };
+        let Some(template) = name.template() else {
+            bail!(unknown(format!(
+                "unable to find Unit({name}) in Registry or on filesystem"
+            )));
+        };
+        let local_path = argument.sibling(template.as_str());
+        if let Some(file) = self.template_in_cluster(&template).await? {
+            if let Ok(Some(local)) = self.read_file(argument, &local_path).await
+                && local.hash() != file.hash()
+            {
+                warn_of_difference(&template, "template unit", &argument.path);
+            }
+            return Ok(instance_file(&file));
+        }
+        let local = self.read_file(argument, &local_path).await?;
+        local.as_ref().map(instance_file).with_context(|| {
+            unknown(format!(
+                "failed getting Unit({}) from template: unable to find template Unit({template}) \
+                 in Registry or on filesystem",
+                argument.text
+            ))
+        })
+    }
+
+    /// The file of a template in the cluster. Requested once per template.
+    async fn template_in_cluster(&mut self, name: &UnitName) -> anyhow::Result<Option<UnitFile>> {
+        if let Some(file) = self.templates.get(name) {
+            return Ok(file.clone());
+        }
+        let unit = self
+            .client
+            .unit(name.as_str())
+            .await
+            .with_context(|| request_failed(name.as_str()))?;
+        let file = unit.and_then(|unit| unit_file(&unit).ok());
+        self.templates.insert(name.clone(), file.clone());
+        Ok(file)
+    }
+
+    /// Compares the local file of a unit with the one that the cluster has.
+    async fn compare_file(
+        &mut self,
+        argument: &UnitArgument,
+        name: &UnitName,
+        status: &UnitStatus,
+    ) -> anyhow::Result<FileAction> {
+        let Some(replace_up_to) = self.replace_up_to else {
+            match self.local_file(argument, name).await {
+                Ok((Some(file), kind)) if self.differs(name, status, &file).await => {
+                    warn_of_difference(name, kind, &argument.path);
+                }
+                Ok(_) => {}
+                Err(error) => output::eprint(&format!("WARNING: {error:#}")),
+            }
+            return Ok(FileAction::Keep);
+        };
+        let (Some(file), _) = self.local_file(argument, name).await? else {
+            bail!(
+                "error replacing Unit({}): there is no local unit file for it",
+                argument.text
+            );
+        };
+        if !self.differs(name, status, &file).await {
+            output::print(&format!(
+                "Found same Unit({name}) in Registry, nothing to do"
+            ));
+            return Ok(FileAction::Keep);
+        }
+        let desired_state: DesiredState = status.desired_state.known().unwrap_or_default();
+        if desired_state > replace_up_to {
+            output::eprint(&format!(
+                "Warning: can not replace Unit({name}) in state '{}', use the appropriate command",
+                status.desired_state
+            ));
+            return Ok(FileAction::CannotReplace);
+        }
+        Ok(FileAction::Submit(file))
+    }
+
+    /// Whether a file means something else than that of the cluster. A unit that is about to get
+    /// another file is submitted again: that ends its rollout.
+    async fn differs(&self, name: &UnitName, status: &UnitStatus, file: &UnitFile) -> bool {
+        if !status.next_hash.is_empty() {
+            return true;
+        }
+        if file.hash().to_string() == status.hash {
+            return false;
+        }
+        let unit = self.client.unit(name.as_str()).await.ok().flatten();
+        let stored = unit.and_then(|unit| unit_file(&unit).ok());
+        !stored.is_some_and(|stored| stored.means_the_same(file))
+    }
+
+    /// Reads the local file of a unit, or else that of its template. Also returns its kind, as
+    /// warnings call it.
+    async fn local_file(
+        &mut self,
+        argument: &UnitArgument,
+        name: &UnitName,
+    ) -> anyhow::Result<(Option<UnitFile>, &'static str)> {
+        let own_file = self.read_file(argument, &argument.path).await?;
+        match (own_file, name.template()) {
+            (None, Some(template)) => {
+                let path = argument.sibling(template.as_str());
+                let file = self.read_file(argument, &path).await?;
+                Ok((file.as_ref().map(instance_file), "template unit"))
+            }
+            (own_file, _) => Ok((own_file, "unit")),
+        }
+    }
+
+    /// Reads a local unit file, and adds the versions of its files and credentials. `None` if it
+    /// does not exist.
+    async fn read_file(
+        &mut self,
+        argument: &UnitArgument,
+        path: &Path,
+    ) -> anyhow::Result<Option<UnitFile>> {
+        let failed = || format!("failed getting Unit({}) from file", argument.text);
+        let file = match read_file(path).with_context(failed)? {
+            None => self
+                .quadlets
+                .unit_file(self.client, path)
+                .await
+                .with_context(failed)?,
+            file => file,
+        };
+        let Some(file) = file else {
+            return Ok(None);
+        };
+        let pinned = self.trees.pin_beside(&parse_name(argument)?, file, path);
+        let file = pinned.with_context(failed)?;
+        let with_versions = self.credentials.add_to(file).await.with_context(failed)?;
+        Ok(Some(with_versions))
+    }
+}
+
+fn request_failed(unit: &str) -> String {
+    format!("error retrieving Unit({unit}) from Registry")
+}
+
+/// Refuses the path of a directory, which would otherwise be taken for a unit of that name. A name
+/// without a slash always names a unit.
+fn refuse_directory(argument: &UnitArgument) -> anyhow::Result<()> {
+    let path = Path::new(&argument.text);
+    let is_path = argument.text.contains('/');
+    if is_path && path.is_dir() && !argument.path.exists() {
+        let files = path.join("*.service");
+        bail!("{path:?} is a directory; name unit files, such as {files:?}");
+    }
+    Ok(())
+}
+
+fn parse_name(argument: &UnitArgument) -> anyhow::Result<UnitName> {
+    let text = &argument.text;
+    ensure!(!argument.is_pattern(), "no unit matches {text:?}");
+    UnitName::parse(&argument.name).with_context(|| format!("{text:?} is not a valid unit name"))
+}
+
+/// Reads a local unit file. `None` if it does not exist.
+fn read_file(path: &Path) -> anyhow::Result<Option<UnitFile>> {
+    let bytes = match local_file::read(path, MAX_SOURCE_BYTES) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result.with_context(|| format!("cannot read {path:?}"))?,
+    };
+    let file = UnitFile::parse(&bytes).with_context(|| path.display().to_string())?;
+    Ok(Some(file))
+}
+
+fn warn_of_difference(name: &UnitName, kind: &str, path: &Path) {
+    output::eprint(&format!(
+        "WARNING: Unit {name} in registry differs from local {kind} file {}. Add --replace to override.",
+        path.display()
+    ));
+}
+
+/// Validates the file that is to be submitted, if any.
+fn validate(name: UnitName, status: UnitStatus, file: FileAction) -> anyhow::Result<ResolvedUnit> {
+    let global = match &file {
+        FileAction::Submit(new_file) => {
+            ensure!(
+                !new_file.options().is_empty(),
+                "failed creating unit {name}: unit does not exist and options field empty"
+            );
+            requirements::validate(&name, new_file)
+                .with_context(|| format!("failed creating unit {name}"))?;
+            is_global(name.as_str(), new_file)
+        }
+        FileAction::Keep | FileAction::CannotReplace => status.global,
+    };
+    Ok(ResolvedUnit {
+        name,
+        status,
+        global,
+        file,
+    })
+}

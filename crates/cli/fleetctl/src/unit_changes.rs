@@ -1,0 +1,409 @@
+//! Sends changes of units to the server and waits for them. Shared by `submit`, `load`, `start`,
+//! `stop`, `unload` and `restart`.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use client::{
+    BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options,
+};
+use futures_util::{StreamExt, stream};
+use model::requirements::UpdatePolicy;
+use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
+use model::v2::{PutResult, PutUnits, UnitStatus};
+use model::{DesiredState, Rollout, v1};
+use unitfile::{UnitFile, UnitName};
+
+use crate::args::Blocking;
+use crate::output;
+use crate::resolve::{FileAction, ResolvedUnit};
+use crate::unit_argument::is_template;
+use crate::wait::{Goal, Wait, request_refused, success_message};
+
+/// A unit that is to reach the goal of a command.
+pub(crate) struct UnitChange {
+    /// The status before the command.
+    pub(crate) before: UnitStatus,
+    /// Whether the unit runs on every eligible machine.
+    pub(crate) global: bool,
+    /// The unit file to submit: the unit is new, or is replaced.
+    pub(crate) file: Option<UnitFile>,
+    /// The set that the unit is to belong to. If empty, it keeps its set.
+    pub(crate) set: String,
+    /// How long the unit must run without a crash to count as started. If it runs already, it gets the
+    /// previous file back when it crashes. `None`: as in fleet 1.0, the end of the start job counts,
+    /// and a single unit is replaced at once.
+    pub(crate) settle_time: Option<Duration>,
+    /// Whether the unit is started again where it is down although it is launched.
+    pub(crate) start_again: bool,
+}
+
+impl UnitChange {
+    /// The change that submits the file of a unit. `None` if there is no file to submit.
+    pub(crate) fn submit(unit: ResolvedUnit) -> Option<Self> {
+        match unit.file {
+            FileAction::Submit(file) => Some(UnitChange {
+                file: Some(file),
+                ..UnitChange::set_state(unit.status, unit.global)
+            }),
+            FileAction::Keep | FileAction::CannotReplace => None,
+        }
+    }
+
+    /// The change that only sets the desired state of a unit.
+    pub(crate) fn set_state(before: UnitStatus, global: bool) -> Self {
+        UnitChange {
+            before,
+            global,
+            file: None,
+            set: String::new(),
+            settle_time: None,
+            start_again: false,
+        }
+    }
+
+    /// The change that starts a launched unit on the machines where it is down.
+    pub(crate) fn start_again(before: UnitStatus, global: bool) -> Self {
+        UnitChange {
+            start_again: true,
+            ..UnitChange::awaited(before, global)
+        }
+    }
+
+    /// As [`set_state`](Self::set_state), but the start of a global unit is waited for, too.
+    pub(crate) fn awaited(before: UnitStatus, global: bool) -> Self {
+        UnitChange {
+            settle_time: (global && before.pending_reason.is_empty()).then_some(Duration::ZERO),
+            ..UnitChange::set_state(before, global)
+        }
+    }
+
+    fn name(&self) -> &str {
+        &self.before.name
+    }
+
+    fn is_template(&self) -> bool {
+        is_template(self.name())
+    }
+
+    /// Whether the change replaces the file of a unit that is to run, or that its socket has started.
+    fn is_update(&self) -> bool {
+        let is_launched = self.before.desired_state == DesiredState::Launched;
+        self.file.is_some() && (is_launched || is_activated_service(&self.before))
+    }
+
+    /// Whether there is something to send. Otherwise the command only waits for the unit.
+    fn needs_request(&self, goal: Goal) -> bool {
+        self.file.is_some()
+            || self.start_again
+            || !self.set.is_empty()
+            || self.before.desired_state != goal.desired_state()
+    }
+
+    fn request(&self, goal: Goal) -> v1::Unit {
+        let desired = if self.is_template() {
+            DesiredState::Inactive
+        } else {
+            goal.desired_state()
+        };
+        v1::Unit {
+            name: self.name().to_owned(),
+            desired_state: desired.to_string(),
+            options: self.file.as_ref().map(unit_options).unwrap_or_default(),
+            ..v1::Unit::default()
+        }
+    }
+}
+
+/// Whether a service runs that the cluster has only loaded.
+fn is_activated_service(status: &UnitStatus) -> bool {
+    let is_up = status.states.iter().any(|it| it.active_state().is_up());
+    status.desired_state == DesiredState::Loaded && is_up && !status.job
+}
+
+/// Gives units new files, and waits until those that run have them. Their desired states stay. Returns
+/// whether all units have their files.
+pub(crate) async fn replace_files(
+    client: &Client,
+    files: Vec<(String, UnitFile)>,
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    if files.is_empty() {
+        return Ok(true);
+    }
+    let names: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
+    let watch = async || {
+        let opened = client.watch_units(Vec::clone(&names)).await;
+        opened.context("Error retrieving units")
+    };
+    let mut is_complete = true;
+    for (desired, changes) in replacements(files, watch().await?.0) {
+        let goal = Goal::from(desired);
+        let failed = if goal == Goal::Started || changes.iter().any(UnitChange::is_update) {
+            apply_changes(client, goal, &changes, blocking, watch().await?.1).await?
+        } else {
+            send_changes(client, goal, &changes).await?.refused
+        };
+        is_complete &= failed.is_empty();
+    }
+    Ok(is_complete)
+}
+
+/// The changes for the units that have another file, or are about to get one, by desired state.
+fn replacements(
+    files: Vec<(String, UnitFile)>,
+    statuses: Vec<UnitStatus>,
+) -> BTreeMap<DesiredState, Vec<UnitChange>> {
+    let is_launched = |status: &UnitStatus| status.desired_state == DesiredState::Launched;
+    let are_activated =
+        !statuses.iter().any(is_launched) && statuses.iter().any(is_activated_service);
+    let of_instances = if are_activated {
+        DesiredState::Loaded
+    } else {
+        DesiredState::Launched
+    };
+    let mut by_state: BTreeMap<DesiredState, Vec<UnitChange>> = BTreeMap::new();
+    for ((_, file), status) in files.into_iter().zip(statuses) {
+        let is_current = status.hash == file.hash().to_string() && status.next_hash.is_empty();
+        if status.exists && !is_current {
+            let desired = if is_template(&status.name) {
+                // it is updated together with its instances
+                of_instances
+            } else {
+                status.desired_state.known().unwrap_or_default()
+            };
+            by_state.entry(desired).or_default().push(UnitChange {
+                global: status.global,
+                settle_time: Some(settle_time(&status.name, &file)),
+                before: status,
+                file: Some(file),
+                set: String::new(),
+                start_again: false,
+            });
+        }
+    }
+    by_state
+}
+
+/// How long a unit must run without a crash to count as started.
+pub(crate) fn settle_time(name: &str, file: &UnitFile) -> Duration {
+    let name = UnitName::parse(name);
+    name.map_or(DEFAULT_SETTLE_TIME, |name| {
+        UpdatePolicy::from_unit_file(&name, file).settle_time
+    })
+}
+
+/// Sends the changes and waits until the units have reached `goal`, as [`wait_for_changes`] does.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn apply_changes(
+    client: &Client,
+    goal: Goal,
+    changes: &[UnitChange],
+    blocking: &Blocking,
+    watch: UnitWatch,
+) -> anyhow::Result<HashSet<String>> {
+    // without a wait, ends the watch before the requests
+    let watch = (!blocking.no_block).then_some(watch);
+    let sent = send_changes(client, goal, changes).await?;
+    wait_for_changes(client, goal, changes, sent, blocking, watch).await
+}
+
+/// Waits until the units have reached `goal`. Global units are only waited for if they must settle.
+/// Returns the names of the units that failed; the failures have been reported.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn wait_for_changes(
+    client: &Client,
+    goal: Goal,
+    changes: &[UnitChange],
+    sent: Sent,
+    blocking: &Blocking,
+    watch: Option<UnitWatch>,
+) -> anyhow::Result<HashSet<String>> {
+    let mut failed = sent.refused;
+    let in_rollout: HashSet<&str> = sent.rollouts.iter().map(|it| it.name.as_str()).collect();
+    let (global, single): (Vec<&UnitChange>, Vec<&UnitChange>) = changes
+        .iter()
+        .filter(|change| !failed.contains(change.name()) && !change.is_template())
+        .filter(|change| blocking.no_block || !in_rollout.contains(change.name()))
+        .partition(|change| change.global);
+    print_triggered("global unit", goal, &global);
+    let Some(mut watch) = watch else {
+        print_triggered("unit", goal, &single);
+        return Ok(failed);
+    };
+    let mut wait = Wait::new(goal, blocking.block_attempts, &sent.rollouts);
+    let must_settle = |change: &&UnitChange| goal == Goal::Started && change.settle_time.is_some();
+    for change in single
+        .into_iter()
+        .chain(global.into_iter().filter(must_settle))
+    {
+        let hash = change.file.as_ref().map(|file| file.hash().to_string());
+        wait.add(&change.before, hash, change.settle_time, change.start_again);
+    }
+    // a rollout does not tell the machines that skip a global unit from those that run it
+    let mut global_updates = Vec::new();
+    for change in changes.iter().filter(|it| it.global && !it.is_template()) {
+        if goal == Goal::Started && in_rollout.contains(change.name()) {
+            wait.omit_success_of(change.name());
+            global_updates.push(change.name().to_owned());
+        }
+    }
+    let not_reached = wait.run(client, &mut watch).await;
+    failed.extend(not_reached.context("Error waiting for units")?);
+    global_updates.retain(|name| !failed.contains(name));
+    if !global_updates.is_empty() {
+        let (statuses, _) = client.watch_units(global_updates).await?;
+        for status in &statuses {
+            output::print(&success_message(status));
+        }
+    }
+    Ok(failed)
+}
+
+/// The results of the requests that carry out changes.
+#[derive(Debug, Default)]
+pub(crate) struct Sent {
+    /// The names of the units whose requests were refused.
+    pub(crate) refused: HashSet<String>,
+    /// The results for units that are updated in a rollout.
+    rollouts: Vec<PutResult>,
+}
+
+impl Sent {
+    /// Reports and records the result of a request.
+    fn add(&mut self, goal: Goal, change: &UnitChange, result: PutResult) {
+        let (name, has_file) = (change.name(), change.file.is_some());
+        if let Some(error) = put_error(&result) {
+            output::eprint(&request_refused(goal, name, has_file, &error));
+            self.refused.insert(name.to_owned());
+            return;
+        }
+        let is_in_rollout = !result.rollout.is_empty();
+        // fleet 1.0 would have stopped the unit; scripts may read that
+        let is_terminal = std::io::stdout().is_terminal();
+        let is_for_scripts = change.settle_time.is_none() && !is_terminal;
+        let is_expected = !is_terminal || crate::wording::keeps_fleet_messages();
+        if has_file && is_expected && (!is_in_rollout || is_for_scripts) {
+            output::print(&format!("Unit {name} inactive"));
+        }
+        if is_in_rollout {
+            self.rollouts.push(result);
+        }
+    }
+}
+
+/// Sends the changes, and reports new units and refused requests.
+///
+/// The server decides which units get their new files in a rollout. Only a single unit that need not
+/// settle is always replaced at once, as in fleet 1.0.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn send_changes(
+    client: &Client,
+    goal: Goal,
+    changes: &[UnitChange],
+) -> anyhow::Result<Sent> {
+    let to_send = || changes.iter().filter(|change| change.needs_request(goal));
+    let updates: Vec<&UnitChange> = to_send().filter(|change| change.is_update()).collect();
+    let must_settle = |change: &&UnitChange| change.global || change.settle_time.is_some();
+    let rollout = updates.len() > 1 || updates.iter().any(must_settle);
+    check_rollout_size(client, &updates)
+        .await
+        .context(goal.error_prefix())?;
+    let mut by_set: BTreeMap<&str, Vec<&UnitChange>> = BTreeMap::new();
+    for change in to_send() {
+        by_set.entry(&change.set).or_default().push(change);
+    }
+    let mut sent = Sent::default();
+    for (set, mut changes) in by_set {
+        if rollout && changes.len() > BATCH_SIZE {
+            // the first request must begin the rollout that the units of the later ones join
+            changes.sort_by_key(|it| !it.before.states.iter().any(|it| it.active_state().is_up()));
+        }
+        let request = PutUnits {
+            units: changes.iter().map(|change| change.request(goal)).collect(),
+            set: set.to_owned(),
+            rollout,
+            start: changes.iter().any(|change| change.start_again),
+        };
+        let results = client
+            .put_units_with(&request)
+            .await
+            .context(goal.error_prefix())?;
+        for (change, result) in changes.into_iter().zip(results) {
+            sent.add(goal, change, result);
+        }
+    }
+    Ok(sent)
+}
+
+/// Refuses an update that the rollout of an earlier release could not hold. The server learns the units in
+/// several requests, and would update those of the first ones.
+async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow::Result<()> {
+    let mut sizes: BTreeMap<UnitName, usize> = BTreeMap::new();
+    for unit in updates.iter().flat_map(|it| UnitName::parse(it.name())) {
+        *sizes.entry(Rollout::service(&unit)).or_default() += 1;
+    }
+    // the template is a target, too
+    let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
+        return Ok(());
+    };
+    let machines = client.machine_summaries().await?;
+    let is_earlier = |version: &str| version.starts_with("1.0.") || version.starts_with("1.1.");
+    match machines.iter().find(|it| is_earlier(&it.version)) {
+        Some(machine) => bail!(
+            "{service} has {size} instances to update, and a rollout takes fewer than \
+             {MAX_LISTED_TARGETS} before all machines are upgraded: machine {:.8} runs fleetd {}",
+            machine.machine_id,
+            machine.version
+        ),
+        None => Ok(()),
+    }
+}
+
+fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
+    // fleet 1.0 prints nothing for a launched unit that waits for a machine
+    let is_pending = |it: &UnitChange| it.start_again && it.before.waits_for_machine();
+    for change in changes
+        .iter()
+        .filter(|it| it.needs_request(goal) && !is_pending(it))
+    {
+        let (name, command) = (change.name(), goal.command());
+        output::print(&format!("Triggered {kind} {name} {command}"));
+    }
+}
+
+/// Deletes units and reports the results. Returns whether there was any, and whether all requests
+/// succeeded.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn destroy_units<'a>(
+    client: &Client,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<(bool, bool), ClientError> {
+    let deletions = names.map(async |name| (name, client.delete_unit(name).await));
+    let mut results = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
+    let (mut any_found, mut all_succeeded) = (false, true);
+    while let Some((name, result)) = results.next().await {
+        match result {
+            Ok(true) => output::print(&format!("Destroyed {name}")),
+            Ok(false) => continue,
+            Err(error) if error.remedy().is_some() => return Err(error),
+            Err(error) => {
+                let causes = output::error_chain(&error);
+                output::eprint(&format!("Error destroying units: {causes}"));
+                all_succeeded = false;
+            }
+        }
+        any_found = true;
+    }
+    Ok((any_found, all_succeeded))
+}

@@ -1,0 +1,269 @@
+//! Waits until units have reached the state that a command asked for.
+//!
+//! | file | content |
+//! |---|---|
+//! | `goal` | what a command wants a unit to become |
+//! | `phase` | how far a unit is, judged from one status |
+//! | `tracked_unit` | one unit from the request to the outcome |
+//! | `order` | a unit with an order to restart, reload or stop it |
+//! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
+//! | `rollout` | units that the server updates in a rollout, and judges itself |
+//! | `deployment` | the units of a deployment, which the server judges as well |
+//! | `progress`, `failure` | messages during and after the wait |
+//!
+//! A watch delivers the latest status, and leaves out those that did not last. An outcome therefore
+//! follows from the status before the request and the latest one.
+//!
+//! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
+//! a time limit. Its desired state remains, so it starts as soon as a machine becomes eligible.
+
+mod deployment;
+mod failure;
+mod goal;
+mod moves;
+mod order;
+mod phase;
+mod progress;
+mod rollout;
+mod tracked_unit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::{Client, ClientError, UnitWatch};
+use futures_util::StreamExt as _;
+use model::Order;
+use model::v2::{PutResult, UnitStatus};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::output;
+
+pub(crate) use deployment::{until_deployment_begins, until_deployment_ends};
+use failure::Failure;
+pub(crate) use failure::request_refused;
+pub(crate) use goal::Goal;
+pub(crate) use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
+pub(crate) use phase::{describe, on_previous_machine, success_message};
+pub(crate) use progress::Progress;
+use progress::StatusLine;
+use rollout::FollowedRollouts;
+use tracked_unit::FailureCause;
+pub(crate) use tracked_unit::TrackedUnit;
+
+/// How often time limits are checked. Statuses are handled as they arrive.
+const TICK: Duration = Duration::from_millis(100);
+/// How long a unit may be pending.
+const PENDING_LIMIT: Duration = Duration::from_secs(5);
+/// The unit of `--block-attempts`.
+const ATTEMPT: Duration = Duration::from_secs(2);
+
+/// The time limit of `--block-attempts`; none if it is not positive.
+fn wait_limit(attempts: i64) -> Option<Duration> {
+    let attempts = u32::try_from(attempts).unwrap_or(0);
+    (attempts > 0).then(|| ATTEMPT.saturating_mul(attempts))
+}
+
+/// A wait for some units to reach the same goal.
+pub(crate) struct Wait {
+    goal: Goal,
+    limit: Option<Duration>,
+    started: Instant,
+    /// All units of the command.
+    names: BTreeSet<String>,
+    /// Units without an outcome.
+    units: BTreeMap<String, TrackedUnit>,
+    rollouts: FollowedRollouts,
+    progress: Progress,
+    unreported: Vec<Failure>,
+    /// Names of the failed units whose failures have been reported.
+    failed: Vec<String>,
+}
+
+impl Wait {
+    /// Creates a wait of at most `attempts` times two seconds; without a limit if `attempts` is not
+    /// positive. It includes the rollouts that the server has named in `results`.
+    pub(crate) fn new(goal: Goal, attempts: i64, results: &[PutResult]) -> Self {
+        Wait {
+            goal,
+            limit: wait_limit(attempts),
+            started: Instant::now(),
+            names: BTreeSet::new(),
+            units: BTreeMap::new(),
+            rollouts: FollowedRollouts::new(goal, results),
+            progress: Progress::new(),
+            unreported: Vec::new(),
+            failed: Vec::new(),
+        }
+    }
+
+    /// Adds a unit. `before` is its status before the request, `hash` that of the submitted unit
+    /// file, if there was one. With a `settle_time`, a service must run that long without a crash.
+    /// With `start_again`, the request starts a launched unit that is down.
+    pub(crate) fn add(
+        &mut self,
+        before: &UnitStatus,
+        hash: Option<String>,
+        settle_time: Option<Duration>,
+        start_again: bool,
+    ) {
+        let mut unit = TrackedUnit::new(self.goal, before, hash);
+        if start_again {
+            unit = unit.starting_again();
+        }
+        if self.goal == Goal::Started && before.name.ends_with(".service") {
+            unit.settle_time = settle_time.unwrap_or_default();
+        }
+        self.names.insert(before.name.clone());
+        self.units.insert(before.name.clone(), unit);
+    }
+
+    /// Adds a unit that has got an order. `before` is its status before the request.
+    pub(crate) fn add_ordered(&mut self, before: &UnitStatus, order: Order) {
+        let unit = TrackedUnit::new(self.goal, before, None).with_order(order);
+        self.names.insert(before.name.clone());
+        self.units.insert(before.name.clone(), unit);
+    }
+
+    /// Leaves it to the caller to report that the rollout of a unit has succeeded.
+    pub(crate) fn omit_success_of(&mut self, name: &str) {
+        self.rollouts.unreported.insert(name.to_owned());
+    }
+
+    /// Waits for all units and prints their outcomes: a success at once, failures when the others
+    /// stall or at the end. Returns the names of the failed units.
+    ///
+    /// # Errors
+    /// If the connection to the server is lost and cannot be restored.
+    pub(crate) async fn run(
+        mut self,
+        client: &Client,
+        watch: &mut UnitWatch,
+    ) -> Result<Vec<String>, ClientError> {
+        let result = self.wait_for_outcomes(client, watch).await;
+        self.report_failures();
+        self.failed.extend(self.rollouts.failed);
+        result.map(|()| self.failed)
+    }
+
+    async fn wait_for_outcomes(
+        &mut self,
+        client: &Client,
+        watch: &mut UnitWatch,
+    ) -> Result<(), ClientError> {
+        let status_line = StatusLine::new(self.goal, self.units.len());
+        let mut rollouts = self.rollouts.watch(client).await?;
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !self.units.is_empty() || !self.rollouts.have_ended() {
+            tokio::select! {
+                status = watch.next(), if !self.units.is_empty() => {
+                    self.update(status?, watch.is_polled());
+                }
+                Some(changed) = rollouts.next() => self.rollouts.report(&changed?),
+                _ = ticks.tick() => self.check_time(watch.is_polled()),
+            }
+            if self.units.is_empty() && !self.rollouts.have_ended() {
+                self.report_failures();
+                output::set_status_line(&self.rollouts.status_line());
+            } else {
+                status_line.update(&self.units, self.unreported.len() + self.failed.len());
+            }
+        }
+        Ok(())
+    }
+
+    fn update(&mut self, status: UnitStatus, is_polled: bool) {
+        let name = status.name.clone();
+        if let Some(unit) = self.units.get_mut(&name) {
+            unit.update(status);
+            self.check_outcome(&name, is_polled);
+        }
+    }
+
+    fn check_time(&mut self, is_polled: bool) {
+        let names: Vec<String> = self.units.keys().cloned().collect();
+        for name in &names {
+            self.check_outcome(name, is_polled);
+        }
+        let has_timed_out = self.limit.is_some_and(|it| self.started.elapsed() >= it);
+        self.rollouts.check_time(has_timed_out);
+        match self.limit {
+            Some(_) if has_timed_out => self.fail_all_as_timed_out(),
+            Some(_) => {}
+            None => self.fail_long_pending(),
+        }
+        if self.progress.is_stalled() {
+            self.report_failures();
+        }
+        self.progress.report(&self.units);
+    }
+
+    fn check_outcome(&mut self, name: &str, is_polled: bool) {
+        let Some(unit) = self.units.get(name) else {
+            return;
+        };
+        match unit.outcome(is_polled) {
+            Some(Ok(())) => {
+                let message = success_message(&unit.status);
+                match unit.order {
+                    Some(order) => order::print_success(order.verb, &unit.status, &message),
+                    None => output::print(&message),
+                }
+                self.progress.record_outcome();
+                self.units.remove(name);
+            }
+            Some(Err(FailureCause::Failed(problem)))
+                if unit.may_recover() && self.names_other_unit(name, &problem) => {}
+            Some(Err(cause)) => self.fail(name, cause),
+            None => {}
+        }
+    }
+
+    /// Whether a problem is about another unit of the command, which may not have been started yet.
+    fn names_other_unit(&self, name: &str, problem: &str) -> bool {
+        let has_failed = |other: &String| {
+            self.failed.contains(other) || self.unreported.iter().any(|it| it.unit == *other)
+        };
+        let mut others = self.names.iter().filter(|other| *other != name);
+        others.any(|other| problem.contains(other.as_str()) && !has_failed(other))
+    }
+
+    fn fail(&mut self, name: &str, cause: FailureCause) {
+        self.progress.record_outcome();
+        self.units.remove(name);
+        self.unreported.push(Failure {
+            unit: name.to_owned(),
+            cause,
+        });
+    }
+
+    fn fail_all_as_timed_out(&mut self) {
+        for (name, unit) in std::mem::take(&mut self.units) {
+            let cause = FailureCause::TimedOut(unit.describe().to_owned());
+            self.unreported.push(Failure { unit: name, cause });
+        }
+    }
+
+    fn fail_long_pending(&mut self) {
+        let mut expired = Vec::new();
+        for (name, unit) in &self.units {
+            if unit
+                .pending_time()
+                .is_some_and(|time| time >= PENDING_LIMIT)
+            {
+                expired.push((name.clone(), unit.describe().to_owned()));
+            }
+        }
+        for (name, reason) in expired {
+            self.fail(&name, FailureCause::Pending(reason));
+        }
+    }
+
+    fn report_failures(&mut self) {
+        self.unreported.sort_by(|a, b| a.unit.cmp(&b.unit));
+        failure::report(self.goal, &self.unreported);
+        for failure in self.unreported.drain(..) {
+            self.failed.push(failure.unit);
+        }
+    }
+}

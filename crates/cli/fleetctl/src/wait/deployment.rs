@@ -1,0 +1,322 @@
+//! Follows a deployment, and prints what becomes of its units. The cluster judges them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+use std::pin::pin;
+use std::time::Duration;
+
+use client::{Client, ClientError};
+use futures_util::{StreamExt, stream};
+use model::DesiredState;
+use model::deployment::{Action, Phase, Progress};
+use model::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure, UnitStatus};
+use tokio::time::{Instant, timeout};
+
+use super::failure::{self, Failure};
+use super::tracked_unit::FailureCause;
+use super::{Goal, TrackedUnit, progress, success_message, wait_limit};
+use crate::connect::read_machine_names;
+use crate::format::{self, MachineAddresses, names};
+use crate::output;
+use crate::unit_argument::{is_template, service_of};
+
+/// The time without a change after which the reasons are looked up.
+const STALL_TIME: Duration = Duration::from_secs(2);
+/// For how many units they are looked up.
+const MAX_EXPLAINED: usize = 100;
+/// How long a command that does not wait gives the leader to begin.
+const BEGIN_LIMIT: Duration = Duration::from_secs(2);
+/// How many statuses one request reads.
+const MAX_STATUSES: usize = 10_000;
+
+/// The progress of units whose turn has come. A line of the stream may skip some of them.
+const BEGUN: [Progress; 5] = [
+    Progress::InProgress,
+    Progress::Done,
+    Progress::Failed,
+    Progress::Withdrawing,
+    Progress::Withdrawn,
+];
+
+/// Waits briefly until the leader has begun, so that the next command of a script finds the new units.
+pub(crate) async fn until_deployment_begins(client: &Client, plan: &Deployment) {
+    let begun = async {
+        let mut watch = client.watch_deployment(&plan.set, plan.number).await?;
+        loop {
+            let mut changes = watch.next().await?.into_iter();
+            if changes.any(|change| change.state != Phase::Preparing) {
+                return Ok::<_, ClientError>(());
+            }
+        }
+    };
+    // the deployment is recorded, whatever happens to this request
+    let _ = timeout(BEGIN_LIMIT, begun).await;
+    let started = plan.units.iter().filter(|unit| needs_machine(unit));
+    for unit in started {
+        output::print(&triggered(unit));
+    }
+}
+
+/// Prints the progress of a deployment, and returns its outcome. `None` if it takes longer than
+/// `attempts` allow.
+///
+/// # Errors
+/// If the connection to the server is lost and cannot be restored.
+pub(crate) async fn until_deployment_ends(
+    client: &Client,
+    plan: &Deployment,
+    attempts: i64,
+) -> Result<Option<Extensible<Phase>>, ClientError> {
+    let deadline = wait_limit(attempts).map(|limit| Instant::now() + limit);
+    let watch = client.watch_deployment(&plan.set, plan.number).await?;
+    // a stream continues to reconnect when a time limit interrupts the wait for it
+    let changes = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
+    let mut changes = pin!(changes);
+    let mut report = Report::new(client, plan);
+    loop {
+        let remaining = deadline.map(|it| it.saturating_duration_since(Instant::now()));
+        if remaining.is_some_and(|remaining| remaining.is_zero()) {
+            report.explain_stall().await;
+            return Ok(None);
+        }
+        let limit = remaining.unwrap_or(STALL_TIME).min(STALL_TIME);
+        let Ok(Some(received)) = timeout(limit, changes.next()).await else {
+            report.explain_stall().await;
+            continue;
+        };
+        for change in received? {
+            report.update(&change).await;
+            if change.has_ended() {
+                report.finish();
+                return Ok(Some(change.state));
+            }
+        }
+    }
+}
+
+/// What has been printed about a deployment.
+struct Report<'a> {
+    client: &'a Client,
+    /// The units that change, with their progress.
+    units: BTreeMap<&'a str, (&'a DeploymentUnit, Progress)>,
+    /// The services whose running units get another file.
+    updated_services: BTreeSet<String>,
+    /// Lines that a repeated state must not print again.
+    printed: BTreeSet<String>,
+    failures: Vec<RolloutFailure>,
+    stalls: progress::Progress,
+}
+
+impl<'a> Report<'a> {
+    fn new(client: &'a Client, plan: &'a Deployment) -> Self {
+        let changed = plan.units.iter().filter(|unit| unit.action != Action::Keep);
+        let updated = plan.units.iter().filter(|unit| is_update(unit));
+        Report {
+            client,
+            units: changed
+                .map(|unit| (unit.name.as_str(), (unit, Progress::Waiting)))
+                .collect(),
+            updated_services: updated.map(|unit| service_of(&unit.name)).collect(),
+            printed: BTreeSet::new(),
+            failures: Vec::new(),
+            stalls: progress::Progress::new(),
+        }
+    }
+
+    async fn update(&mut self, change: &Deployment) {
+        let mut changed: Vec<(&DeploymentUnit, Progress)> = Vec::new();
+        for unit in &change.units {
+            if let Some(known) = self.units.get_mut(unit.name.as_str())
+                && let Some(progress) = unit.progress.known().filter(|it| *it != known.1)
+            {
+                known.1 = progress;
+                changed.push(*known);
+            }
+        }
+        let with = |selected: &'static [Progress]| {
+            let units = changed.iter().filter(move |(_, it)| selected.contains(it));
+            units.map(|(unit, _)| *unit)
+        };
+        let begun = with(&BEGUN);
+        self.report_begun(&begun.collect::<Vec<_>>());
+        self.report_done(with(&[Progress::Done]).collect()).await;
+        self.report_failures(&change.failures).await;
+        for unit in with(&[Progress::Withdrawn]) {
+            let service = service_of(&unit.name);
+            let line = if unit.action != Action::Add {
+                format!("Previous version of {service} restored")
+            } else {
+                format!("New unit {} removed again", unit.name)
+            };
+            self.once(line, output::eprint);
+        }
+        for unit in with(&[Progress::Removed]) {
+            self.once(format!("Destroyed {}", unit.name), output::print);
+        }
+        let finished = self.names_with(&[Progress::Done, Progress::Removed]).len();
+        let all = format::unit_count(self.units.len());
+        output::set_status_line(&format!("apply: {finished} of {all} done"));
+    }
+
+    /// Prints the lines of `fleetctl start`, which scripts read.
+    fn report_begun(&mut self, units: &[&DeploymentUnit]) {
+        for unit in units.iter().filter(|unit| unit.previous_hash != unit.hash) {
+            let is_in_rollout = is_update(unit)
+                || (is_template(&unit.name)
+                    && unit.action != Action::Add
+                    && self.updated_services.contains(&unit.name));
+            // a person would take the line for a failure
+            if !is_in_rollout && !std::io::stdout().is_terminal() {
+                self.once(format!("Unit {} inactive", unit.name), output::print);
+            }
+        }
+        for unit in units.iter().filter(|it| it.global && needs_machine(it)) {
+            if !is_update(unit) {
+                self.once(triggered(unit), output::print);
+            }
+        }
+    }
+
+    async fn report_done(&mut self, mut units: Vec<&DeploymentUnit>) {
+        units.retain(|unit| {
+            needs_machine(unit) && (!unit.global || unit.desired_state == DesiredState::Launched)
+        });
+        if !units.is_empty() {
+            self.stalls.record_outcome();
+        }
+        let statuses = self.statuses(units.iter().map(|unit| &*unit.name)).await;
+        for unit in units {
+            let status = statuses.get(&unit.name).filter(|status| status.exists);
+            let without_status = || format!("Unit {} {}", unit.name, unit.desired_state);
+            self.once(
+                status.map_or_else(without_status, success_message),
+                output::print,
+            );
+        }
+    }
+
+    async fn report_failures(&mut self, failures: &[RolloutFailure]) {
+        for failure in failures {
+            if self.failures.contains(failure) {
+                continue;
+            }
+            self.failures.push(failure.clone());
+            read_machine_names(self.client).await;
+            let RolloutFailure { unit, reason, .. } = failure;
+            let Some(&(planned, progress)) = self.units.get(unit.as_str()) else {
+                output::eprint(&format!(
+                    "Unit {unit} has failed during the update; see \"fleetctl why {unit}\""
+                ));
+                continue;
+            };
+            if is_update(planned) && progress != Progress::Failed {
+                let machines = self.client.machines().await.unwrap_or_default();
+                let line = super::rollout::failed(
+                    &service_of(unit),
+                    failure,
+                    &MachineAddresses::new(machines),
+                );
+                output::eprint(&line);
+                continue;
+            }
+            let status = self
+                .statuses([unit.as_str()].into_iter())
+                .await
+                .remove(unit);
+            let cause = match status {
+                Some(status) if status.waits_for_machine() => {
+                    FailureCause::Pending(status.pending_reason)
+                }
+                _ => FailureCause::Failed(reason.clone()),
+            };
+            let unit = unit.clone();
+            failure::report(goal(planned), &[Failure { unit, cause }]);
+        }
+    }
+
+    /// Says what the units in progress are waiting for.
+    async fn explain_stall(&mut self) {
+        read_machine_names(self.client).await;
+        let active = self.names_with(&[Progress::InProgress, Progress::Withdrawing]);
+        let active = active.into_iter().filter(|name| !is_template(name));
+        let statuses = self.statuses(active.take(MAX_EXPLAINED)).await;
+        let tracked = statuses.into_iter().filter_map(|(name, status)| {
+            let goal = Goal::from(status.desired_state.known()?);
+            Some((name, TrackedUnit::new(goal, &status, None)))
+        });
+        self.stalls.report(&tracked.collect());
+        let removing = self.names_with(&[Progress::Removing]);
+        if !removing.is_empty() {
+            let line = format!("Waiting for {}: not stopped yet", names(&removing));
+            self.once(line, output::eprint);
+        }
+    }
+
+    /// Names the units that a failure has kept from their turn.
+    fn finish(&self) {
+        let skipped = self.names_with(&[Progress::Skipped]).into_iter();
+        let is_removal = |name: &&str| {
+            let action = self.units[name].0.action.known();
+            action.is_some_and(Action::is_removal)
+        };
+        let (not_removed, not_changed): (Vec<&str>, Vec<&str>) = skipped.partition(is_removal);
+        for (units, verb) in [(not_changed, "changed"), (not_removed, "removed")] {
+            if !units.is_empty() && !self.failures.is_empty() {
+                let units = names(&units);
+                output::eprint(&format!("Not {verb}, because other units failed: {units}"));
+            }
+        }
+    }
+
+    fn names_with(&self, selected: &[Progress]) -> Vec<&'a str> {
+        let units = self.units.iter();
+        let units = units.filter(|(_, (_, progress))| selected.contains(progress));
+        units.map(|(name, _)| *name).collect()
+    }
+
+    /// The statuses only add detail to messages: those that cannot be read are left out.
+    async fn statuses(&self, units: impl Iterator<Item = &str>) -> BTreeMap<String, UnitStatus> {
+        let units: Vec<String> = units.map(str::to_owned).collect();
+        let mut found = BTreeMap::new();
+        for batch in units.chunks(MAX_STATUSES) {
+            if let Ok((statuses, _)) = self.client.watch_units(batch.to_vec()).await {
+                found.extend(statuses.into_iter().map(|it| (it.name.clone(), it)));
+            }
+        }
+        found
+    }
+
+    fn once(&mut self, line: String, print: fn(&str)) {
+        if !self.printed.contains(&line) {
+            print(&line);
+            self.printed.insert(line);
+        }
+    }
+}
+
+impl Drop for Report<'_> {
+    fn drop(&mut self) {
+        output::set_status_line("");
+    }
+}
+
+/// Whether a running unit gets another file in a rollout.
+fn is_update(unit: &DeploymentUnit) -> bool {
+    use Action::{Change, Reload, Restart};
+    matches!(unit.action.known(), Some(Change | Reload | Restart))
+        && unit.desired_state == DesiredState::Launched
+}
+
+/// Whether a unit is loaded or started by the deployment.
+fn needs_machine(unit: &DeploymentUnit) -> bool {
+    unit.action.known().is_some_and(Action::is_change) && goal(unit) != Goal::Submitted
+}
+
+fn goal(unit: &DeploymentUnit) -> Goal {
+    unit.desired_state.known().unwrap_or_default().into()
+}
+
+fn triggered(unit: &DeploymentUnit) -> String {
+    let kind = if unit.global { "global unit" } else { "unit" };
+    format!("Triggered {kind} {} {}", unit.name, goal(unit).command())
+}

@@ -1,0 +1,215 @@
+//! What has become of a unit that was sent to another machine.
+//!
+//! A machine that does not run a unit may have it for milliseconds. The leader's record of that
+//! attempt lasts, so the outcome is the same whether or not a client has seen the unit there.
+
+use std::collections::BTreeSet;
+
+use model::v2::{FailedAttempt, UnitStatus};
+use model::{Activity, DesiredState, Ending};
+
+use super::goal::Goal;
+use super::phase::{Phase, current_state, describe, phase, success_message};
+use crate::format;
+
+/// How a move has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum MoveOutcome {
+    /// The unit has its desired state on the new machine. Has the message.
+    Arrived(String),
+    /// The new machine does not meet a condition of the unit. Has the message.
+    Skipped(String),
+    /// The unit has failed on the new machine. Has a description.
+    Failed(String),
+}
+
+/// The goal of a unit that is moved to another machine.
+pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
+    match status.desired_state.known() {
+        Some(DesiredState::Launched) => Goal::Started,
+        _ => Goal::Loaded,
+    }
+}
+
+/// The outcome of a move to `machine_id`. `before` is the status before the request. `None` while the
+/// unit is on its way, and if it has not been on the machine.
+pub(crate) fn move_outcome(
+    before: &UnitStatus,
+    status: &UnitStatus,
+    machine_id: &str,
+) -> Option<MoveOutcome> {
+    let attempt_before = attempt_on(before, machine_id).map(|attempt| attempt.count);
+    match attempt_on(status, machine_id) {
+        Some(attempt) if attempt_before != Some(attempt.count) => {
+            Some(failed_attempt(&status.name, attempt))
+        }
+        _ if status.machine_id != machine_id => None,
+        _ if before.machine_id == machine_id => outcome_on_its_machine(status),
+        _ => outcome_on_new_machine(status),
+    }
+}
+
+/// The outcome for a unit that leaves one of the `drained` machines for whichever the leader chooses.
+/// `None` while it is on its way, or still runs on a drained machine.
+pub(crate) fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<MoveOutcome> {
+    if status.desired_state.known() < Some(DesiredState::Loaded) {
+        // another client has unloaded the unit
+        return Some(MoveOutcome::Arrived(success_message(status)));
+    }
+    if status.rescheduling || drained.contains(status.machine_id.as_str()) {
+        return None;
+    }
+    let outcome = match status.machine_id.as_str() {
+        "" if status.skipped => MoveOutcome::Skipped(success_message(status)),
+        "" if status.pending_reason.is_empty() || status.failed_attempts.is_empty() => return None,
+        "" => MoveOutcome::Failed(status.pending_reason.clone()),
+        _ => outcome_on_new_machine(status)?,
+    };
+    let mut states = status.states.iter();
+    let has_left = states.all(|state| !drained.contains(state.machine_id.as_str()));
+    (has_left || matches!(outcome, MoveOutcome::Failed(_))).then_some(outcome)
+}
+
+fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a FailedAttempt> {
+    let mut attempts = status.failed_attempts.iter();
+    attempts.find(|attempt| attempt.machine_id == machine_id)
+}
+
+fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
+    let machine = format::machine(&attempt.machine_id, &attempt.primary_ip, false);
+    let unmet = Ending::Skipped(attempt.condition.clone()).explanation();
+    match attempt.condition.as_str() {
+        "" => MoveOutcome::Failed(format!(
+            "{machine} could not run it, and the leader has rescheduled it; see \"fleetctl events {unit}\""
+        )),
+        assertion if assertion.starts_with("Assert") => {
+            MoveOutcome::Failed(format!("on {machine}: {unmet}"))
+        }
+        _ => MoveOutcome::Skipped(format!("Unit {unit} skipped on {machine}: {unmet}")),
+    }
+}
+
+/// A failed start counts even if systemd has restarted the unit since.
+fn outcome_on_new_machine(status: &UnitStatus) -> Option<MoveOutcome> {
+    let failed_start = current_state(status).filter(|it| it.start_failed && !it.crash.is_empty());
+    match (outcome_on_its_machine(status), failed_start) {
+        (None | Some(MoveOutcome::Arrived(_)), Some(state)) => Some(MoveOutcome::Failed(format!(
+            "{}: {}",
+            describe(status),
+            state.crash
+        ))),
+        (outcome, _) => outcome,
+    }
+}
+
+fn outcome_on_its_machine(status: &UnitStatus) -> Option<MoveOutcome> {
+    let has_failed = current_state(status).is_some_and(|it| it.activity() == Activity::Failed);
+    match phase(goal_after_move(status), None, status) {
+        Phase::Reached | Phase::ProbablyReached => {
+            Some(MoveOutcome::Arrived(success_message(status)))
+        }
+        Phase::Skipped(_) => Some(MoveOutcome::Skipped(success_message(status))),
+        Phase::Failed(problem) => Some(MoveOutcome::Failed(problem)),
+        // the machine does not meet an assertion
+        Phase::Interrupted(problem) if has_failed => Some(MoveOutcome::Failed(problem)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::v2::MachineUnitState;
+
+    use super::*;
+
+    const CONDITION: &str = "ConditionPathExists=/srv";
+
+    /// A launched unit with this activity on its machine.
+    fn on(machine: &str, activity: Activity) -> UnitStatus {
+        let state = MachineUnitState {
+            machine_id: machine.to_owned(),
+            load: "loaded".to_owned(),
+            current_state: DesiredState::Launched.into(),
+            activity: activity.into(),
+            ending: format!("{CONDITION} is not met"),
+            ..MachineUnitState::default()
+        };
+        UnitStatus {
+            name: "a.service".to_owned(),
+            exists: true,
+            desired_state: DesiredState::Launched.into(),
+            current_state: DesiredState::Launched.into(),
+            machine_id: machine.to_owned(),
+            states: vec![state],
+            ..UnitStatus::default()
+        }
+    }
+
+    /// The unit is back on m1 after `count` attempts on m2.
+    fn returned(count: u32, condition: &str) -> UnitStatus {
+        let attempt = FailedAttempt {
+            machine_id: "m2".to_owned(),
+            count,
+            condition: condition.to_owned(),
+            ..FailedAttempt::default()
+        };
+        UnitStatus {
+            failed_attempts: vec![attempt],
+            ..on("m1", Activity::Running)
+        }
+    }
+
+    #[test]
+    fn a_move_has_the_same_outcome_if_the_attempt_was_not_seen() {
+        let after = |status| move_outcome(&on("m1", Activity::Running), &status, "m2");
+        assert_eq!(after(on("m1", Activity::Running)), None);
+        assert_eq!(after(on("m2", Activity::Starting)), None);
+        let seen = after(on("m2", Activity::Skipped));
+        assert!(matches!(seen, Some(MoveOutcome::Skipped(_))), "{seen:?}");
+        assert_eq!(after(returned(1, CONDITION)), seen);
+        for cause in ["", "AssertPathExists=/srv"] {
+            let outcome = after(returned(1, cause));
+            assert!(matches!(outcome, Some(MoveOutcome::Failed(_))), "{cause}");
+        }
+        let mut restarted = on("m2", Activity::Running);
+        assert!(matches!(
+            after(restarted.clone()),
+            Some(MoveOutcome::Arrived(_))
+        ));
+        restarted.states[0].start_failed = true;
+        restarted.states[0].crash = "start failed".to_owned();
+        assert!(matches!(after(restarted), Some(MoveOutcome::Failed(_))));
+    }
+
+    #[test]
+    fn an_attempt_before_the_request_is_no_outcome() {
+        let after = |status| move_outcome(&returned(1, CONDITION), &status, "m2");
+        assert_eq!(after(returned(1, CONDITION)), None);
+        assert!(matches!(
+            after(returned(2, CONDITION)),
+            Some(MoveOutcome::Skipped(_))
+        ));
+    }
+
+    #[test]
+    fn a_drain_reports_the_last_machine_that_the_leader_tries() {
+        let after = |status| drain_outcome(&status, &BTreeSet::from(["m1"]));
+        let rescheduling = UnitStatus {
+            rescheduling: true,
+            ..on("m2", Activity::Skipped)
+        };
+        assert_eq!(after(rescheduling), None);
+        assert!(matches!(
+            after(on("m3", Activity::Running)),
+            Some(MoveOutcome::Arrived(_))
+        ));
+        let reason = "no machine fits: 1 machine is cordoned; 1 does not meet a condition";
+        let pending = UnitStatus {
+            machine_id: String::new(),
+            states: Vec::new(),
+            pending_reason: reason.to_owned(),
+            ..returned(1, CONDITION)
+        };
+        assert_eq!(after(pending), Some(MoveOutcome::Failed(reason.to_owned())));
+    }
+}

@@ -1,0 +1,428 @@
+//! How far a unit is on its way to a [`Goal`], judged from one status.
+
+use model::v2::{MachineUnitState, UnitStatus};
+use model::{ActiveState, Activity, DesiredState};
+
+use super::goal::Goal;
+use crate::format;
+
+pub(super) mod global;
+
+/// How far a unit is on its way to a [`Goal`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The unit has reached the goal.
+    Reached,
+    /// The unit has reached the goal, unless the status is older than the request.
+    ProbablyReached,
+    /// The machine does not run the unit, because a condition is not met. The leader may try another
+    /// machine. Has a description.
+    Skipped(String),
+    /// The unit was stopped with another one and starts again with it, or its machine does not meet an
+    /// assertion and the leader tries another one. Has a description.
+    Interrupted(String),
+    /// The unit has failed, unless the status is older than the request. Has a description.
+    Failed(String),
+    /// The unit is on its way. Has a description of its current state.
+    InProgress(String),
+    /// No machine can run the unit, or its machine is lost. Has the pending reason.
+    Pending(String),
+    /// The cluster's records differ from the request. Has a description of the difference.
+    Superseded(String),
+}
+
+/// How far a unit is on its way to `goal`. `hash` is that of the submitted unit file, if there was
+/// one.
+pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phase {
+    if let Some(difference) = difference(goal, hash, status) {
+        return Phase::Superseded(difference);
+    }
+    if status.global && goal == Goal::Started {
+        return global::start_phase(status);
+    }
+    if goal.desired_state() != DesiredState::Inactive {
+        if status.machine_id.is_empty() {
+            return phase_without_machine(goal, status);
+        }
+        if !status.pending_reason.is_empty() {
+            // the machine is lost: the state of the unit is unknown
+            return Phase::Pending(status.pending_reason.clone());
+        }
+    }
+    let has_rejected =
+        |state: &&MachineUnitState| state.rejected_hash == status.hash && !state.starting;
+    if matches!(goal, Goal::Loaded | Goal::Started)
+        && let Some(state) = state_on_its_machine(status).filter(has_rejected)
+        && !state.problem.is_empty()
+    {
+        return failed(status, state);
+    }
+    match goal {
+        Goal::Submitted => Phase::Reached,
+        Goal::Loaded => load_phase(status),
+        Goal::Started | Goal::Reloaded => start_phase(status),
+        Goal::Stopped => stop_phase(status),
+        Goal::Unloaded => unload_phase(status),
+    }
+}
+
+/// How the cluster's records differ from the request.
+fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<String> {
+    if !status.exists {
+        return Some("it no longer exists".to_owned());
+    }
+    if hash.is_some_and(|hash| hash != status.hash) {
+        return Some(format!(
+            "another client replaced its unit file ({:.7})",
+            status.hash
+        ));
+    }
+    // a unit that its socket has started can be reloaded, too
+    let is_activated = goal == Goal::Reloaded && status.desired_state == DesiredState::Loaded;
+    if status.desired_state != goal.desired_state() && !is_activated {
+        return Some(format!(
+            "another client set its desired state to {}",
+            status.desired_state
+        ));
+    }
+    None
+}
+
+fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
+    if goal == Goal::Stopped && status.states.is_empty() {
+        return Phase::Reached;
+    }
+    match status.pending_reason.as_str() {
+        "" if status.global => Phase::InProgress(describe(status)),
+        "" => Phase::InProgress("not scheduled yet".to_owned()),
+        reason if status.skipped => Phase::Skipped(reason.to_owned()),
+        reason => Phase::Pending(reason.to_owned()),
+    }
+}
+
+fn load_phase(status: &UnitStatus) -> Phase {
+    match current_state(status) {
+        Some(state) if !state.problem.is_empty() => failed(status, state),
+        Some(_) if status.current_state == DesiredState::Loaded => {
+            on_previous_machine(status).map_or(Phase::Reached, Phase::InProgress)
+        }
+        _ => Phase::InProgress(describe(status)),
+    }
+}
+
+fn start_phase(status: &UnitStatus) -> Phase {
+    let Some(state) = current_state(status) else {
+        return Phase::InProgress(describe(status));
+    };
+    if state.starting {
+        return Phase::InProgress(describe(status));
+    }
+    if !state.problem.is_empty() {
+        return failed(status, state);
+    }
+    if status.current_state != DesiredState::Launched {
+        return Phase::InProgress(describe(status));
+    }
+    let is_loaded = state.load == "loaded";
+    match state.activity() {
+        Activity::Running if is_loaded => Phase::Reached,
+        // with API v1 also a queued start job
+        Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
+        Activity::Skipped => Phase::Skipped(state.ending.clone()),
+        Activity::DependencyStopped => Phase::Interrupted(describe(status)),
+        Activity::Failed if !state.ending.is_empty() && !status.skipped => {
+            Phase::Interrupted(describe(status))
+        }
+        activity if activity.is_transitional() => Phase::InProgress(describe(status)),
+        _ => Phase::Failed(describe(status)),
+    }
+}
+
+fn stop_phase(status: &UnitStatus) -> Phase {
+    let Some(state) = current_state(status) else {
+        return Phase::InProgress(describe(status));
+    };
+    if let Some(description) = on_previous_machine(status) {
+        return Phase::InProgress(description);
+    }
+    let is_unloaded = status.current_state == DesiredState::Loaded;
+    match state.active_state() {
+        ActiveState::Inactive | ActiveState::Failed if is_unloaded => Phase::Reached,
+        // a socket, timer or path unit has started it again
+        ActiveState::Active if is_unloaded => Phase::ProbablyReached,
+        _ if !state.problem.is_empty() => failed(status, state),
+        _ => Phase::InProgress(describe(status)),
+    }
+}
+
+/// Describes a unit that is still up on a machine which it is leaving, as a job is until its run ends.
+pub(crate) fn on_previous_machine(status: &UnitStatus) -> Option<String> {
+    let is_elsewhere = |state: &&MachineUnitState| {
+        state.machine_id != status.machine_id && state.active_state().is_up()
+    };
+    let previous = status.states.iter().find(is_elsewhere)?;
+    let machine = format::machine_id(&previous.machine_id, false);
+    let is_scheduled = !status.machine_id.is_empty();
+    is_scheduled.then(|| {
+        format!(
+            "still {} on its previous machine {machine}",
+            previous.active
+        )
+    })
+}
+
+fn unload_phase(status: &UnitStatus) -> Phase {
+    if status.machine_id.is_empty() && status.states.is_empty() {
+        return Phase::Reached;
+    }
+    let mut states = status.states.iter();
+    match states.find(|state| !state.problem.is_empty()) {
+        Some(state) => failed(status, state),
+        None => Phase::InProgress(describe(status)),
+    }
+}
+
+fn failed(status: &UnitStatus, state: &MachineUnitState) -> Phase {
+    Phase::Failed(format!("{}: {}", describe(status), state.problem))
+}
+
+/// The state on the unit's machine, if it is one of the current unit file.
+pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
+    state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
+}
+
+pub(super) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
+    status
+        .states
+        .iter()
+        .find(|state| status.machine_id.is_empty() || state.machine_id == status.machine_id)
+}
+
+/// Describes where a unit is scheduled and its systemd state there.
+pub(crate) fn describe(status: &UnitStatus) -> String {
+    let state = match state_on_its_machine(status) {
+        Some(state) => describe_state(state),
+        None => "no state reported yet".to_owned(),
+    };
+    match machine(status) {
+        Some(machine) => format!("scheduled on {machine}, {state}"),
+        None => state,
+    }
+}
+
+fn describe_state(state: &MachineUnitState) -> String {
+    let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
+    if state.starting && !is_started && !state.problem.is_empty() {
+        return format!("not started yet: {}", state.problem);
+    }
+    match (state.starting, state.active.as_str()) {
+        (true, "inactive") => "inactive, start job queued".to_owned(),
+        (true, "active") => "active, start job running".to_owned(),
+        _ if state.problem.is_empty() && !state.reason().is_empty() => {
+            format!("{} ({}): {}", state.active, state.sub, state.reason())
+        }
+        _ => format!("{} ({})", state.active, state.sub),
+    }
+}
+
+/// The message for a unit that has reached its goal, as in fleet 1.0, or that was skipped.
+pub(crate) fn success_message(status: &UnitStatus) -> String {
+    if status.global {
+        return global::success_message(status);
+    }
+    let skipped = current_state(status).filter(|state| state.activity() == Activity::Skipped);
+    let (outcome, reason) = match skipped {
+        Some(state) => ("skipped".to_owned(), format!(": {}", state.ending)),
+        None if status.skipped => ("skipped".to_owned(), format!(": {}", status.pending_reason)),
+        None => (status.current_state.to_string(), String::new()),
+    };
+    let name = &status.name;
+    match machine(status) {
+        Some(machine) => format!("Unit {name} {outcome} on {machine}{reason}"),
+        None => format!("Unit {name} {outcome}{reason}"),
+    }
+}
+
+fn machine(status: &UnitStatus) -> Option<String> {
+    let is_scheduled = !status.machine_id.is_empty();
+    is_scheduled.then(|| format::machine(&status.machine_id, &status.primary_ip, false))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::v2::Extensible;
+
+    use super::{Goal, MachineUnitState, Phase, UnitStatus, phase, success_message};
+
+    fn status(desired: &str, current: &str, systemd: &str) -> UnitStatus {
+        let mut fields = systemd.split('/').map(str::to_owned);
+        let mut field = || fields.next().unwrap_or_default();
+        UnitStatus {
+            name: "a.service".to_owned(),
+            exists: true,
+            hash: "aaaaaaaaaa".to_owned(),
+            desired_state: Extensible::from_name(desired),
+            current_state: Extensible::from_name(current),
+            machine_id: "1f8dd9642222".to_owned(),
+            primary_ip: "10.0.0.1".to_owned(),
+            states: vec![MachineUnitState {
+                machine_id: "1f8dd9642222".to_owned(),
+                hash: "aaaaaaaaaa".to_owned(),
+                load: field(),
+                active: field(),
+                sub: field(),
+                current_state: Extensible::from_name(current),
+                problem: field(),
+                ..MachineUnitState::default()
+            }],
+            ..UnitStatus::default()
+        }
+    }
+
+    fn started(current: &str, systemd: &str) -> Phase {
+        phase(Goal::Started, None, &status("launched", current, systemd))
+    }
+
+    fn failed(text: &str) -> Phase {
+        Phase::Failed(text.to_owned())
+    }
+
+    fn in_progress(text: &str) -> Phase {
+        Phase::InProgress(format!("scheduled on 1f8dd964.../10.0.0.1, {text}"))
+    }
+
+    #[test]
+    fn a_unit_has_started_when_it_is_active() {
+        assert_eq!(started("launched", "loaded/active/running"), Phase::Reached);
+        assert_eq!(
+            started("launched", "loaded/active/listening"),
+            Phase::Reached
+        );
+        assert_eq!(
+            started("loaded", "loaded/active/running"),
+            in_progress("active (running)")
+        );
+        assert_eq!(
+            started("launched", "loaded/activating/start-pre"),
+            in_progress("activating (start-pre)")
+        );
+    }
+
+    #[test]
+    fn a_finished_oneshot_has_started() {
+        assert_eq!(
+            started("launched", "loaded/inactive/dead"),
+            Phase::ProbablyReached
+        );
+    }
+
+    #[test]
+    fn a_queued_start_job_is_in_progress_in_any_state() {
+        let queued = |systemd: &str| {
+            let mut status = status("launched", "launched", systemd);
+            status.states[0].starting = true;
+            phase(Goal::Started, None, &status)
+        };
+        let text = "inactive, start job queued";
+        assert_eq!(queued("loaded/inactive/dead"), in_progress(text));
+        assert_eq!(
+            queued("loaded/failed/failed"),
+            in_progress("failed (failed)")
+        );
+        assert_eq!(
+            queued("loaded/activating/auto-restart/start job failed: failed"),
+            in_progress("activating (auto-restart)")
+        );
+    }
+
+    #[test]
+    fn a_blocked_start_is_in_progress_in_any_state() {
+        for systemd in ["loaded/inactive/dead", "loaded/active/running"] {
+            let problem = "machine 2ab9 has not stopped it yet";
+            let mut status = status("launched", "loaded", &format!("{systemd}/{problem}"));
+            status.states[0].starting = true;
+            let phase_of_start = phase(Goal::Started, None, &status);
+            assert_eq!(
+                phase_of_start,
+                in_progress(&format!("not started yet: {problem}"))
+            );
+        }
+    }
+
+    #[test]
+    fn failed_starts() {
+        let machine = "scheduled on 1f8dd964.../10.0.0.1";
+        assert_eq!(
+            started("launched", "loaded/failed/failed"),
+            failed(&format!("{machine}, failed (failed)"))
+        );
+        assert_eq!(
+            started("launched", "not-found/inactive/dead"),
+            failed(&format!("{machine}, inactive (dead)"))
+        );
+        assert_eq!(
+            started("loaded", "loaded/inactive/dead/no such file"),
+            failed(&format!("{machine}, inactive (dead): no such file"))
+        );
+    }
+
+    #[test]
+    fn states_of_another_unit_file_are_ignored() {
+        let mut old = status("launched", "launched", "loaded/active/running");
+        old.states[0].hash = "bbbbbbbbbb".to_owned();
+        assert_eq!(
+            phase(Goal::Started, None, &old),
+            in_progress("active (running)")
+        );
+        let superseded =
+            Phase::Superseded("another client replaced its unit file (aaaaaaa)".to_owned());
+        assert_eq!(phase(Goal::Started, Some("cccccccccc"), &old), superseded);
+    }
+
+    #[test]
+    fn a_unit_without_machine_is_pending_or_stopped() {
+        let mut unscheduled = status("launched", "inactive", "");
+        (unscheduled.machine_id, unscheduled.states) = (String::new(), Vec::new());
+        unscheduled.pending_reason = "there are no machines".to_owned();
+        let pending = Phase::Pending("there are no machines".to_owned());
+        assert_eq!(phase(Goal::Started, None, &unscheduled), pending);
+        unscheduled.desired_state = Extensible::from_name("loaded");
+        assert_eq!(phase(Goal::Stopped, None, &unscheduled), Phase::Reached);
+        assert_eq!(success_message(&unscheduled), "Unit a.service inactive");
+    }
+
+    #[test]
+    fn a_unit_on_a_lost_machine_is_pending() {
+        let why = "machine 1f8dd964 is lost: the unit waits for it (Sticky=)";
+        for (goal, desired) in [(Goal::Started, "launched"), (Goal::Stopped, "loaded")] {
+            let mut lost = status(desired, "inactive", "");
+            (lost.states, lost.pending_reason) = (Vec::new(), why.to_owned());
+            assert_eq!(phase(goal, None, &lost), Phase::Pending(why.to_owned()));
+        }
+    }
+
+    #[test]
+    fn stopping_and_unloading() {
+        let stop =
+            |current, systemd| phase(Goal::Stopped, None, &status("loaded", current, systemd));
+        assert_eq!(stop("loaded", "loaded/inactive/dead"), Phase::Reached);
+        assert_eq!(stop("loaded", "loaded/failed/failed"), Phase::Reached);
+        assert_eq!(
+            stop("launched", "loaded/inactive/dead"),
+            in_progress("inactive (dead)")
+        );
+        assert_eq!(
+            stop("loaded", "loaded/deactivating/stop"),
+            in_progress("deactivating (stop)")
+        );
+        assert_eq!(
+            stop("loaded", "loaded/active/running"),
+            Phase::ProbablyReached
+        );
+        let unload = |status: &UnitStatus| phase(Goal::Unloaded, None, status);
+        let mut unloaded = status("inactive", "inactive", "loaded/inactive/dead");
+        assert_eq!(unload(&unloaded), in_progress("inactive (dead)"));
+        (unloaded.machine_id, unloaded.states) = (String::new(), Vec::new());
+        assert_eq!(unload(&unloaded), Phase::Reached);
+    }
+}

@@ -1,0 +1,98 @@
+//! How far a global unit is on its machines.
+
+use model::Activity;
+use model::v2::{MachineUnitState, UnitStatus};
+
+use super::Phase;
+use crate::format;
+
+/// How far the start of a global unit is. Machines that skip it because of a condition do not count.
+pub(super) fn start_phase(status: &UnitStatus) -> Phase {
+    let has_current_file = |state: &&MachineUnitState| state.hash == status.hash;
+    let states = || status.states.iter().filter(has_current_file);
+    if let Some(failure) = states().find_map(failure) {
+        return Phase::Failed(failure);
+    }
+    let is_done = |state: &&MachineUnitState| {
+        matches!(
+            state.activity(),
+            Activity::Running | Activity::Finished | Activity::Skipped
+        )
+    };
+    let done = states().filter(is_done).count();
+    if done >= status.scheduled_machines {
+        Phase::Reached
+    } else {
+        let all = machines(status.scheduled_machines);
+        Phase::InProgress(format!("started on {done} of {all}"))
+    }
+}
+
+/// Why a global unit has failed on a machine; none if it has not.
+pub(crate) fn failure(state: &MachineUnitState) -> Option<String> {
+    let is_down = matches!(
+        state.activity(),
+        Activity::Failed | Activity::Exited | Activity::Unhealthy
+    );
+    let reason = match state.crash.as_str() {
+        "" if is_down => state.reason(),
+        crash => crash,
+    };
+    let machine = format::machine_id(&state.machine_id, false);
+    (!reason.is_empty()).then(|| format!("on {machine}: {reason}"))
+}
+
+/// The message for a global unit that runs on its machines.
+pub(super) fn success_message(status: &UnitStatus) -> String {
+    let skips = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
+    let skipped = status.states.iter().filter(skips).count();
+    let running = status.states.len() - skipped;
+    let text = format!("Unit {} launched on {}", status.name, machines(running));
+    match skipped {
+        0 => text,
+        _ => format!("{text}, skipped on {}", machines(skipped)),
+    }
+}
+
+fn machines(count: usize) -> String {
+    match count {
+        1 => "1 machine".to_owned(),
+        _ => format!("{count} machines"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::DesiredState;
+
+    use super::*;
+
+    /// A unit that is scheduled to two machines, with these active states and problems.
+    fn status(states: &[(&str, &str)]) -> UnitStatus {
+        let state = |(active, problem): &(&str, &str)| MachineUnitState {
+            machine_id: "1f8dd9642222".to_owned(),
+            active: (*active).to_owned(),
+            problem: (*problem).to_owned(),
+            current_state: DesiredState::Launched.into(),
+            ..MachineUnitState::default()
+        };
+        UnitStatus {
+            scheduled_machines: 2,
+            states: states.iter().map(state).collect(),
+            ..UnitStatus::default()
+        }
+    }
+
+    #[test]
+    fn unit_has_started_when_all_its_machines_run_it() {
+        let running = ("active", "");
+        let in_progress = Phase::InProgress("started on 1 of 2 machines".to_owned());
+        assert_eq!(start_phase(&status(&[running])), in_progress);
+        let starting = status(&[running, ("activating", "")]);
+        assert_eq!(start_phase(&starting), in_progress);
+        assert_eq!(start_phase(&status(&[running, running])), Phase::Reached);
+        let failed = status(&[running, ("failed", "no such file")]);
+        let problem = "on 1f8dd964...: no such file".to_owned();
+        assert_eq!(start_phase(&failed), Phase::Failed(problem));
+    }
+}

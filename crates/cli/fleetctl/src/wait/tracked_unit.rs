@@ -1,0 +1,450 @@
+//! One unit that a command waits for, from its status before the request to the outcome.
+
+use std::time::Duration;
+
+use model::v2::{MachineUnitState, UnitStatus};
+use model::{ActiveState, Activity, DesiredState, Order};
+use tokio::time::Instant;
+
+use super::goal::Goal;
+use super::order;
+use super::phase::{Phase, current_state, global, phase};
+
+/// Time after which a phase that may be older than the request counts.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// As [`SETTLE_TIME`], where the status is polled and arrives late.
+const POLLED_SETTLE_TIME: Duration = Duration::from_millis(1500);
+/// How long to wait for the reason of a crash.
+const EXPLANATION_LIMIT: Duration = Duration::from_secs(5);
+/// Time after which a request that the cluster still does not show has been overridden by another
+/// one. Longer than a lost server may stay away.
+const CONFIRMATION_LIMIT: Duration = Duration::from_secs(15);
+
+/// One unit that a command waits for.
+#[derive(Debug)]
+pub(crate) struct TrackedUnit {
+    goal: Goal,
+    /// Hash of the submitted unit file, if there was one.
+    hash: Option<String>,
+    /// How long the unit must be active without a crash; zero if the end of its start counts.
+    pub(crate) settle_time: Duration,
+    /// Whether the request changes the unit file or the desired state, or starts the unit again.
+    is_change: bool,
+    /// Whether it starts the unit again. The new attempt may end as the previous one did.
+    starts_again: bool,
+    /// The order that the request has given to the unit.
+    pub(super) order: Option<Order>,
+    /// What machines reported before the request; for a global unit, as long as they report it.
+    states_before: Vec<MachineUnitState>,
+    /// Whether the cluster's records have shown the request.
+    confirmed: bool,
+    /// Whether systemd has been seen starting or stopping the unit since.
+    acted: bool,
+    /// The latest status.
+    pub(crate) status: UnitStatus,
+    phase: Phase,
+    /// When the unit entered its phase.
+    phase_since: Instant,
+}
+
+/// Why a unit did not reach its goal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum FailureCause {
+    /// The unit failed. Has a description.
+    Failed(String),
+    /// No machine can run the unit. Has the pending reason.
+    Pending(String),
+    /// Another client changed the unit. Has a description of the change.
+    Superseded(String),
+    /// The time limit of the command has passed. Has a description of the unit's state.
+    TimedOut(String),
+}
+
+impl TrackedUnit {
+    /// The request starts a unit again that is down although it is launched.
+    #[must_use]
+    pub(crate) fn starting_again(mut self) -> Self {
+        self.is_change = true;
+        self.starts_again = true;
+        self
+    }
+
+    /// The request has given an order to the unit.
+    #[must_use]
+    pub(super) fn with_order(mut self, order: Order) -> Self {
+        self.phase = order::phase(order, self.phase, &self.status);
+        self.order = Some(order);
+        self
+    }
+
+    /// Starts tracking a unit. `before` is its status before the request, `hash` that of the
+    /// submitted unit file, if there was one.
+    pub(crate) fn new(goal: Goal, before: &UnitStatus, hash: Option<String>) -> Self {
+        let phase = phase(goal, hash.as_deref(), before);
+        TrackedUnit {
+            goal,
+            settle_time: Duration::ZERO,
+            is_change: hash.is_some() || before.desired_state != goal.desired_state(),
+            starts_again: false,
+            order: None,
+            hash,
+            states_before: before.states.clone(),
+            confirmed: !matches!(phase, Phase::Superseded(_)),
+            acted: false,
+            status: before.clone(),
+            phase,
+            phase_since: Instant::now(),
+        }
+    }
+
+    /// Records a new status.
+    pub(crate) fn update(&mut self, mut status: UnitStatus) {
+        self.note_late_explanations(&status);
+        if status.global {
+            // a machine that has reported a change has made another attempt
+            self.states_before.retain(|it| status.states.contains(it));
+            // machines on which the unit keeps running still report its earlier crashes
+            let is_untouched = |state: &&mut MachineUnitState| {
+                state.activity() == Activity::Running && self.states_before.contains(state)
+            };
+            let untouched = status.states.iter_mut().filter(is_untouched);
+            untouched.for_each(|state| state.crash.clear());
+        }
+        let mut phase = phase(self.goal, self.hash.as_deref(), &status);
+        if let Some(order) = self.order {
+            phase = order::phase(order, phase, &status);
+        }
+        self.confirmed |= !matches!(phase, Phase::Superseded(_));
+        let is_acting =
+            |state: &MachineUnitState| state.starting || state.activity().is_transitional();
+        self.acted |= self.confirmed && status.states.iter().any(is_acting);
+        if std::mem::discriminant(&phase) != std::mem::discriminant(&self.phase) {
+            self.phase_since = Instant::now();
+        }
+        self.phase = phase;
+        self.status = status;
+    }
+
+    /// A machine adds the reason of a crash when it has found it in the journal. That is no new attempt.
+    fn note_late_explanations(&mut self, status: &UnitStatus) {
+        for state in status.states.iter().filter(|it| !it.crash.is_empty()) {
+            let unexplained = MachineUnitState {
+                crash: String::new(),
+                ..state.clone()
+            };
+            let mut states_before = self.states_before.iter_mut();
+            if let Some(before) = states_before.find(|before| **before == unexplained)
+                && matches!(state.activity(), Activity::Failed | Activity::Restarting)
+            {
+                before.clone_from(state);
+            }
+        }
+    }
+
+    /// Records a new status and the goal that follows from it: that of a unit on the move.
+    pub(crate) fn update_with_goal(&mut self, goal: Goal, status: UnitStatus) {
+        self.goal = goal;
+        self.update(status);
+    }
+
+    /// The outcome, or `None` while the unit is on its way. `is_polled`: the status comes from API
+    /// v1, which does not report start jobs.
+    pub(crate) fn outcome(&self, is_polled: bool) -> Option<Result<(), FailureCause>> {
+        if self.status.rescheduling && self.confirmed && !self.goal.is_shutdown() {
+            // the outcome is that on the next machine
+            return None;
+        }
+        let settle_time = if is_polled {
+            POLLED_SETTLE_TIME
+        } else {
+            SETTLE_TIME
+        };
+        let job_ended = !is_polled && self.goal == Goal::Started && self.start_job_ended();
+        let is_certain = self.acted || job_ended || self.phase_since.elapsed() >= settle_time;
+        if let Some(crash) = self.crash() {
+            let problem = match &self.phase {
+                // also names the machine
+                Phase::Failed(problem) if self.settle_time.is_zero() => problem,
+                _ => crash,
+            };
+            return Some(Err(FailureCause::Failed(problem.to_owned())));
+        }
+        match &self.phase {
+            Phase::Reached => (self.phase_since.elapsed() >= self.settle_time).then_some(Ok(())),
+            Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
+            Phase::ProbablyReached if is_certain => Some(self.check_exit()),
+            // a server of an earlier release does not say whether the leader tries another machine
+            Phase::Skipped(_) if self.phase_since.elapsed() >= settle_time => Some(Ok(())),
+            Phase::Interrupted(problem) if self.phase_since.elapsed() >= CONFIRMATION_LIMIT => {
+                Some(Err(FailureCause::Failed(problem.clone())))
+            }
+            // a unit that could not be started can still be stopped
+            Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => {
+                let mut states = self.status.states.iter();
+                let stays_up = states.any(|state| state.active_state() == ActiveState::Active);
+                (stays_up && self.phase_since.elapsed() >= CONFIRMATION_LIMIT)
+                    .then(|| Err(FailureCause::Failed(problem.clone())))
+            }
+            Phase::Failed(_) if self.is_unexplained() || self.is_outdated() => None,
+            Phase::Failed(problem) if is_certain => {
+                Some(Err(FailureCause::Failed(problem.clone())))
+            }
+            Phase::Superseded(change)
+                if self.confirmed || self.phase_since.elapsed() >= CONFIRMATION_LIMIT =>
+            {
+                Some(Err(FailureCause::Superseded(change.clone())))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a failure because of another unit may still pass: its machine tries again as soon as that
+    /// unit is there.
+    pub(crate) fn may_recover(&self) -> bool {
+        self.phase_since.elapsed() < CONFIRMATION_LIMIT
+    }
+
+    /// Whether the machine has not reported yet what has become of the requested start.
+    fn is_outdated(&self) -> bool {
+        let is_unchanged = if self.status.global {
+            let states = self.status.states.iter();
+            let mut failed = states.filter(|state| global::failure(state).is_some());
+            failed.all(|state| self.states_before.contains(state))
+        } else {
+            !self.acted && self.status.states == self.states_before
+        };
+        let is_start = self.is_change && self.goal == Goal::Started;
+        is_start && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
+    }
+
+    /// Whether the machine still reports how the unit had ended before it was asked to start again.
+    fn is_previous_attempt(&self) -> bool {
+        self.starts_again && !self.status.states.is_empty() && self.is_outdated()
+    }
+
+    /// A service that must settle must not exit, unless it is a job.
+    fn check_exit(&self) -> Result<(), FailureCause> {
+        let must_settle = !self.settle_time.is_zero();
+        let state = current_state(&self.status).filter(|_| must_settle);
+        match state.filter(|state| state.activity() == Activity::Exited) {
+            Some(state) => Err(FailureCause::Failed(state.ending.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Why the unit has crashed, if it must settle or its start has failed. systemd may have restarted it.
+    fn crash(&self) -> Option<&str> {
+        if self.status.global {
+            // its phase considers all machines
+            return None;
+        }
+        let state = current_state(&self.status).filter(|_| self.confirmed)?;
+        if self
+            .order
+            .is_some_and(|it| order::result(it, &self.status).is_none())
+        {
+            return None;
+        }
+        // systemd may have restarted the unit before its machine could report the failed start
+        let has_start_failed = self.goal == Goal::Started && state.start_failed;
+        if self.settle_time.is_zero() && !has_start_failed {
+            return None;
+        }
+        let is_new = !state.crash.is_empty() && !self.states_before.contains(state);
+        is_new.then_some(&state.crash)
+    }
+
+    /// Whether the machine is about to report why the unit has crashed.
+    fn is_unexplained(&self) -> bool {
+        let has_reason = current_state(&self.status).is_none_or(|state| !state.problem.is_empty());
+        let must_settle = !self.settle_time.is_zero();
+        must_settle
+            && !self.status.global
+            && !has_reason
+            && self.phase_since.elapsed() < EXPLANATION_LIMIT
+    }
+
+    /// Whether the machine reports that the start job has ended, and did not report the same before
+    /// the request.
+    fn start_job_ended(&self) -> bool {
+        current_state(&self.status).is_some_and(|state| {
+            let ended = state.current_state == DesiredState::Launched && !state.starting;
+            ended && (!self.is_change || !self.states_before.contains(state))
+        })
+    }
+
+    /// Whether a machine reported this problem before the request.
+    fn is_known(&self, problem: &str) -> bool {
+        self.states_before
+            .iter()
+            .any(|state| !state.problem.is_empty() && problem.ends_with(&state.problem))
+    }
+
+    /// Whether the outcome is due within moments.
+    pub(crate) fn is_settling(&self) -> bool {
+        match self.phase {
+            Phase::Reached | Phase::ProbablyReached => true,
+            Phase::Failed(_) => self.phase_since.elapsed() < POLLED_SETTLE_TIME,
+            // the machine checks that the service does not fail at once
+            Phase::InProgress(_) => current_state(&self.status).is_some_and(|state| {
+                state.starting
+                    && state.problem.is_empty()
+                    && state.active_state() == ActiveState::Active
+            }),
+            _ => false,
+        }
+    }
+
+    /// Describes what the unit is waiting for, or its state.
+    pub(crate) fn describe(&self) -> &str {
+        match &self.phase {
+            Phase::Reached if !self.settle_time.is_zero() => {
+                "active, but not for as long as UpdateSettleSec= says"
+            }
+            Phase::Reached | Phase::ProbablyReached => "systemd has not reported the result yet",
+            Phase::Superseded(_) => "the cluster has not confirmed the request yet",
+            Phase::Failed(text)
+            | Phase::InProgress(text)
+            | Phase::Interrupted(text)
+            | Phase::Pending(text)
+            | Phase::Skipped(text) => text,
+        }
+    }
+
+    /// How long the unit has been pending. `None` if it is not.
+    pub(crate) fn pending_time(&self) -> Option<Duration> {
+        matches!(self.phase, Phase::Pending(_)).then(|| self.phase_since.elapsed())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::v2::Extensible;
+
+    use super::*;
+
+    fn status(desired: &str, state: Option<MachineUnitState>) -> UnitStatus {
+        UnitStatus {
+            name: "a.service".to_owned(),
+            exists: true,
+            desired_state: Extensible::from_name(desired),
+            current_state: state
+                .as_ref()
+                .map_or(Extensible::Absent, |state| state.current_state.clone()),
+            machine_id: "m1".to_owned(),
+            states: state.into_iter().collect(),
+            ..UnitStatus::default()
+        }
+    }
+
+    fn state(current: &str, active: &str, starting: bool) -> Option<MachineUnitState> {
+        Some(MachineUnitState {
+            machine_id: "m1".to_owned(),
+            load: "loaded".to_owned(),
+            active: active.to_owned(),
+            sub: "dead".to_owned(),
+            current_state: Extensible::from_name(current),
+            starting,
+            ..MachineUnitState::default()
+        })
+    }
+
+    /// Starts a unit with the status `before`.
+    fn start(before: &UnitStatus) -> TrackedUnit {
+        TrackedUnit::new(Goal::Started, before, None)
+    }
+
+    fn outcome_of(unit: &mut TrackedUnit, state: Option<MachineUnitState>) -> Option<bool> {
+        unit.update(status("launched", state));
+        unit.outcome(false).map(|outcome| outcome.is_ok())
+    }
+
+    #[test]
+    fn the_end_of_the_start_job_decides_the_outcome() {
+        let loaded = status("loaded", state("loaded", "inactive", false));
+        for (end, outcome) in [("inactive", true), ("failed", false)] {
+            let mut unit = start(&loaded);
+            let mut after = |state| outcome_of(&mut unit, state);
+            assert_eq!(after(state("loaded", "inactive", false)), None);
+            assert_eq!(after(state("launched", "inactive", true)), None);
+            assert_eq!(after(state("launched", end, false)), Some(outcome));
+        }
+    }
+
+    #[test]
+    fn a_state_from_before_the_request_decides_nothing() {
+        for before in ["inactive", "failed"] {
+            let state_before = || state("launched", before, false);
+            let mut destroyed = status("inactive", state_before());
+            destroyed.exists = false;
+            let mut unit = start(&destroyed);
+            assert_eq!(outcome_of(&mut unit, state_before()), None);
+            assert_eq!(outcome_of(&mut unit, None), None);
+            let mut launched_already = start(&status("launched", state_before()));
+            assert!(outcome_of(&mut launched_already, state_before()).is_some());
+        }
+    }
+
+    #[test]
+    fn an_earlier_failure_does_not_count_while_the_leader_is_slow() {
+        let failed = || state("launched", "failed", false);
+        let mut unit = start(&status("loaded", failed()));
+        unit.update(status("launched", failed()));
+        unit.phase_since -= 2 * SETTLE_TIME;
+        assert_eq!(unit.outcome(false), None);
+        unit.phase_since -= CONFIRMATION_LIMIT;
+        assert!(matches!(unit.outcome(false), Some(Err(_))));
+    }
+
+    #[test]
+    fn the_late_explanation_of_an_earlier_crash_is_no_new_failure() {
+        let failed = || state("launched", "failed", false);
+        let mut unit = start(&status("launched", failed())).starting_again();
+        let crash = "crashed: killed".to_owned();
+        let explained = failed().map(|state| MachineUnitState { crash, ..state });
+        assert_eq!(outcome_of(&mut unit, explained), None);
+        let running = state("launched", "active", false);
+        assert_eq!(outcome_of(&mut unit, running), Some(true));
+    }
+
+    fn skipped(start_request: u64) -> UnitStatus {
+        let skipped = state("launched", "inactive", false).map(|state| MachineUnitState {
+            activity: Activity::Skipped.into(),
+            start_request,
+            ..state
+        });
+        status("launched", skipped)
+    }
+
+    #[test]
+    fn a_new_attempt_counts_when_the_machine_has_recorded_it() {
+        let mut unit = start(&skipped(0)).starting_again();
+        unit.phase_since -= 2 * SETTLE_TIME;
+        assert_eq!(unit.outcome(false), None);
+        unit.update(skipped(1_795_824_004_000));
+        assert_eq!(unit.outcome(false), Some(Ok(())));
+    }
+
+    #[test]
+    fn a_unit_has_no_outcome_while_the_leader_has_another_machine_to_try() {
+        let failed = status("launched", state("launched", "failed", false));
+        for mut down in [skipped(0), failed] {
+            let mut unit = start(&status("inactive", None));
+            down.rescheduling = true;
+            unit.update(down);
+            unit.phase_since -= 2 * CONFIRMATION_LIMIT;
+            assert_eq!(unit.outcome(false), None);
+            let running = state("launched", "active", false);
+            assert_eq!(outcome_of(&mut unit, running), Some(true));
+        }
+    }
+
+    #[test]
+    fn with_api_v1_a_state_must_last_to_count() {
+        let mut unit = start(&status("loaded", state("loaded", "inactive", false)));
+        unit.update(status("launched", state("launched", "inactive", false)));
+        assert_eq!(unit.outcome(true), None);
+        unit.phase_since -= POLLED_SETTLE_TIME;
+        assert_eq!(unit.outcome(true), Some(Ok(())));
+    }
+}

@@ -1,0 +1,237 @@
+//! Runs a fence agent as Pacemaker does: without arguments, with its parameters on standard input.
+//!
+//! The agent is a child of fleetd, with the restrictions of `fleet.service`.
+
+use std::io;
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use members::ClusterHandle;
+use model::MachineId;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::parameters::Parameters;
+
+/// Maximum time to read the state of the power. Members wait 30 s for each other's answers.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(25);
+/// The exit code with which `action=status` reports that the power is off.
+const STATUS_OFF: i32 = 2;
+/// How much of the agent's standard error is kept.
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
+/// The longest message of an agent in an event or a log line.
+const MAX_MESSAGE_CHARS: usize = 300;
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// The program that switches machines off.
+pub struct FenceAgent {
+    program: PathBuf,
+    directory: PathBuf,
+    /// Maximum time to switch a machine off.
+    off_timeout: Duration,
+    pub(crate) cluster: Option<ClusterHandle>,
+    /// Clients cause one process at a time.
+    status_turn: Mutex<()>,
+}
+
+/// The state of a machine's power.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Power {
+    /// The machine has power.
+    On,
+    /// The machine is off.
+    Off,
+}
+
+/// Why the fence agent has not done its work. The text contains no secret parameter.
+#[derive(Debug, thiserror::Error)]
+pub enum FenceError {
+    /// The file with the machine's parameters is unusable.
+    #[error("cannot use {}: {problem}", .path.display())]
+    Parameters {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, and the remedy.
+        problem: String,
+    },
+    /// The program cannot be started.
+    #[error("cannot run {}: {}; check fence_command in fleet.conf", .0.display(), .1)]
+    NotRun(PathBuf, io::Error),
+    /// The agent has failed, with this as its last message.
+    #[error("the fence agent failed ({0}): {1}")]
+    Failed(ExitStatus, String),
+    /// The agent was killed after this time, while it read the state of the power.
+    #[error("the fence agent did not end within {0:?}")]
+    TimedOut(Duration),
+    /// The agent was killed after `fence_timeout`.
+    #[error(
+        "the fence agent did not end within {0:?}; if it needs longer, raise fence_timeout in fleet.conf"
+    )]
+    OffTimedOut(Duration),
+    /// The agent was killed, because this machine may lose its right to run it.
+    #[error("the fence agent was stopped: the cluster's store does not answer")]
+    LockLost,
+    /// The agent was killed, because the lost machine is back.
+    #[error("the fence agent was stopped: the machine responds again")]
+    Alive,
+}
+
+impl FenceAgent {
+    /// Describes an agent whose parameters are in `directory`. Without a `cluster`, the hostnames of
+    /// lost machines are unknown.
+    pub fn new(
+        program: PathBuf,
+        directory: PathBuf,
+        off_timeout: Duration,
+        cluster: Option<ClusterHandle>,
+    ) -> Self {
+        FenceAgent {
+            program,
+            directory,
+            off_timeout,
+            cluster,
+            status_turn: Mutex::default(),
+        }
+    }
+
+    /// Asks for the state of a machine's power, and changes nothing.
+    ///
+    /// # Errors
+    /// The parameters are unusable, or the agent fails.
+    pub async fn status(&self, machine: &MachineId) -> Result<Power, FenceError> {
+        let _turn = self.status_turn.lock().await;
+        match self.run(machine, "status", STATUS_TIMEOUT).await {
+            Err(FenceError::Failed(status, _)) if status.code() == Some(STATUS_OFF) => {
+                Ok(Power::Off)
+            }
+            result => result.map(|()| Power::On),
+        }
+    }
+
+    /// Switches a machine off. Dropping the future kills the agent.
+    pub(crate) async fn power_off(&self, machine: &MachineId) -> Result<(), FenceError> {
+        match self.run(machine, "off", self.off_timeout).await {
+            Err(FenceError::TimedOut(limit)) => Err(FenceError::OffTimedOut(limit)),
+            result => result,
+        }
+    }
+
+    async fn run(
+        &self,
+        machine: &MachineId,
+        action: &str,
+        limit: Duration,
+    ) -> Result<(), FenceError> {
+        let parameters = Parameters::read(&self.directory, &self.names(machine)).await?;
+        let (status, output) = timeout(limit, self.execute(&parameters.input(action)))
+            .await
+            .map_err(|_| FenceError::TimedOut(limit))?
+            .map_err(|error| FenceError::NotRun(self.program.clone(), error))?;
+        if status.success() {
+            return Ok(());
+        }
+        Err(FenceError::Failed(
+            status,
+            tail(&parameters.redact(&output)),
+        ))
+    }
+
+    /// The ID of a machine, and its hostname if no other member has the same.
+    fn names(&self, machine: &MachineId) -> Vec<String> {
+        let mut names = vec![machine.to_string()];
+        if let Some(cluster) = &self.cluster {
+            let mut members = cluster.access_list.subscribe().borrow().members.clone();
+            let hostname = members.remove(machine).map(|member| member.hostname);
+            names.extend(hostname.filter(|name| members.values().all(|it| it.hostname != *name)));
+        }
+        names
+    }
+
+    /// Returns the exit status and the standard error.
+    async fn execute(&self, input: &str) -> io::Result<(ExitStatus, String)> {
+        let mut child = Command::new(&self.program)
+            // fleetd's environment may have the password of etcd
+            .env_clear()
+            .env("PATH", PATH)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
+        let mut group = ProcessGroup(child);
+        if let Some(mut stdin) = stdin {
+            // an agent that ends without reading reports the reason itself
+            _ = stdin.write_all(input.as_bytes()).await;
+        }
+        let output = match stderr {
+            Some(stderr) => read_output(stderr).await?,
+            None => String::new(),
+        };
+        Ok((group.0.wait().await?, output))
+    }
+}
+
+/// Kills a running agent and its children when it is dropped: none may switch a machine off later.
+struct ProcessGroup(Child);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(pid) = self.0.id() {
+            // the processes may have just ended
+            _ = killpg(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
+        }
+    }
+}
+
+async fn read_output(mut stream: impl AsyncRead + Unpin) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    (&mut stream)
+        .take(MAX_OUTPUT_BYTES)
+        .read_to_end(&mut bytes)
+        .await?;
+    if tokio::io::copy(&mut stream, &mut tokio::io::sink()).await? > 0 {
+        // half of a secret would not be recognized
+        bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// The end of an output, in one line and without control characters.
+fn tail(output: &str) -> String {
+    let words = output.split(|c: char| c.is_whitespace() || c.is_control());
+    let line = Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ");
+    match line.char_indices().nth_back(MAX_MESSAGE_CHARS) {
+        Some((start, _)) => format!("...{}", &line[start..]),
+        None if line.is_empty() => "no message".to_owned(),
+        None => line,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn an_agent_is_killed_after_the_configured_time() {
+        let directory = tempfile::tempdir().unwrap();
+        // the shell runs its standard input: two assignments, the second one for a command
+        let file = tempfile::NamedTempFile::new_in(&directory).unwrap();
+        std::fs::write(&file, "plug=1 sleep 60").unwrap();
+        file.persist(directory.path().join("m2.conf")).unwrap();
+        let limit = Duration::from_millis(50);
+        let agent = FenceAgent::new("/bin/sh".into(), directory.path().into(), limit, None);
+        let error = agent.power_off(&MachineId::parse("m2").unwrap()).await;
+        let message = error.unwrap_err().to_string();
+        assert!(
+            message.contains("within 50ms") && message.contains("fence_timeout"),
+            "{message}"
+        );
+    }
+}

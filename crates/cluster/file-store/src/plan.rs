@@ -1,0 +1,190 @@
+//! What a machine publishes, fetches and deletes, and which machines it asks for contents.
+//!
+//! Every machine evaluates the same rules on the same records, so they agree without talking to
+//! each other. This module has no clock and no I/O.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::MachineId;
+use model::content::{Copies, CopyRecord, Digest, SMALL_CLUSTER};
+
+use crate::Holding;
+
+/// How long a manifest is kept at least after it was last needed. The unit file that names it may
+/// be on its way: unit files and copies arrive through different watches.
+pub const GRACE: Duration = Duration::from_secs(60);
+
+/// How long a manifest is kept if no operator has given it up, unless its space is needed: an
+/// upload may be resumed, and lost records may be restored.
+pub const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+
+/// A machine does not publish its copy beside this many others. Every machine receives every
+/// record, and a global unit gives each of them a copy.
+const MAX_PUBLISHED: usize = 8;
+
+/// What this machine knows about a manifest.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Local {
+    /// What is on the disk; `None` if nothing is.
+    pub holding: Option<Holding>,
+    /// Whether a client of this machine is about to name the manifest in a unit file.
+    pub reserved: bool,
+    /// Why the last fetch has failed.
+    pub problem: Option<String>,
+    /// The time since the manifest was last needed, or since fleetd started.
+    pub idle: Duration,
+    /// Whether this fleetd has seen a unit file name the manifest, with no rollback since.
+    pub was_named: bool,
+}
+
+/// What a machine decides on.
+#[derive(Debug, Clone, Copy)]
+pub struct Situation<'a> {
+    /// This machine.
+    pub machine: &'a MachineId,
+    /// `store_voters=` of fleet.conf.
+    pub voters: usize,
+    /// The records.
+    pub copies: &'a Copies,
+    /// The manifests that this machine knows.
+    pub local: &'a BTreeMap<Digest, Local>,
+    /// Whether an upload or a fetch waits for space.
+    pub needs_space: bool,
+}
+
+/// What a machine does.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Plan {
+    /// All records that the machine should have.
+    pub publish: BTreeMap<Digest, CopyRecord>,
+    /// The manifests to get from other machines.
+    pub fetch: BTreeSet<Digest>,
+    /// The manifests to give up.
+    pub delete: BTreeSet<Digest>,
+    /// Whether the contents that no manifest lists may be deleted.
+    pub sweep: bool,
+}
+
+impl Situation<'_> {
+    /// Decides what this machine does.
+    pub fn plan(&self) -> Plan {
+        let ranking = self.ranking();
+        let known = self.copies.records.keys().chain(self.local.keys());
+        let mut plan = Plan {
+            sweep: true,
+            ..Plan::default()
+        };
+        for manifest in BTreeSet::from_iter(known) {
+            let local = self.local.get(manifest).cloned().unwrap_or_default();
+            let is_named = self.copies.named.contains(manifest);
+            if !local.reserved && !self.copies.is_needed(manifest) {
+                if local.holding.is_some() && self.has_expired(&local) {
+                    plan.delete.insert(*manifest);
+                }
+                continue;
+            }
+            let complete = local.holding == Some(Holding::Complete);
+            // without any complete copy, the damaged ones may add up to one
+            let is_lost = is_named && self.copies.holders(manifest).all(|it| it == self.machine);
+            let repairs = is_lost && local.holding.is_some();
+            let fetches = !complete && (repairs || self.is_chosen(manifest, &ranking));
+            if fetches {
+                plan.fetch.insert(*manifest);
+                // until a damaged manifest is replaced, its contents look unused
+                plan.sweep &= local.holding != Some(Holding::NoManifest) || self.needs_space;
+            }
+            let record = CopyRecord {
+                complete: complete && self.publishes_copy(manifest),
+                reserved: local.reserved,
+                problem: local.problem.filter(|_| fetches),
+            };
+            if record != CopyRecord::default() {
+                plan.publish.insert(*manifest, record);
+            }
+        }
+        plan
+    }
+
+    fn has_expired(&self, local: &Local) -> bool {
+        let is_given_up = local.was_named || self.needs_space;
+        local.idle >= if is_given_up { GRACE } else { ABANDONED }
+    }
+
+    /// The machines in the order in which they take missing copies. Those with the most copies come
+    /// first: they have most contents of a new version already, and a new machine moves nothing.
+    fn ranking(&self) -> Vec<&MachineId> {
+        let mut held: BTreeMap<&MachineId, usize> = BTreeMap::new();
+        for manifest in &self.copies.named {
+            for machine in self.copies.holders(manifest) {
+                *held.entry(machine).or_default() += 1;
+            }
+        }
+        let mut machines = Vec::from_iter(&self.copies.machines);
+        machines.sort_by_key(|machine| Reverse(held.get(machine)));
+        machines
+    }
+
+    /// Whether this machine takes one of the missing copies. A machine that has failed keeps
+    /// trying, and the next one steps in.
+    fn is_chosen(&self, manifest: &Digest, ranking: &[&MachineId]) -> bool {
+        let others = |machine: &&MachineId| *machine != self.machine;
+        let holders: BTreeSet<_> = self.copies.holders(manifest).filter(others).collect();
+        let failed: BTreeSet<_> = self.copies.problems(manifest).map(|it| it.0).collect();
+        let missing = self.copies.desired(self.voters);
+        let missing = missing.saturating_sub(holders.len());
+        let mut records = self.copies.of(manifest);
+        let has_source = records.any(|(machine, record)| record.complete && others(&machine));
+        let is_candidate = |machine: &&MachineId| {
+            !holders.contains(machine) && (!failed.contains(machine) || !others(machine))
+        };
+        let mut chosen = ranking.iter().copied().filter(is_candidate).take(missing);
+        has_source && chosen.any(|machine| machine == self.machine)
+    }
+
+    fn publishes_copy(&self, manifest: &Digest) -> bool {
+        let holders = Vec::from_iter(self.copies.holders(manifest));
+        holders.len() < MAX_PUBLISHED || holders.contains(&self.machine)
+    }
+}
+
+/// How many machines, in the order of their IDs, must look out for missing copies although they have no
+/// files. Among those without files, the first ones are chosen, except any that have failed. The others
+/// are a reserve for machines that go down.
+pub fn candidates(copies: &Copies, voters: usize) -> usize {
+    let records = copies.records.values().map(BTreeMap::len);
+    2 * voters.max(SMALL_CLUSTER) + records.max().unwrap_or(0)
+}
+
+/// Whether a manifest has fewer complete copies than a large cluster maintains.
+pub fn lacks_copies(copies: &Copies, voters: usize) -> bool {
+    let mut manifests = copies.records.values();
+    manifests.any(|records| records.values().filter(|it| it.complete).count() < voters)
+}
+
+/// The machines to ask for a manifest and its contents, in order. Each machine has its own order,
+/// which spreads the load. Machines with incomplete copies come last: two damaged copies may add
+/// up to a whole one.
+pub fn sources(copies: &Copies, manifest: &Digest, machine: &MachineId) -> Vec<MachineId> {
+    let has_any = |record: &CopyRecord| record.complete || record.problem.is_some();
+    let records = copies.of(manifest);
+    let mut sources = Vec::from_iter(records.filter(|it| it.0 != machine && has_any(it.1)));
+    sources.sort_by_cached_key(|(source, record)| {
+        let order = Digest::of(format!("{manifest}{machine}{source}").as_bytes());
+        (!record.complete, order)
+    });
+    sources.into_iter().map(|it| it.0.clone()).collect()
+}
+
+/// The machines to ask before a client sends contents: together with this machine, they have every
+/// version that the cluster keeps. Empty if this machine has all of them.
+pub fn sources_for_upload(copies: &Copies, machine: &MachineId) -> Vec<MachineId> {
+    let mut asked = vec![machine];
+    for manifest in copies.records.keys() {
+        if !copies.holders(manifest).any(|it| asked.contains(&it)) {
+            asked.extend(copies.holders(manifest).next());
+        }
+    }
+    asked.into_iter().skip(1).cloned().collect()
+}

@@ -1,0 +1,397 @@
+//! The certificates that currently count.
+//!
+//! The records may be unreadable when they are needed most: the members must accept each other
+//! before they can elect a leader. A copy of the last known list is therefore kept on the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::OpenOptions;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use identity::{CertificateOwner, Subject};
+use model::MachineId;
+use records::{AccessList, CaReplacementRecord, MemberRecord, UserRecord};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+
+use super::Caller;
+use super::caller::check_expiry;
+
+/// The copy in the directory of the machine's identity.
+const FILE: &str = "access-list.json";
+
+/// Maximum time between two looks at the clock while a certificate is in use that expires. The clock may
+/// be set.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The access list as this machine knows it.
+#[derive(Debug)]
+pub struct CurrentAccessList {
+    machine: MachineId,
+    file: PathBuf,
+    list: watch::Sender<AccessList>,
+    /// Notified when a machine connects that the list does not contain.
+    unknown_machine: Notify,
+}
+
+/// The list as JSON, in the file and for other members.
+#[derive(Default, Serialize, Deserialize)]
+pub struct SavedAccessList {
+    #[serde(default)]
+    revision: i64,
+    members: BTreeMap<String, MemberRecord>,
+    users: BTreeMap<String, UserRecord>,
+    #[serde(
+        default,
+        rename = "caReplacement",
+        skip_serializing_if = "Option::is_none"
+    )]
+    ca_replacement: Option<CaReplacementRecord>,
+}
+
+impl CurrentAccessList {
+    /// Reads the last known list from the directory of the machine's identity. It is empty if there
+    /// is none or the file is damaged.
+    pub fn load(machine: MachineId, directory: &Path) -> Self {
+        let file = directory.join(FILE);
+        let list = read(&file).unwrap_or_else(|error| {
+            if error.kind() != ErrorKind::NotFound {
+                tracing::warn!(file = %file.display(), %error, "ignoring the saved access list");
+            }
+            AccessList::default()
+        });
+        CurrentAccessList {
+            machine,
+            file,
+            list: watch::Sender::new(list),
+            unknown_machine: Notify::new(),
+        }
+    }
+
+    /// Replaces the list, and saves it.
+    pub(super) async fn replace(&self, list: &AccessList) {
+        let is_changed = self.list.send_if_modified(|current| {
+            let is_changed = current != list;
+            if is_changed {
+                current.clone_from(list);
+            }
+            is_changed
+        });
+        if !is_changed {
+            return;
+        }
+        let (file, saved) = (self.file.clone(), SavedAccessList::from(list));
+        let written = tokio::task::spawn_blocking(move || write(&file, &saved)).await;
+        if let Ok(Err(error)) = written {
+            let file = self.file.display();
+            tracing::warn!(%file, %error, "saving the access list failed: retrying when it changes");
+        }
+    }
+
+    /// Replaces the list with one of another member, if that is newer.
+    pub(super) async fn replace_if_newer(&self, list: &AccessList) {
+        if list.revision > self.list.borrow().revision {
+            tracing::info!(
+                revision = list.revision,
+                "access list read from another member"
+            );
+            self.replace(list).await;
+        }
+    }
+
+    /// Follows the list.
+    pub fn subscribe(&self) -> watch::Receiver<AccessList> {
+        self.list.subscribe()
+    }
+
+    /// Returns the addresses of the members, as `host:port`.
+    pub fn addresses(&self) -> Vec<String> {
+        let list = self.list.borrow();
+        list.members.values().map(host_and_port).collect()
+    }
+
+    /// Returns the address of a member, without the port.
+    pub fn host(&self, id: &MachineId) -> Option<String> {
+        let list = self.list.borrow();
+        list.members.get(id).map(|member| member.address.clone())
+    }
+
+    /// Returns the address of a member, as `host:port`.
+    pub fn address(&self, id: &MachineId) -> Option<String> {
+        self.list.borrow().members.get(id).map(host_and_port)
+    }
+
+    /// Identifies the caller by a certificate that the cluster's CA has signed.
+    pub fn caller(&self, owner: Option<&CertificateOwner>) -> Caller {
+        let Some(owner) = owner.filter(|owner| check_expiry(owner, unix_time()).is_ok()) else {
+            return Caller::Anonymous;
+        };
+        let caller = identify(&self.list.borrow(), &self.machine, owner);
+        if caller.is_none() && matches!(owner.subject, Subject::Machine(_)) {
+            self.unknown_machine.notify_one();
+        }
+        caller.unwrap_or(Caller::Anonymous)
+    }
+
+    /// Waits until a machine connects that the list does not contain. It was removed, or has joined
+    /// while this machine could not read the records.
+    pub(super) async fn unknown_machine(&self) {
+        self.unknown_machine.notified().await;
+    }
+
+    /// Returns the other members and their addresses.
+    pub fn other_members(&self) -> Vec<(MachineId, String)> {
+        let list = self.list.borrow();
+        let others = list.members.iter().filter(|(id, _)| **id != self.machine);
+        others
+            .map(|(id, member)| (id.clone(), host_and_port(member)))
+            .collect()
+    }
+
+    /// Whether this is the ID of this machine.
+    pub(super) fn is_this_machine(&self, machine: &MachineId) -> bool {
+        self.machine == *machine
+    }
+
+    /// Returns the ports on which members accept connections.
+    pub(super) fn ports(&self) -> BTreeSet<u16> {
+        let list = self.list.borrow();
+        list.members.values().map(|member| member.port).collect()
+    }
+
+    /// Returns the list as other members read it.
+    pub fn to_saved(&self) -> SavedAccessList {
+        SavedAccessList::from(&*self.list.borrow())
+    }
+
+    /// Waits until a certificate no longer counts.
+    pub(super) async fn revoked(&self, owner: &CertificateOwner) {
+        let mut list = self.list.subscribe();
+        let is_revoked = |list: &AccessList| identify(list, &self.machine, owner).is_none();
+        tokio::select! {
+            // fails only if the sender is dropped, which `self` owns
+            _ = list.wait_for(is_revoked) => {}
+            () = expired(owner) => {}
+        }
+    }
+
+    /// Whether this is a machine's certificate of a CA that is being replaced, or has been.
+    pub(super) fn is_superseded(&self, owner: &CertificateOwner) -> bool {
+        let list = self.list.borrow();
+        let replacement = list.ca_replacement.as_ref();
+        matches!(owner.subject, Subject::Machine(_))
+            && replacement.is_some_and(|it| owner.ca_generation < it.generation)
+    }
+}
+
+/// Waits until a certificate expires.
+async fn expired(owner: &CertificateOwner) {
+    while let Ok(time_left) = check_expiry(owner, unix_time()) {
+        match time_left {
+            Some(time_left) => tokio::time::sleep(time_left.min(EXPIRY_INTERVAL)).await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// The time since the Unix epoch.
+pub(super) fn unix_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+/// Returns the caller if the certificate counts.
+///
+/// A list without `this_machine` is older than its certificate. Every member is accepted then,
+/// because this machine can get a newer list only from them.
+fn identify(
+    list: &AccessList,
+    this_machine: &MachineId,
+    owner: &CertificateOwner,
+) -> Option<Caller> {
+    if !list.accepts_authority(owner.ca_generation) {
+        return None;
+    }
+    let fingerprint = owner.fingerprint.to_string();
+    match &owner.subject {
+        Subject::Machine(id) => {
+            let is_outdated = !list.members.contains_key(this_machine);
+            let member = list.members.get(id);
+            let is_listed =
+                member.is_some_and(|member| member.certificate_with(&fingerprint).is_some());
+            (is_listed || is_outdated).then(|| Caller::Machine(id.clone()))
+        }
+        Subject::User(name) => {
+            let user = list.users.get(name)?;
+            user.has_certificate(&fingerprint).then(|| Caller::User {
+                name: name.clone(),
+                role: user.role,
+            })
+        }
+    }
+}
+
+/// The address of a member, as `host:port`.
+pub fn host_and_port(member: &MemberRecord) -> String {
+    join_port(&member.address, member.port)
+}
+
+/// Adds a port to an address.
+pub(super) fn join_port(address: &str, port: u16) -> String {
+    if address.contains(':') {
+        format!("[{address}]:{port}")
+    } else {
+        format!("{address}:{port}")
+    }
+}
+
+impl From<&AccessList> for SavedAccessList {
+    fn from(list: &AccessList) -> Self {
+        let members = list.members.iter();
+        SavedAccessList {
+            revision: list.revision,
+            members: members
+                .map(|(id, member)| (id.to_string(), member.clone()))
+                .collect(),
+            users: list.users.clone(),
+            ca_replacement: list.ca_replacement.clone(),
+        }
+    }
+}
+
+impl From<SavedAccessList> for AccessList {
+    fn from(saved: SavedAccessList) -> Self {
+        let members = saved.members.into_iter();
+        AccessList {
+            revision: saved.revision,
+            members: members
+                .filter_map(|(id, member)| Some((MachineId::parse(&id).ok()?, member)))
+                .collect(),
+            users: saved.users,
+            ca_replacement: saved.ca_replacement,
+        }
+    }
+}
+
+fn read(file: &Path) -> io::Result<AccessList> {
+    let saved: SavedAccessList = serde_json::from_slice(&std::fs::read(file)?)?;
+    Ok(saved.into())
+}
+
+/// Writes the file so that an interruption leaves the old or the new one.
+fn write(file: &Path, saved: &SavedAccessList) -> io::Result<()> {
+    let new_file = file.with_extension("new");
+    let mut options = OpenOptions::new();
+    let mut writer = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&new_file)?;
+    writer.write_all(&serde_json::to_vec(saved)?)?;
+    writer.sync_all()?;
+    std::fs::rename(&new_file, file)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use identity::Fingerprint;
+    use model::v2::Role;
+
+    use super::*;
+
+    fn id(id: &str) -> MachineId {
+        MachineId::parse(id).unwrap()
+    }
+
+    fn machine(name: &str, certificate: &str) -> CertificateOwner {
+        CertificateOwner {
+            subject: Subject::Machine(id(name)),
+            fingerprint: Fingerprint::of_der(certificate.as_bytes()),
+            ca_generation: 0,
+            expires: None,
+        }
+    }
+
+    fn list(members: &[(&str, &str)]) -> AccessList {
+        let record = |certificate: &str| MemberRecord {
+            fingerprint: Fingerprint::of_der(certificate.as_bytes()).to_string(),
+            address: "10.0.0.1".to_owned(),
+            port: 7443,
+            hostname: String::new(),
+            certificate: String::new(),
+            certificate_request: String::new(),
+            renewal: None,
+            unknown_fields: model::UnknownFields::default(),
+        };
+        let alice = UserRecord {
+            fingerprint: Fingerprint::of_der(b"alice").to_string(),
+            role: Role::Operator,
+            expires: None,
+            ca_generation: 0,
+            previous_fingerprint: None,
+        };
+        let members = members.iter();
+        AccessList {
+            revision: 7,
+            members: members
+                .map(|(name, certificate)| (id(name), record(certificate)))
+                .collect(),
+            users: BTreeMap::from([("alice".to_owned(), alice)]),
+            ca_replacement: None,
+        }
+    }
+
+    #[test]
+    fn certificate_counts_while_it_is_listed() {
+        let list = list(&[("m1", "c1"), ("m2", "c2")]);
+        let identify = |owner| identify(&list, &id("m1"), &owner);
+        assert_eq!(
+            identify(machine("m2", "c2")),
+            Some(Caller::Machine(id("m2")))
+        );
+        assert_eq!(identify(machine("m2", "an earlier one")), None);
+        assert_eq!(identify(machine("m3", "c2")), None);
+        let user = |certificate: &[u8]| CertificateOwner {
+            subject: Subject::User("alice".to_owned()),
+            fingerprint: Fingerprint::of_der(certificate),
+            ca_generation: 0,
+            expires: None,
+        };
+        let name = "alice".to_owned();
+        let role = Role::Operator;
+        assert_eq!(identify(user(b"alice")), Some(Caller::User { name, role }));
+        assert_eq!(identify(user(b"an earlier one")), None);
+    }
+
+    #[test]
+    fn all_members_are_accepted_until_the_list_has_this_machine() {
+        let old_list = list(&[("m1", "c1")]);
+        let identify = |owner| identify(&old_list, &id("m3"), &owner);
+        assert!(identify(machine("m2", "c2")).is_some());
+        let stranger = CertificateOwner {
+            subject: Subject::User("mallory".to_owned()),
+            fingerprint: Fingerprint::of_der(b"mallory"),
+            ca_generation: 0,
+            expires: None,
+        };
+        assert_eq!(identify(stranger), None);
+    }
+
+    #[tokio::test]
+    async fn list_survives_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let current = CurrentAccessList::load(id("m1"), dir.path());
+        assert_eq!(*current.subscribe().borrow(), AccessList::default());
+        let list = list(&[("m1", "c1")]);
+        current.replace(&list).await;
+        let loaded = CurrentAccessList::load(id("m1"), dir.path());
+        assert_eq!(*loaded.subscribe().borrow(), list);
+        std::fs::write(dir.path().join(FILE), "{").unwrap();
+        let loaded = CurrentAccessList::load(id("m1"), dir.path());
+        assert_eq!(*loaded.subscribe().borrow(), AccessList::default());
+    }
+}

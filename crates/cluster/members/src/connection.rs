@@ -1,0 +1,286 @@
+//! One connection to the cluster's port: its HTTP version, and which service answers a request.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode, header};
+use axum::response::IntoResponse;
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use identity::{CertificateOwner, Subject};
+use model::v1::{ErrorBody, ErrorDetail};
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+use tokio_rustls::server::TlsStream;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+use tower::ServiceExt;
+
+use super::access_list::unix_time;
+use super::address_exchange::{self, AddressExchange};
+use super::caller::{check_expiry, check_grpc_access, is_etcd_method};
+use super::{
+    Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, MemberConnector, greeting,
+    link_test, probe,
+};
+
+/// The protocols that the port supports, as the TLS handshake names them.
+pub(super) const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
+pub(super) const HTTP2: &[u8] = b"h2";
+
+/// Maximum time for the head of a request to arrive, and for the first request of a connection.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time without traffic after which the server sends an HTTP/2 ping.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum time for the answer to a ping.
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How much data a client may send before it is read.
+struct Windows {
+    /// On one HTTP/2 stream.
+    stream: u32,
+    /// On all streams of a connection.
+    connection: u32,
+}
+
+/// Copies of the records need more than the default of 64 KiB to be fast.
+const MEMBER_WINDOWS: Windows = Windows {
+    stream: 1 << 20,
+    connection: 4 << 20,
+};
+const CLIENT_WINDOWS: Windows = Windows {
+    stream: 64 << 10,
+    connection: 256 << 10,
+};
+
+/// Maximum size of the headers of an HTTP/2 request.
+const MAX_HEADER_BYTES: u32 = 64 << 10;
+
+/// The gRPC services of the replicated store.
+pub struct StoreServices {
+    /// etcd's API, without hidden keys: see [`store::Store::public_service`].
+    pub etcd: store::Service,
+    /// The service between members: see [`store::Store::peer_service`].
+    pub peers: store::Service,
+}
+
+/// The two ends of a connection.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionAddresses {
+    /// The client's address.
+    pub client: IpAddr,
+    /// The address and the port at which the client has reached this machine.
+    pub local: SocketAddr,
+}
+
+/// What answers the requests, as far as it has started.
+#[derive(Default)]
+pub(super) struct Services {
+    pub(super) api: OnceLock<Router>,
+    pub(super) store: OnceLock<StoreServices>,
+}
+
+/// A connection after its TLS handshake.
+pub(super) struct Connection {
+    pub(super) services: Arc<Services>,
+    pub(super) access_list: Arc<CurrentAccessList>,
+    pub(super) connector: MemberConnector,
+    pub(super) owner: Option<CertificateOwner>,
+    pub(super) addresses: ConnectionAddresses,
+    /// `None` for another member.
+    pub(super) client: Option<Arc<ClientLimits>>,
+    /// Why all requests are refused.
+    pub(super) refusal: Option<LimitReached>,
+}
+
+impl Connection {
+    /// Answers requests until the client closes the connection. When `closing` is cancelled, the
+    /// connection ends after its current responses.
+    pub(super) async fn serve(self, stream: TlsStream<TcpStream>, closing: CancellationToken) {
+        let protocol = stream.get_ref().1.alpn_protocol();
+        let is_http2 = matches!(protocol, Some(HTTP2 | greeting::PROTOCOL));
+        let is_member = self.client.is_none();
+        let windows = if is_member {
+            MEMBER_WINDOWS
+        } else {
+            CLIENT_WINDOWS
+        };
+        let connection = Arc::new(self);
+        let has_request = Arc::new(AtomicBool::new(false));
+        let is_used = has_request.clone();
+        let service = service_fn(move |request| {
+            has_request.store(true, Ordering::Relaxed);
+            let connection = connection.clone();
+            async move { Ok::<_, Infallible>(connection.answer(request).await) }
+        });
+        let stream = TokioIo::new(stream);
+        let result = if is_http2 {
+            let mut http = http2::Builder::new(TokioExecutor::new());
+            http.timer(TokioTimer::new())
+                .keep_alive_interval(PING_INTERVAL)
+                .keep_alive_timeout(PING_TIMEOUT)
+                .initial_stream_window_size(windows.stream)
+                .initial_connection_window_size(windows.connection)
+                .max_header_list_size(MAX_HEADER_BYTES);
+            if is_member {
+                // each watch of a client of the store is a stream, and must not delay its requests
+                http.max_concurrent_streams(None);
+            }
+            let mut http = std::pin::pin!(http.serve_connection(stream, service));
+            tokio::select! {
+                result = http.as_mut() => result,
+                () = stays_unused(&is_used) => return,
+                () = closing.cancelled() => {
+                    http.as_mut().graceful_shutdown();
+                    http.await
+                }
+            }
+        } else {
+            let mut http = http1::Builder::new();
+            http.timer(TokioTimer::new())
+                .header_read_timeout(HEAD_TIMEOUT)
+                .title_case_headers(true);
+            let mut http = std::pin::pin!(http.serve_connection(stream, service));
+            tokio::select! {
+                result = http.as_mut() => result,
+                () = closing.cancelled() => {
+                    http.as_mut().graceful_shutdown();
+                    http.await
+                }
+            }
+        };
+        if let Err(error) = result {
+            tracing::trace!(%error, "cluster port: connection closed");
+        }
+    }
+
+    /// Answers one request. The access list may have changed since the previous one.
+    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+        if let Some(reached) = &self.refusal
+            && is_grpc(&request)
+        {
+            let status = Status::resource_exhausted(reached.to_string());
+            return status.into_http::<tonic::body::Body>().map(Body::new);
+        }
+        if let Some(owner) = &self.owner
+            && let Err(denied) = check_expiry(owner, unix_time())
+        {
+            return refuse(&request, &denied);
+        }
+        let caller = self.access_list.caller(self.owner.as_ref());
+        if let Caller::Machine(machine) = &caller {
+            self.connector.addresses().note_request(machine);
+            if request.uri().path() == link_test::PATH {
+                return link_test::answer(request).await;
+            }
+        }
+        if is_grpc(&request) {
+            let path = request.uri().path();
+            let response = match check_grpc_access(&caller, path) {
+                Err(denied) if !self.may_ask_for_the_cluster(path) => {
+                    grpc_status(&denied).into_http()
+                }
+                _ => self.call_grpc(request).await,
+            };
+            return response.map(Body::new);
+        }
+        if let Caller::Machine(machine) = &caller
+            && request.uri().path() == address_exchange::PATH
+        {
+            let exchange = AddressExchange {
+                access_list: &self.access_list,
+                addresses: self.connector.addresses(),
+                port: self.addresses.local.port(),
+            };
+            return exchange
+                .answer(machine, self.addresses.client, request)
+                .await;
+        }
+        if let Caller::Machine(_) = &caller
+            && let Some(machine) = request.uri().path().strip_prefix(probe::PATH)
+        {
+            let machine = machine.to_owned();
+            return probe::answer(&machine, request.into_body(), &self.connector).await;
+        }
+        let Some(api) = self.services.api.get() else {
+            return (StatusCode::SERVICE_UNAVAILABLE, "fleetd is starting\n").into_response();
+        };
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(caller);
+        request.extensions_mut().insert(self.addresses);
+        if let Some(client) = &self.client {
+            request.extensions_mut().insert(client.clone());
+        }
+        if let Some(reached) = &self.refusal {
+            request.extensions_mut().insert(reached.clone());
+        }
+        let response = api.clone().oneshot(request).await;
+        response.unwrap_or_else(|never: Infallible| match never {})
+    }
+
+    /// Whether a machine asks if the cluster continues without it. It may have been removed: it must
+    /// not continue an earlier incarnation of the cluster then.
+    fn may_ask_for_the_cluster(&self, path: &str) -> bool {
+        let is_machine = |owner: &CertificateOwner| matches!(owner.subject, Subject::Machine(_));
+        path == store::DESCRIBE_PATH && self.owner.as_ref().is_some_and(is_machine)
+    }
+
+    async fn call_grpc(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
+        let Some(store) = self.services.store.get() else {
+            let message = "fleetd is starting, or has no embedded store";
+            return Status::unavailable(message).into_http();
+        };
+        let service = if is_etcd_method(request.uri().path()) {
+            &store.etcd
+        } else {
+            &store.peers
+        };
+        let request = request.map(tonic::body::Body::new);
+        let response = service.clone().oneshot(request).await;
+        response.unwrap_or_else(|error| Status::unavailable(error.to_string()).into_http())
+    }
+}
+
+/// Waits until the client should have sent a request. Never returns if it has sent one.
+async fn stays_unused(is_used: &AtomicBool) {
+    sleep(HEAD_TIMEOUT).await;
+    if is_used.load(Ordering::Relaxed) {
+        std::future::pending().await
+    }
+}
+
+fn is_grpc(request: &Request<Incoming>) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// The answer to a client that has not authenticated itself.
+fn refuse(request: &Request<Incoming>, denied: &Denied) -> Response<Body> {
+    if is_grpc(request) {
+        let response = grpc_status(denied).into_http::<tonic::body::Body>();
+        return response.map(Body::new);
+    }
+    let status = StatusCode::UNAUTHORIZED;
+    let error = ErrorDetail {
+        code: status.as_u16(),
+        message: denied.to_string(),
+    };
+    (status, axum::Json(ErrorBody { error })).into_response()
+}
+
+fn grpc_status(denied: &Denied) -> Status {
+    match denied {
+        Denied::NoCertificate | Denied::Expired { .. } => {
+            Status::unauthenticated(denied.to_string())
+        }
+        Denied::Role { .. } | Denied::Unencrypted => Status::permission_denied(denied.to_string()),
+    }
+}

@@ -1,0 +1,133 @@
+//! The certificate that this machine uses now. It changes while fleetd runs if the CA is replaced.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use identity::{CertificateOwner, Error, Lineage, MachineIdentity, NextIdentity, tls};
+use model::v2::missed_ca_replacement;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::connection::{ALPN_PROTOCOLS, HTTP2};
+use super::greeting;
+
+/// For how long a refusal by a member with a later CA is remembered. A machine without a leader
+/// connects more often.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(120);
+
+/// The machine's identity, as it is on the disk.
+pub struct CurrentIdentity {
+    directory: PathBuf,
+    loaded: watch::Sender<Arc<Loaded>>,
+    /// Held while the files change.
+    files: Mutex<()>,
+    /// The member with a later CA that this machine has met last, and when.
+    refusal: watch::Sender<Option<(String, Instant)>>,
+}
+
+/// The identity at one time. Connections keep the certificate with which they began.
+pub(super) struct Loaded {
+    pub(super) identity: Arc<MachineIdentity>,
+    /// That of the CA whose certificate the machine shows.
+    pub(super) lineage: Lineage,
+    pub(super) next: Option<NextIdentity>,
+    pub(super) acceptor: TlsAcceptor,
+    pub(super) connector: TlsConnector,
+}
+
+impl Loaded {
+    fn new(identity: MachineIdentity, directory: &Path) -> Result<Self, Error> {
+        let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
+        let protocols = [greeting::PROTOCOL, HTTP2];
+        let client = tls::client_config(&identity.ca, certificate_and_key, &protocols)?;
+        let server = tls::server_config(&identity, &ALPN_PROTOCOLS)?;
+        Ok(Loaded {
+            lineage: Lineage::of_authority(&identity.ca)?,
+            identity: Arc::new(identity),
+            next: NextIdentity::load(directory)?,
+            acceptor: Arc::new(server).into(),
+            connector: Arc::new(client).into(),
+        })
+    }
+}
+
+impl CurrentIdentity {
+    /// Uses an identity that was read from `directory`.
+    pub(super) fn new(identity: MachineIdentity, directory: &Path) -> Result<Self, Error> {
+        Ok(CurrentIdentity {
+            directory: directory.to_owned(),
+            loaded: watch::Sender::new(Arc::new(Loaded::new(identity, directory)?)),
+            files: Mutex::default(),
+            refusal: watch::Sender::new(None),
+        })
+    }
+
+    /// The identity at this moment.
+    pub fn get(&self) -> Arc<MachineIdentity> {
+        self.loaded.borrow().identity.clone()
+    }
+
+    pub(super) fn loaded(&self) -> Arc<Loaded> {
+        self.loaded.borrow().clone()
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Loaded>> {
+        self.loaded.subscribe()
+    }
+
+    /// Changes the files in the directory, and uses them for new connections. Both happen even if the
+    /// caller is cancelled.
+    pub(super) async fn change(
+        self: &Arc<Self>,
+        change: impl FnOnce(&Path) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let this = self.clone();
+        let changed = tokio::task::spawn_blocking(move || {
+            let _exclusive = this.files.lock().unwrap_or_else(PoisonError::into_inner);
+            change(&this.directory)?;
+            if let Some(identity) = MachineIdentity::load(&this.directory)? {
+                let loaded = Loaded::new(identity, &this.directory)?;
+                this.loaded.send_replace(Arc::new(loaded));
+            }
+            Ok(())
+        });
+        // the task is cancelled only when fleetd stops
+        changed.await.unwrap_or(Ok(()))
+    }
+
+    /// Switches to the new certificate if a member, whose certificate is verified, has done so. A machine
+    /// that was off since it prepared cannot learn that from the records: it needs the new certificate
+    /// to read them.
+    pub(super) async fn follow(self: &Arc<Self>, member: &CertificateOwner) {
+        if member.ca_generation > self.loaded().lineage.generation
+            && let Err(error) = self.change(NextIdentity::switch).await
+        {
+            let error: &dyn std::error::Error = &error;
+            tracing::warn!(error, "cannot switch to the certificate of the new CA");
+        }
+    }
+
+    /// Notes that the member at an address has a CA that this machine has missed.
+    pub(super) fn note_later_authority(&self, address: &str) {
+        let previous = self
+            .refusal
+            .send_replace(Some((address.to_owned(), Instant::now())));
+        if previous.is_none_or(|(_, time)| time.elapsed() >= REFUSAL_LIFETIME) {
+            tracing::error!("{}", missed_ca_replacement(address));
+        }
+    }
+
+    /// The address of a member with a CA that this machine has missed, if it has met one lately.
+    pub fn later_authority(&self) -> Option<String> {
+        let (address, time) = self.refusal.borrow().clone()?;
+        (time.elapsed() < REFUSAL_LIFETIME).then_some(address)
+    }
+
+    /// Waits until this machine has met a member with a CA that it has missed.
+    pub async fn met_later_authority(&self) {
+        // fails only if the sender is dropped, which `self` owns
+        _ = self.refusal.subscribe().wait_for(Option::is_some).await;
+    }
+}

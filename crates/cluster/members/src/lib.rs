@@ -1,0 +1,127 @@
+//! The members of the cluster: who may use it, the port that they use, and how members reach each other.
+//!
+//! `fleetctl cluster init` and `join` give a machine an identity: a certificate of the cluster's
+//! CA. fleetd then opens one port, on which everything is encrypted. Members, users and machines
+//! that want to join connect to it.
+//!
+//! | file | content |
+//! |---|---|
+//! | `caller` | who sends a request, and who may call the gRPC services; pure |
+//! | `access_list` | the certificates that count, with a copy on the disk |
+//! | `address_book` | where the members were found lately |
+//! | `address_exchange` | members tell each other what they know of the addresses |
+//! | `announcement` | the packet with which members announce themselves on the local network; pure |
+//! | `local_network` | sends and receives these packets |
+//! | `search` | finds the other members after addresses have changed |
+//! | `own_address` | where others reach this machine |
+//! | `port` | the TLS port: accepts connections and closes those that lose access |
+//! | `connection` | one connection: HTTP, and which service answers a request |
+//! | `connector` | connections to the ports of other members |
+//! | `dialer` | their TCP connections, and which of them a firewall has prohibited |
+//! | `greeting` | how a connection between two members begins |
+//! | `instances` | which fleetd is the member, if a copy of its machine runs too |
+//! | `client_limits` | what one client may use at a time |
+//! | `memory` | returns unused memory to the operating system |
+//! | `member_request` | HTTP requests to other members |
+//! | `failure_detector` | notices a dead machine before its lease expires |
+//! | `probe` | whether a member's machine is on the network |
+//! | `report` | what members see of their disks, clocks and links, for a diagnosis |
+//! | `link_test` | which packets pass between two members |
+//! | `pending` | limits connections without a certificate |
+//! | `publish` | writes this machine's part of the identity records |
+//! | `reissue` | gives this machine a certificate of the CA in restored records |
+//! | `ca_replacement` | replaces the CA, and this machine's key |
+//! | `current_identity` | the certificate that this machine uses now |
+//! | `repair` | repairs the machine's identity with what the cluster knows |
+//! | `this_member` | reads the machine's identity and opens the port |
+//! | `refresh` | gets the access list from other members if this machine's is outdated |
+//! | `store_control` | what the cluster API needs from the replicated store |
+
+mod access_list;
+mod address_book;
+mod address_exchange;
+mod announcement;
+mod ca_replacement;
+mod caller;
+mod client_limits;
+mod connection;
+mod connector;
+mod current_identity;
+mod dialer;
+mod failure_detector;
+mod greeting;
+mod instances;
+mod link_test;
+mod local_network;
+mod member_request;
+pub mod memory;
+mod own_address;
+mod pending;
+mod port;
+mod probe;
+mod publish;
+mod refresh;
+mod reissue;
+mod repair;
+mod report;
+mod search;
+mod store_control;
+mod this_member;
+
+pub use access_list::{CurrentAccessList, host_and_port};
+pub use address_book::AddressBook;
+pub use ca_replacement::{
+    describe_ca_replacement, follow_ca_replacements, is_left_out, keep_present_authority,
+};
+pub use caller::{Caller, Denied};
+pub use client_limits::{
+    AdmittedRequest, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT,
+};
+pub use connection::{ConnectionAddresses, StoreServices};
+pub use connector::MemberConnector;
+pub use current_identity::CurrentIdentity;
+pub use failure_detector::detect_failures;
+pub use instances::Instances;
+pub use local_network::first_address;
+pub use own_address::OwnAddress;
+pub use port::{ClusterPort, listen};
+pub use publish::{PublishError, follow_identity_records};
+pub use repair::repair_identity;
+pub use report::TimedReport;
+pub use store_control::{StoreControl, StoreMember, StoreStatus};
+pub use this_member::{OpenError, ThisMember};
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::MachineId;
+use records::IdentityRecords;
+
+/// What the API needs to manage the cluster.
+#[derive(Clone)]
+pub struct ClusterHandle {
+    /// This machine.
+    pub machine: MachineId,
+    /// The machine's certificate and the CA's.
+    pub identity: Arc<CurrentIdentity>,
+    /// The members and users.
+    pub access_list: Arc<CurrentAccessList>,
+    /// Connects to other members.
+    pub connector: MemberConnector,
+    /// The records of the members, users and join tokens.
+    pub records: IdentityRecords,
+    /// The replicated store. `None` if the records are in an external etcd.
+    pub store: Option<Arc<dyn StoreControl>>,
+    /// The servers of the external etcd; empty without one.
+    pub etcd_servers: Vec<String>,
+}
+
+impl ClusterHandle {
+    /// Whether the fleetd of another member accepts a connection within `limit`, at its published
+    /// address or where it was found.
+    pub async fn responds(&self, id: &MachineId, limit: Duration) -> bool {
+        let address = self.access_list.address(id).unwrap_or_default();
+        let connect = self.connector.connect(Some(id), &address);
+        matches!(tokio::time::timeout(limit, connect).await, Ok(Ok(_)))
+    }
+}

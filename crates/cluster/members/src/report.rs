@@ -1,0 +1,131 @@
+//! Members report what they see of their disks, clocks and links. They look only when they are asked.
+
+use std::time::{Duration, SystemTime};
+
+use axum::http::Request;
+use futures_util::future::join_all;
+use http_body_util::Full;
+use model::MachineId;
+use model::v2::{Link, MemberReport, ReportRequest};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use super::ClusterHandle;
+use super::link_test::{self, LIMIT};
+use super::member_request::send_on;
+
+const PATH: &str = "/fleet/v2/cluster/reports";
+
+/// The number of members that are asked, and the number of links that each of them tests. They keep
+/// the cost the same in a cluster of any size.
+const MAX_REPORTS: usize = 32;
+const MAX_LINKS: usize = 10;
+
+/// Maximum time for a member to test its links and to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+const MAX_ANSWER_BYTES: usize = 64 << 10;
+
+/// A report, with the times of its machine in milliseconds since 1970.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TimedReport {
+    began: i64,
+    ended: i64,
+    report: MemberReport,
+}
+
+impl ClusterHandle {
+    /// Collects the reports of this machine and of the first of `members`, which test their links to
+    /// each other. Members that do not answer have none.
+    pub async fn collect_reports(&self, members: &[MachineId]) -> Vec<MemberReport> {
+        let tested = members.iter().take(MAX_LINKS).map(ToString::to_string);
+        let request = ReportRequest {
+            members: tested.collect(),
+        };
+        let others = members.iter().filter(|id| **id != self.machine);
+        let others = others.take(MAX_REPORTS - 1);
+        let others = join_all(others.map(|id| self.ask_for_report(id, &request)));
+        let (own, others) = tokio::join!(self.report(&request), others);
+        let others = others.into_iter().flatten();
+        std::iter::once(own.report).chain(others).collect()
+    }
+
+    /// Tests this machine's disk, and its links to members.
+    pub async fn report(&self, request: &ReportRequest) -> TimedReport {
+        let began = unix_millis();
+        let members = request.members.iter().take(MAX_LINKS);
+        let links = join_all(members.map(|id| self.test_link(id)));
+        let disk = async { self.store.as_ref()?.test_disk(LIMIT).await };
+        let (links, disk) = tokio::join!(links, disk);
+        let report = MemberReport {
+            machine_id: self.machine.to_string(),
+            writable: self
+                .store
+                .as_ref()
+                .is_some_and(|it| it.status().is_writable),
+            disk,
+            links: links.into_iter().flatten().collect(),
+            clock_ahead_millis: 0,
+        };
+        TimedReport {
+            began,
+            ended: unix_millis(),
+            report,
+        }
+    }
+
+    /// The request names machines and no addresses, so only members are connected to.
+    async fn test_link(&self, id: &str) -> Option<Link> {
+        let id = MachineId::parse(id).ok().filter(|id| *id != self.machine)?;
+        let (address, began) = (self.access_list.address(&id)?, Instant::now());
+        let state = link_test::test(&self.connector, &id, &address).await;
+        Some(Link {
+            machine_id: id.to_string(),
+            state,
+            heard: self.connector.addresses().last_request(&id) >= Some(began),
+        })
+    }
+
+    async fn ask_for_report(
+        &self,
+        id: &MachineId,
+        request: &ReportRequest,
+    ) -> Option<MemberReport> {
+        let body = Full::from(serde_json::to_vec(request).ok()?);
+        let request = Request::post(PATH).body(body).ok()?;
+        let connect = self.connector.connect(Some(id), "");
+        let stream = timeout(LIMIT, connect).await.ok()?.ok()?;
+        let sent = unix_millis();
+        let answer = async { send_on(stream, request).await?.json(MAX_ANSWER_BYTES).await };
+        let answer: TimedReport = timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()?;
+        Some(MemberReport {
+            machine_id: id.to_string(),
+            clock_ahead_millis: clock_ahead([sent, answer.began, answer.ended, unix_millis()]),
+            ..answer.report
+        })
+    }
+}
+
+/// The smallest difference between two clocks that explains when a request was sent and received,
+/// and when its answer was. Delays therefore never look like a wrong clock.
+fn clock_ahead([sent, began, ended, received]: [i64; 4]) -> i64 {
+    let (least, most) = (ended.saturating_sub(received), began.saturating_sub(sent));
+    0.max(least).min(most)
+}
+
+fn unix_millis() -> i64 {
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delays_do_not_look_like_a_wrong_clock() {
+        assert_eq!(clock_ahead([0, 3_000, 3_100, 3_101]), 0);
+        assert_eq!(clock_ahead([0, 1, 100, 3_100]), 0);
+        assert_eq!(clock_ahead([0, 5_010, 6_010, 1_020]), 4_990);
+        assert_eq!(clock_ahead([0, -4_990, -3_990, 1_020]), -4_990);
+    }
+}

@@ -1,0 +1,260 @@
+//! Claims on units with `Fence=yes`: only the machine that holds the claim may run the unit. See
+//! [`model::fence`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etcd_access::{Error, txn_records};
+use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, Txn};
+use model::{Assignment, MachineId};
+use unitfile::UnitName;
+
+use crate::records::{self, Claim};
+use crate::{Leadership, MemberError, Membership, Registry, compare};
+
+const CLAIMING: &str = "claiming a fenced unit";
+const RELEASING: &str = "releasing a fenced unit";
+
+/// The result of an attempt to claim a unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClaimOutcome {
+    /// This machine may run the unit. The number is the fencing token.
+    Held(i64),
+    /// Another machine may still be running the unit.
+    HeldBy(MachineId),
+    /// The machine's schedule does not contain the expected assignment.
+    NotAssigned,
+    /// The claim with this key is malformed: any machine may be running the unit.
+    Malformed(String),
+}
+
+impl Registry {
+    /// Returns the comparison that no existing claim was written after `revision`.
+    pub(crate) fn no_claim_since(&self, revision: i64) -> Compare {
+        let claims = self.keyspace.range::<Claim>();
+        Compare::mod_revision(claims.start, CompareOp::Less, revision + 1).with_range(claims.end)
+    }
+}
+
+impl Membership {
+    /// Claims an address for this boot of the machine, which runs `unit`. The machine will have lost the
+    /// address at most `gone_after` after its lease has expired.
+    ///
+    /// # Errors
+    /// As [`claim`](Self::claim).
+    pub async fn claim_address(
+        &self,
+        service: &UnitName,
+        unit: &UnitName,
+        assignment: Option<&Assignment>,
+        gone_after: Duration,
+    ) -> Result<ClaimOutcome, MemberError> {
+        self.claim_for(service, unit, assignment, gone_after, false)
+            .await
+    }
+
+    /// Claims a unit for this boot of the machine. A claim that this boot already holds stays
+    /// valid, with the same fencing token, unless the unit may take another time to stop now.
+    ///
+    /// The machine's schedule must contain `assignment` or, with `None`, no record of the unit. The
+    /// unit will be down at most `stop_timeout` after the machine's lease has expired. `is_running`
+    /// says that the unit runs under a claim of this boot: a malformed claim is overwritten then.
+    ///
+    /// # Errors
+    /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
+    pub async fn claim(
+        &self,
+        unit: &UnitName,
+        assignment: Option<&Assignment>,
+        stop_timeout: Duration,
+        is_running: bool,
+    ) -> Result<ClaimOutcome, MemberError> {
+        self.claim_for(unit, unit, assignment, stop_timeout, is_running)
+            .await
+    }
+
+    /// Claims `claimed`, which is `unit` itself or the service of its address.
+    async fn claim_for(
+        &self,
+        claimed: &UnitName,
+        unit: &UnitName,
+        assignment: Option<&Assignment>,
+        stop_timeout: Duration,
+        is_running: bool,
+    ) -> Result<ClaimOutcome, MemberError> {
+        let keyspace = &self.registry.keyspace;
+        let claim_key = keyspace.key::<Claim>(claimed);
+        let assignment_key = self.assignment_key(unit);
+        let mut expected = assignment
+            .map(records::Assignment::from)
+            .as_ref()
+            .map(records::encode);
+        let wanted = Claim::new(&self.machine, stop_timeout);
+        let is_wanted =
+            |claim: &Claim| self.holds(claim) && claim.stopped_after == wanted.stopped_after;
+        let mut replaced_revision = 0;
+        loop {
+            let names = (claimed, unit);
+            let txn = self.claim_txn(names, expected.as_deref(), &wanted, replaced_revision);
+            let response = self.registry.etcd.txn(CLAIMING, txn).await?;
+            let found = txn_records(&response);
+            let find = |key: &str| found.iter().find(|record| record.key() == key.as_bytes());
+            let stored = find(&assignment_key);
+            let is_assigned =
+                response.succeeded() || stored.map(KeyValue::value) == expected.as_deref();
+            if !is_assigned
+                && let Some(stored) = stored
+                && self.is_equivalent(stored, assignment)
+            {
+                // another release has written it, with other fields
+                expected = Some(stored.value().to_vec());
+                continue;
+            }
+            let record = find(&claim_key);
+            let claim = record.and_then(|record| keyspace.decode::<Claim>(record));
+            match (claim, record) {
+                (Some(claim), _) if is_wanted(&claim.value) && is_assigned => {
+                    return Ok(ClaimOutcome::Held(claim.mod_revision));
+                }
+                (Some(claim), _) if claim.value.machine != self.machine.id => {
+                    return Ok(ClaimOutcome::HeldBy(claim.value.machine));
+                }
+                (None, Some(_)) if !is_running => return Ok(ClaimOutcome::Malformed(claim_key)),
+                // replace a claim of an earlier boot, a malformed one, or one for another
+                // assignment or unit file
+                (_, Some(record)) if replaced_revision != record.mod_revision() => {
+                    replaced_revision = record.mod_revision();
+                }
+                _ if !found.iter().any(|record| record.lease() == self.lease) => {
+                    return Err(self.not_member());
+                }
+                _ => return Ok(ClaimOutcome::NotAssigned),
+            }
+        }
+    }
+
+    /// Releases the claim on a unit once the unit is down. A malformed claim is deleted, too; one
+    /// of another machine or boot is not.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn release(&self, unit: &UnitName) -> Result<(), Error> {
+        let keyspace = &self.registry.keyspace;
+        let key = keyspace.key::<Claim>(unit);
+        let response = self.registry.etcd.get(RELEASING, key).await?;
+        let Some(record) = response.kvs().first() else {
+            return Ok(());
+        };
+        let claim = keyspace.decode::<Claim>(record);
+        if claim.is_some_and(|claim| !self.holds(&claim.value)) {
+            return Ok(());
+        }
+        let txn = Txn::new()
+            .when([compare::unchanged(record)])
+            .and_then([keyspace.delete::<Claim>(unit)]);
+        self.registry.etcd.txn(RELEASING, txn).await.map(drop)
+    }
+
+    /// Waits until a unit or an address is not claimed by any machine.
+    pub async fn wait_until_unclaimed(&self, claimed: &UnitName) {
+        let key = self.registry.keyspace.key::<Claim>(claimed);
+        self.registry.wait_until_absent(key).await;
+    }
+
+    /// Returns the units that this boot has claimed, with their fencing tokens.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn claims(&self) -> Result<BTreeMap<UnitName, i64>, Error> {
+        let (etcd, keyspace) = (&self.registry.etcd, &self.registry.keyspace);
+        let range = keyspace.range::<Claim>();
+        let response = etcd
+            .range("reading claims", &range, GetOptions::new())
+            .await?;
+        let claims = response.kvs().iter().filter_map(|record| {
+            let unit = keyspace.id::<Claim>(record.key())?;
+            let claim = keyspace.decode::<Claim>(record)?;
+            self.holds(&claim.value)
+                .then_some((unit, claim.mod_revision))
+        });
+        Ok(claims.collect())
+    }
+
+    /// Writes the claim if the unit is assigned as expected, and the existing claim has the
+    /// revision `replaced_revision` (0 for none). Otherwise reads the records that explain why not.
+    fn claim_txn(
+        &self,
+        (claimed, unit): (&UnitName, &UnitName),
+        assignment: Option<&[u8]>,
+        claim: &Claim,
+        replaced_revision: i64,
+    ) -> Txn {
+        let keyspace = &self.registry.keyspace;
+        let assignment_id = (self.machine.id.clone(), unit.clone());
+        let assignment_key = self.assignment_key(unit);
+        let is_assigned = match assignment {
+            Some(value) => Compare::value(assignment_key, CompareOp::Equal, value),
+            None => compare::absent(assignment_key),
+        };
+        let is_replaceable = compare::written_at(keyspace.key::<Claim>(claimed), replaced_revision);
+        let read = keyspace.get::<Claim>(claimed);
+        Txn::new()
+            .when([self.is_registered(), is_assigned, is_replaceable])
+            .and_then([keyspace.put(claimed, claim), read.clone()])
+            .or_else([
+                read,
+                keyspace.get::<records::Assignment>(&assignment_id),
+                keyspace.get::<records::Machine>(&self.machine.id),
+            ])
+    }
+
+    /// Whether a record assigns the expected version of the unit in the expected state.
+    fn is_equivalent(&self, stored: &KeyValue, expected: Option<&Assignment>) -> bool {
+        let stored = self.registry.keyspace.decode::<records::Assignment>(stored);
+        let stored = stored.and_then(|stored| stored.value.into_assignment());
+        let essence = |assignment: &Assignment| (assignment.hash, assignment.desired);
+        stored.is_some() && stored.as_ref().map(essence) == expected.map(essence)
+    }
+
+    /// Whether this boot of the machine made a claim.
+    fn holds(&self, claim: &Claim) -> bool {
+        (&claim.machine, &claim.boot_id) == (&self.machine.id, &self.machine.boot_id)
+    }
+
+    pub(crate) fn assignment_key(&self, unit: &UnitName) -> String {
+        let id = (self.machine.id.clone(), unit.clone());
+        self.registry.keyspace.key::<records::Assignment>(&id)
+    }
+}
+
+impl Leadership {
+    /// Deletes an expired claim: its machine has been lost for long enough, or has rebooted. Does
+    /// nothing if the machine is back in the same boot, or has claimed the unit again.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn expire_claim(&self, unit: &UnitName, claim: &Claim) -> Result<(), Error> {
+        let keyspace = &self.registry.keyspace;
+        let machine_key = self.registry.machine_key(&claim.machine);
+        let response = self
+            .registry
+            .etcd
+            .get(RELEASING, machine_key.clone())
+            .await?;
+        let is_still_expired = match response.kvs().first() {
+            None => compare::absent(machine_key),
+            Some(record) => {
+                let machine = keyspace.decode::<records::Machine>(record);
+                if machine.is_none_or(|machine| machine.value.boot_id == claim.boot_id) {
+                    return Ok(());
+                }
+                compare::unchanged(record)
+            }
+        };
+        let is_unchanged = compare::written_at(keyspace.key::<Claim>(unit), claim.revision);
+        let txn = Txn::new()
+            .when([self.is_leader(), is_unchanged, is_still_expired])
+            .and_then([keyspace.delete::<Claim>(unit)]);
+        self.registry.etcd.txn(RELEASING, txn).await.map(drop)
+    }
+}

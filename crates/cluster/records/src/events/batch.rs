@@ -1,0 +1,70 @@
+//! Writing events in the transaction that causes them.
+
+use std::sync::atomic::Ordering;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use etcd_client::TxnOp;
+use model::MachineId;
+use model::event::{Event, MAX_UNSUMMARIZED, summarize};
+
+use crate::records::{EventId, Events};
+use crate::{Membership, Registry};
+
+/// Numbers of event records have six digits.
+const MAX_EVENT_NUMBER: u32 = 1_000_000;
+
+/// Events that are written as one record. Repeating a failed write does not duplicate them.
+#[derive(Debug, Clone)]
+pub struct EventBatch {
+    id: EventId,
+    events: Vec<Event>,
+}
+
+impl Membership {
+    /// Creates a batch with the current time. `None` if there are no events. Events without a
+    /// machine are about this one.
+    pub fn event_batch(&self, mut events: Vec<Event>) -> Option<EventBatch> {
+        let machine = &self.machine.id;
+        for event in &mut events {
+            event.machine.get_or_insert_with(|| machine.clone());
+        }
+        EventBatch::new(&self.registry, machine, events)
+    }
+}
+
+impl EventBatch {
+    /// Creates a batch that `writer` writes. `None` if there are no events. Many events are
+    /// summarized.
+    pub(crate) fn new(
+        registry: &Registry,
+        writer: &MachineId,
+        mut events: Vec<Event>,
+    ) -> Option<EventBatch> {
+        if events.is_empty() {
+            return None;
+        }
+        // events of machines come first: they are why units move
+        events.sort_by_key(|event| event.unit.is_some());
+        if events.len() > MAX_UNSUMMARIZED {
+            events = summarize(events);
+        }
+        let number = registry.event_number.fetch_add(1, Ordering::Relaxed) % MAX_EVENT_NUMBER;
+        let id = EventId {
+            time: unix_time(),
+            machine: writer.clone(),
+            number,
+        };
+        Some(EventBatch { id, events })
+    }
+
+    /// Returns the operation that writes the batch.
+    pub(crate) fn put(&self, registry: &Registry) -> TxnOp {
+        registry.keyspace.put(&self.id, &Events::new(&self.events))
+    }
+}
+
+/// Returns the milliseconds since the Unix epoch, by the system clock.
+pub(crate) fn unix_time() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}

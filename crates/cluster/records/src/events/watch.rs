@@ -1,0 +1,62 @@
+//! Following events as they are written.
+
+use std::sync::Arc;
+
+use etcd_access::{RangeUpdate, RangeWatch};
+use etcd_client::KeyValue;
+
+use super::EventRecord;
+use crate::Registry;
+use crate::records::{Events, Keyspace};
+
+/// A watch of event records.
+pub struct EventWatch {
+    watch: RangeWatch,
+    /// Records up to this revision have been delivered.
+    revision: i64,
+    keyspace: Arc<Keyspace>,
+}
+
+impl Registry {
+    /// Watches the events that are written after `revision`.
+    pub fn watch_events(&self, revision: i64) -> EventWatch {
+        let range = self.keyspace.range::<Events>();
+        EventWatch {
+            watch: RangeWatch::since(self.etcd.clone(), range, revision),
+            revision,
+            keyspace: self.keyspace.clone(),
+        }
+    }
+}
+
+impl EventWatch {
+    /// Waits for the next events, through any outage. Cancel safe.
+    pub async fn next(&mut self) -> Vec<EventRecord> {
+        loop {
+            let update = self.watch.next().await;
+            let records = self.new_records(update);
+            if !records.is_empty() {
+                return records;
+            }
+        }
+    }
+
+    fn new_records(&mut self, update: RangeUpdate) -> Vec<EventRecord> {
+        let (revision, mut written): (i64, Vec<KeyValue>) = match update {
+            RangeUpdate::Snapshot { revision, records } => (revision, records),
+            RangeUpdate::Changes { revision, changes } => {
+                let written = changes.into_iter().filter(|change| !change.deleted);
+                (revision, written.map(|change| change.record).collect())
+            }
+        };
+        // a snapshot also contains records that have been delivered
+        written.retain(|record| record.mod_revision() > self.revision);
+        written.sort_by_key(KeyValue::mod_revision);
+        // not the maximum: after a rollback of etcd the revision is lower
+        self.revision = revision;
+        written
+            .iter()
+            .filter_map(|record| self.keyspace.decode_events(record))
+            .collect()
+    }
+}

@@ -1,0 +1,159 @@
+//! The values of the identity records.
+
+use std::fmt;
+
+use model::UnknownFields;
+use model::ca_replacement::Phase;
+use model::v2::Role;
+use serde::{Deserialize, Serialize};
+
+/// The cluster's CA.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AuthorityRecord {
+    /// The certificate, PEM.
+    pub certificate: String,
+    /// The private key, PEM.
+    pub key: String,
+    /// The keys with which earlier CAs have encrypted credentials. They stay, because a request that
+    /// began before a replacement may write its value after the end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired_credential_keys: Vec<String>,
+}
+
+impl fmt::Debug for AuthorityRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // the key must not appear in a log
+        f.debug_struct("AuthorityRecord")
+            .field("certificate", &self.certificate)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The latest replacement of the CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CaReplacementRecord {
+    /// The certificate of the new CA, PEM.
+    pub ca: String,
+    /// How many CAs the cluster has had before.
+    pub generation: u32,
+    /// How far the replacement is.
+    pub phase: Phase,
+    /// Who has asked for it.
+    pub author: String,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+impl CaReplacementRecord {
+    /// Whether the certificates of the replaced CA no longer count.
+    pub fn has_revoked(&self) -> bool {
+        self.phase >= Phase::Revoking
+    }
+
+    /// The earliest generation of CAs whose certificates count.
+    pub fn earliest_generation(&self) -> u32 {
+        self.generation
+            .saturating_sub(u32::from(!self.has_revoked()))
+    }
+}
+
+/// A machine that is a member of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberRecord {
+    /// The fingerprint of the machine's certificate.
+    pub fingerprint: String,
+    /// The address at which the other members reach the machine, without the port.
+    pub address: String,
+    /// The port at which the other members reach the machine.
+    pub port: u16,
+    /// The name of the machine; empty until its fleetd has started.
+    #[serde(default)]
+    pub hostname: String,
+    /// The machine's certificate, PEM.
+    #[serde(default)]
+    pub certificate: String,
+    /// The request that the certificate was issued for, PEM. A machine that repeats it gets the
+    /// same certificate.
+    #[serde(default)]
+    pub certificate_request: String,
+    /// Set while the machine changes to a new CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewal: Option<Renewal>,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+/// How far a member has changed to a new CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "stage", rename_all = "lowercase")]
+pub enum Renewal {
+    /// It has a second certificate, which counts as well.
+    Prepared {
+        /// The fingerprint of that certificate.
+        fingerprint: String,
+        /// The certificate, PEM.
+        certificate: String,
+    },
+    /// It has only the new certificate, but still trusts the old CA.
+    Switched,
+}
+
+impl MemberRecord {
+    /// The machine's certificate (PEM) that has this fingerprint.
+    pub fn certificate_with(&self, wanted: &str) -> Option<&str> {
+        match &self.renewal {
+            Some(Renewal::Prepared {
+                fingerprint,
+                certificate,
+            }) if fingerprint == wanted => Some(certificate),
+            _ => (self.fingerprint == wanted).then_some(self.certificate.as_str()),
+        }
+    }
+
+    /// The certificate (PEM) that the machine has got last.
+    pub fn latest_certificate(&self) -> &str {
+        match &self.renewal {
+            Some(Renewal::Prepared { certificate, .. }) => certificate,
+            _ => &self.certificate,
+        }
+    }
+}
+
+/// A person who may use the cluster's API.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserRecord {
+    /// The fingerprint of the user's certificate.
+    pub fingerprint: String,
+    /// What the user may do.
+    pub role: Role,
+    /// When the certificate expires, in seconds since the Unix epoch; `None` if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
+    /// The generation of the CA that has signed the certificate.
+    #[serde(default)]
+    pub ca_generation: u32,
+    /// The certificate with which the user has replaced the CA. It counts as long as the old CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_fingerprint: Option<String>,
+}
+
+impl UserRecord {
+    /// Whether the user has a certificate with this fingerprint.
+    pub fn has_certificate(&self, fingerprint: &str) -> bool {
+        self.fingerprint == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
+    }
+}
+
+/// A join token, whose key is the hash of its secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TokenRecord {
+    /// When the token expires, in seconds since the Unix epoch.
+    pub(super) expires: u64,
+}

@@ -1,0 +1,150 @@
+//! Leader election: the leader is the machine whose lease the record `leader` is attached to.
+
+use etcd_access::{Error, RangeUpdate, RangeWatch, txn_records};
+use etcd_client::{Compare, CompareOp, KeyValue, Txn};
+use model::MachineId;
+use model::event::{Event, EventKind};
+
+use crate::records::{self, Commit, Epoch, Leader};
+use crate::{MemberError, Membership, Registry, compare};
+
+const CAMPAIGNING: &str = "campaigning";
+
+/// An election that this machine has won. Every write to the schedule compares it.
+#[derive(Debug)]
+pub struct Leadership {
+    pub(crate) registry: Registry,
+    pub(crate) machine: MachineId,
+    /// Create-revision of the record `leader`, which is different in each election.
+    pub revision: i64,
+    /// Mod-revision of the record `commit`, as this leader has read or written it; 0 if it does not
+    /// exist.
+    pub(crate) last_commit: i64,
+    /// The epoch of the schedule.
+    pub epoch: u64,
+}
+
+impl Membership {
+    /// Tries to become the leader. Returns `None` if another machine leads. A process that has
+    /// adopted its predecessor's lease continues its leadership.
+    ///
+    /// # Errors
+    /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
+    pub async fn campaign(&self) -> Result<Option<Leadership>, MemberError> {
+        let registry = &self.registry;
+        let response = match registry.etcd.txn(CAMPAIGNING, self.campaign_txn()).await {
+            Err(error) if error.is_lease_not_found() => return Err(self.not_member()),
+            response => response?,
+        };
+        let found = txn_records(&response);
+        let find = |key: String| found.iter().find(|record| record.key() == key.as_bytes());
+        let is_on_our_lease = |record: &KeyValue| record.lease() == self.lease;
+
+        let registration = find(registry.machine_key(&self.machine.id));
+        if !registration.is_some_and(is_on_our_lease) {
+            return Err(self.not_member());
+        }
+        let Some(leader) = find(registry.keyspace.key::<Leader>(&())) else {
+            return Ok(None);
+        };
+        let names_this_machine = |leader: &KeyValue| {
+            let leader = registry.keyspace.decode::<Leader>(leader);
+            leader.is_some_and(|leader| leader.value.machine == self.machine.id)
+        };
+        let is_overwritten = is_on_our_lease(leader) && !names_this_machine(leader);
+        if leader.lease() == 0 || is_overwritten {
+            registry.delete_stale_leader(leader).await?;
+            return Ok(None);
+        }
+        if !is_on_our_lease(leader) {
+            return Ok(None);
+        }
+        let epoch = find(registry.keyspace.key::<Epoch>(&()))
+            // with a malformed record, machines that follow a later epoch make the leader begin a
+            // new one
+            .and_then(|record| registry.keyspace.decode::<Epoch>(record));
+        Ok(Some(Leadership {
+            registry: registry.clone(),
+            machine: self.machine.id.clone(),
+            revision: leader.create_revision(),
+            last_commit: find(registry.keyspace.key::<Commit>(&()))
+                .map_or(0, KeyValue::mod_revision),
+            epoch: epoch.map_or(0, |stored| stored.value.number),
+        }))
+    }
+
+    /// Waits until this machine may campaign: no machine leads, or the record `leader` is on no
+    /// lease or on this machine's own one, as after a restore of etcd. Waits through any outage.
+    pub async fn leadership_vacant(&self) {
+        let range = self.registry.keyspace.range::<Leader>();
+        let mut watch = RangeWatch::small(self.registry.etcd.clone(), range);
+        let may_campaign = |record: &KeyValue| record.lease() == 0 || record.lease() == self.lease;
+        loop {
+            let is_vacant = match watch.next().await {
+                RangeUpdate::Snapshot { records, .. } => records.iter().all(may_campaign),
+                RangeUpdate::Changes { changes, .. } => changes
+                    .iter()
+                    .any(|change| change.deleted || may_campaign(&change.record)),
+            };
+            if is_vacant {
+                return;
+            }
+        }
+    }
+
+    fn campaign_txn(&self) -> Txn {
+        let keyspace = &self.registry.keyspace;
+        let is_vacant = compare::absent(keyspace.key::<Leader>(&()));
+        let event = Event::new(EventKind::LeaderElected).on_machine(&self.machine.id);
+        let event_batch = self.event_batch(vec![event]);
+        let reads = [
+            keyspace.get::<Leader>(&()),
+            keyspace.get::<Commit>(&()),
+            keyspace.get::<Epoch>(&()),
+            keyspace.get::<records::Machine>(&self.machine.id),
+        ];
+        let machine = self.machine.id.clone();
+        let mut operations = vec![keyspace.put_on_lease(&(), &Leader { machine }, self.lease)];
+        operations.extend(event_batch.map(|batch| batch.put(&self.registry)));
+        operations.extend(reads.clone());
+        Txn::new()
+            .when([is_vacant, self.is_registered()])
+            .and_then(operations)
+            .or_else(reads)
+    }
+}
+
+impl Registry {
+    /// Deletes a record that no leader wrote. It is on no lease, or its value is not what the
+    /// machine of its lease wrote; no expiry of a lease would delete it in time.
+    async fn delete_stale_leader(&self, stale: &KeyValue) -> Result<(), Error> {
+        tracing::warn!(
+            value = %String::from_utf8_lossy(stale.value()),
+            "deleting stale leader record"
+        );
+        let txn = Txn::new()
+            .when([compare::unchanged(stale)])
+            .and_then([self.keyspace.delete::<Leader>(&())]);
+        self.etcd.txn(CAMPAIGNING, txn).await.map(drop)
+    }
+}
+
+impl Leadership {
+    /// Ends the leadership, so that another machine can take it over at once.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time. The leadership ends with the machine's lease then.
+    pub async fn resign(self) -> Result<(), Error> {
+        let txn = Txn::new()
+            .when([self.is_leader()])
+            .and_then([self.registry.keyspace.delete::<Leader>(&())]);
+        self.registry.etcd.txn("resigning", txn).await.map(drop)
+    }
+
+    /// Returns the comparison that guards everything a leader writes: its election is the latest
+    /// one.
+    pub(crate) fn is_leader(&self) -> Compare {
+        let key = self.registry.keyspace.key::<Leader>(&());
+        Compare::create_revision(key, CompareOp::Equal, self.revision)
+    }
+}

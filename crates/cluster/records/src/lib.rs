@@ -1,0 +1,242 @@
+//! The cluster's records, kept in etcd.
+//!
+//! [`Registry`] is a connection to them. `records/mod.rs` lists all records with their keys, values
+//! and writers.
+//!
+//! | task | start here |
+//! |---|---|
+//! | register a machine, keep its lease, publish unit states | [`Registry::join`], [`Membership`] |
+//! | elect a leader, write the schedule | [`Membership::campaign`], [`Leadership`] |
+//! | follow the whole cluster | [`Registry::mirror`] |
+//! | follow one machine's schedule | [`Registry::watch_schedule`] |
+//! | read selected records once | [`Registry::snapshot`], [`Registry::unit_snapshot`] |
+//! | record and carry out deployments | [`Registry::record_deployment`], [`Leadership::advance_deployment`] |
+//! | request and carry out rollouts | [`Registry::put_rollout`], [`Leadership::advance_rollout`] |
+//! | submit units, cordon machines | [`Registry::put_units`], [`Registry::cordon`] |
+//! | manage members, users and join tokens | [`Registry::identity_records`] |
+//! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
+//! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
+//! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
+//!
+//! Every write compares what entitles its writer: the revision of the unit that the API has read,
+//! the lease of the [`Membership`], or the election of the [`Leadership`]. A writer that has lost
+//! its right writes nothing.
+//!
+//! The API of this crate uses the types of `fleet` and `unitfile`. A malformed record is logged
+//! once and ignored.
+
+mod claims;
+mod commit;
+mod compare;
+mod copies;
+mod deployments;
+mod duplicates;
+mod early_expiry;
+mod epoch;
+mod error;
+mod events;
+mod fencing;
+mod identity;
+mod join;
+mod leadership;
+mod maintenance;
+mod membership;
+mod metadata;
+mod mirror;
+mod operator_requests;
+mod records;
+mod rollouts;
+mod runs;
+mod schedule;
+mod snapshot;
+mod unit_states;
+mod units;
+mod unresponsive;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+pub use claims::ClaimOutcome;
+pub use commit::CommitSummary;
+pub use copies::CopyWatch;
+pub use deployments::DEPLOYMENT_KINDS;
+pub use error::{CommitError, JoinError, MemberError};
+pub use etcd_access::{
+    Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,
+    random_u64,
+};
+pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
+pub use fencing::{FenceLock, LossWatch};
+pub use identity::{
+    AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
+    CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
+    NewAuthority, Renewal, UserRecord,
+};
+pub use leadership::Leadership;
+pub use membership::Membership;
+pub use metadata::MetadataChange;
+pub use mirror::Mirror;
+pub use rollouts::StoredRollout;
+pub use runs::RunLogs;
+pub use schedule::ScheduleWatch;
+pub use snapshot::{RecordKind, UnitSnapshot};
+pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
+pub use unresponsive::LeaseMonitor;
+
+use epoch::RequiredEpoch;
+use etcd_access::{Etcd, Range, RangeUpdate, RangeWatch};
+use records::Keyspace;
+use tokio::time::Instant;
+
+/// The prefix below which fleet 1.0 keeps its records.
+pub const DEFAULT_PREFIX: &str = "/_coreos.com/fleet/";
+
+/// Maximum number of operations in a transaction (the default of etcd's `--max-txn-ops`).
+const MAX_TXN_OPS: usize = 128;
+
+/// A connection to the cluster's records. Cheap to clone; all clones share the connection.
+#[derive(Clone)]
+pub struct Registry {
+    etcd: Arc<Etcd>,
+    keyspace: Arc<Keyspace>,
+    required_epoch: Arc<RequiredEpoch>,
+    /// Numbers the event records that this process writes.
+    event_number: Arc<AtomicU32>,
+}
+
+impl Registry {
+    /// Prepares a connection to etcd. An unreachable server shows in the first call.
+    ///
+    /// # Errors
+    /// Fails if the options are invalid or a certificate cannot be read.
+    pub async fn connect(options: &Options, prefix: &str) -> Result<Self, Error> {
+        Ok(Self::new(Etcd::connect(options).await?, prefix))
+    }
+
+    /// Uses an existing channel, such as that of the embedded store.
+    ///
+    /// # Errors
+    /// None are known: nothing is sent yet.
+    pub async fn from_channel(
+        channel: Channel,
+        prefix: &str,
+        request_timeout: Duration,
+    ) -> Result<Self, Error> {
+        let etcd = Etcd::from_channel(channel, request_timeout).await?;
+        Ok(Self::new(etcd, prefix))
+    }
+
+    fn new(etcd: Etcd, prefix: &str) -> Self {
+        let rollbacks = etcd.rollback_detector().rollbacks();
+        Registry {
+            etcd: Arc::new(etcd),
+            keyspace: Arc::new(Keyspace::new(prefix)),
+            required_epoch: Arc::new(RequiredEpoch::new(rollbacks)),
+            event_number: Arc::default(),
+        }
+    }
+
+    /// Reads one small record to check whether etcd answers. Returns the current revision.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn ping(&self) -> Result<i64, Error> {
+        let key = self.keyspace.key::<records::Leader>(&());
+        let response = self.etcd.get("pinging the store", key).await?;
+        Ok(response.header().map_or(0, |header| header.revision()))
+    }
+
+    /// Whether the records are in an etcd, and not in the embedded store.
+    pub fn is_external(&self) -> bool {
+        self.etcd.is_external()
+    }
+
+    /// Returns the status of each server of an external etcd, in the order of
+    /// [`Options::endpoints`]. `None` for those that do not answer.
+    pub async fn server_statuses(&self) -> Vec<Option<ServerStatus>> {
+        self.etcd.server_statuses().await
+    }
+
+    /// Deletes the history of etcd before a revision. Watches that need it read all records again.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn compact(&self, revision: i64) -> Result<(), Error> {
+        self.etcd.compact(revision).await
+    }
+
+    /// Returns the time since etcd last answered any request. `None` if it never did.
+    pub fn last_contact(&self) -> Option<Duration> {
+        self.etcd.last_contact()
+    }
+
+    /// Returns the highest revision that this machine knows.
+    pub fn revision(&self) -> i64 {
+        self.etcd.rollback_detector().revision()
+    }
+
+    /// Continues from the revision and the required epoch that an earlier process of this machine
+    /// knew.
+    pub fn observe_revision(&self, revision: i64, epoch: u64) {
+        self.required_epoch.follow(epoch);
+        self.etcd.rollback_detector().resume_from(revision);
+    }
+
+    /// Returns the earliest epoch whose schedule this machine follows. It rises with each rollback
+    /// of etcd.
+    pub fn epoch(&self) -> u64 {
+        self.required_epoch.get()
+    }
+
+    /// Records that this machine follows the schedule of an epoch, and none of an earlier one.
+    pub fn follow_epoch(&self, epoch: u64) {
+        self.required_epoch.follow(epoch);
+    }
+
+    /// Waits until this machine requires a later epoch than `epoch`.
+    pub async fn required_epoch_after(&self, epoch: u64) {
+        self.required_epoch.wait_until_after(epoch).await;
+    }
+
+    /// Returns when etcd was last found to have been restored to an earlier state. `None` if it
+    /// never was.
+    pub fn last_rollback(&self) -> Option<Instant> {
+        self.etcd.rollback_detector().last_rollback()
+    }
+
+    /// Waits before the next attempt: until the backoff's delay is over, or etcd answers another
+    /// call after an outage.
+    pub async fn back_off(&self, backoff: &mut Backoff) {
+        self.etcd.back_off(backoff).await;
+    }
+
+    /// Returns statistics of all calls to etcd, by operation. Watches and lease renewals are not
+    /// included.
+    pub fn operations(&self) -> BTreeMap<&'static str, OperationStats> {
+        self.etcd.operations()
+    }
+
+    /// Waits until a record does not exist.
+    async fn wait_until_absent(&self, key: String) {
+        let mut watch = RangeWatch::small(self.etcd.clone(), Range::key(key));
+        loop {
+            let is_absent = match watch.next().await {
+                RangeUpdate::Snapshot { records, .. } => records.is_empty(),
+                RangeUpdate::Changes { changes, .. } => {
+                    changes.last().is_some_and(|change| change.deleted)
+                }
+            };
+            if is_absent {
+                return;
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Registry").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,230 @@
+//! The cluster's records in etcd, one file per kind of record.
+//!
+//! All keys begin with the cluster's prefix (`etcd_key_prefix=`); all values are JSON. The table
+//! names the writers of each record. The leader also deletes obsolete ones.
+//!
+//! | key | value | writer |
+//! |---|---|---|
+//! | `file/<hash>` | unit file; immutable | API; machines, to restore it |
+//! | `unit/<unit>` | hash of the unit file, desired state, earlier versions, set | API; leader, to deploy, update or restore it |
+//! | `rollout/<service>` | latest update of a service: versions and progress | API; leader |
+//! | `rollout/<service>/<revision>` | targets that a later step of a large rollout has changed | leader |
+//! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
+//! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
+//! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment |
+//! | `move/<unit>` | machine that the unit is wanted on | API; leader, to return it |
+//! | `machine/<machine>` | registration: address, metadata, version, boot | that machine |
+//! | `metadata/<machine>/<key>` | metadata set through the API | API |
+//! | `cordon/<machine>` | how an operator keeps new units away | API; leader, for a reboot |
+//! | `lost/<machine>` | when the lease ended; whether units are retained | leader; that machine |
+//! | `losses/<machine>` | how often the machine was lost lately | leader |
+//! | `displaced/<machine>` | units that the machine had when it went down | leader |
+//! | `reboot` | latest request to reboot machines, and its progress | API; leader |
+//! | `forgotten/<machine>` | none: an operator gave the lost machine up | API |
+//! | `fencing/<machine>` | machine that is switching the lost one off | the one in the value |
+//! | `duplicate/<machine>` | registration that was refused: its id is taken | that machine |
+//! | `leader` | machine that leads | candidates |
+//! | `commit` | identifies the leader's last transaction | leader |
+//! | `epoch` | number of the schedule's epoch | leader |
+//! | `schedule/<machine>` | epoch and generation that the schedule is for | leader |
+//! | `schedule/<machine>/<unit>` | assignment, or order to remove the unit | leader |
+//! | `target/<unit>` | machine of a unit that is not global | leader |
+//! | `reschedule/<unit>` | machines that skipped the unit or on which it kept failing | leader |
+//! | `ran/<unit>` | machines on which a unit with conditions has run | leader |
+//! | `claim/<unit>` | machine that may be running the unit (`Fence=yes`) | that machine |
+//! | `state/<unit>/<machine>` | state of the unit on the machine | that machine |
+//! | `run/<unit>/<machine>` | last runs of a job; stamp of a timer | that machine |
+//! | `copy/<manifest>/<machine>` | whether the machine has the files of a version | that machine |
+//! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
+//! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
+//!
+//! To add a kind of record, derive `Serialize` and `Deserialize` for its type in the model (see
+//! [`model::encoding`]), implement [`Record`] in a file here, and list it in [`KINDS`] and in this
+//! table. A record has a struct of its own only if the model has no type of the same shape.
+
+mod assignment;
+mod claim;
+mod commit;
+mod copy;
+mod cordon;
+mod deployment;
+mod destroyed;
+mod duplicate;
+mod epoch;
+mod event;
+mod fencing;
+mod file;
+mod forgotten;
+mod keyspace;
+mod leader;
+mod losses;
+mod lost;
+mod machine;
+mod maintenance;
+mod metadata;
+mod move_request;
+mod ran_on;
+mod reschedule;
+mod rollout;
+mod run_log;
+mod schedule_header;
+mod sequence;
+mod set;
+mod target;
+mod text;
+mod unit;
+mod unit_state;
+
+use etcd_client::KeyValue;
+use model::encoding::is_default;
+use model::{Cluster, RecordChange};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub(crate) use assignment::Assignment;
+pub(crate) use commit::Commit;
+pub(crate) use destroyed::Destroyed;
+pub(crate) use duplicate::Duplicate;
+pub(crate) use epoch::Epoch;
+pub(crate) use event::{EventId, Events};
+pub(crate) use fencing::Fencing;
+pub(crate) use file::File;
+pub(crate) use forgotten::Forgotten;
+pub(crate) use keyspace::{Keyspace, Malformed};
+pub(crate) use leader::Leader;
+pub(crate) use metadata::Metadata;
+pub(crate) use model::fence::Claim;
+pub(crate) use model::{
+    Cordon, Losses, LostMachine as Lost, Machine, Reschedule, Rollout, ScheduleHeader, UnitState,
+};
+pub(crate) use move_request::MoveRequest;
+pub(crate) use rollout::BaseRevision;
+pub(crate) use sequence::Sequence;
+pub(crate) use target::Target;
+pub(crate) use text::Text;
+pub(crate) use unit::Unit;
+
+/// Every kind of record.
+const KINDS: &[Kind] = &[
+    Kind::of::<Assignment>(),
+    Kind::of::<Claim>(),
+    Kind::of::<Commit>(),
+    Kind::of::<model::content::CopyRecord>(),
+    Kind::of::<Cordon>(),
+    Kind::of::<model::deployment::Content>(),
+    Kind::of::<Destroyed>(),
+    Kind::of::<model::maintenance::Displaced>(),
+    Kind::of::<Duplicate>(),
+    Kind::of::<Epoch>(),
+    Kind::of::<Events>(),
+    Kind::of::<Fencing>(),
+    Kind::of::<File>(),
+    Kind::of::<Forgotten>(),
+    Kind::of::<Leader>(),
+    Kind::of::<Losses>(),
+    Kind::of::<Lost>(),
+    Kind::of::<Machine>(),
+    Kind::of::<Metadata>(),
+    Kind::of::<MoveRequest>(),
+    Kind::of::<model::RanOn>(),
+    Kind::of::<model::maintenance::Reboot>(),
+    Kind::of::<Reschedule>(),
+    Kind::of::<Rollout>(),
+    Kind::of::<model::rollout::RolloutProgress>(),
+    Kind::of::<model::run::RunLog>(),
+    Kind::of::<ScheduleHeader>(),
+    Kind::of::<Sequence>(),
+    Kind::of::<model::deployment::SetRecord>(),
+    Kind::of::<Target>(),
+    Kind::of::<Unit>(),
+    Kind::of::<UnitState>(),
+];
+
+/// Why a record is malformed.
+pub(crate) type DecodeError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A kind of record. The implementing type is the record's value, as it is written in JSON.
+///
+/// Unknown fields are ignored, so that a later version can add some. Records that this version reads and
+/// writes again keep them, as [`UnknownFields`](model::UnknownFields).
+pub(crate) trait Record: Serialize + DeserializeOwned {
+    /// How the keys of this kind begin, after the cluster's prefix.
+    const PREFIX: &'static str;
+    /// The rest of the key, which tells the records of this kind apart.
+    type Id: Text;
+
+    /// Decodes the value of a record.
+    fn decode(value: &[u8]) -> Result<Self, DecodeError> {
+        Ok(serde_json::from_slice(value)?)
+    }
+
+    /// Translates a written record or, with `None`, a deleted one into a change to [`Cluster`].
+    /// Returns `None` if `Cluster` does not contain this kind of record.
+    fn change(_id: Self::Id, _record: Option<Stored<Self>>) -> DecodedChange {
+        Ok(None)
+    }
+
+    /// Returns the record as `cluster` has it, which stays in force while the record in etcd is
+    /// malformed.
+    ///
+    /// The leader's own records return `None`: a malformed one counts as deleted, and the leader
+    /// writes it again.
+    fn last_known(_id: Self::Id, _cluster: &Cluster) -> Option<RecordChange> {
+        None
+    }
+}
+
+/// The value of a record, and the revisions at which etcd stored it.
+#[derive(Debug)]
+pub(crate) struct Stored<R> {
+    pub(crate) value: R,
+    pub(crate) create_revision: i64,
+    pub(crate) mod_revision: i64,
+}
+
+impl<R: Record> Stored<R> {
+    fn decode(record: &KeyValue) -> Result<Self, DecodeError> {
+        Ok(Stored {
+            value: R::decode(record.value())?,
+            create_revision: record.create_revision(),
+            mod_revision: record.mod_revision(),
+        })
+    }
+}
+
+/// Encodes the value of a record.
+pub(crate) fn encode<R: Record>(value: &R) -> Vec<u8> {
+    // the values are structs of strings, numbers, lists and maps with string keys: encoding them
+    // cannot fail
+    serde_json::to_vec(value).unwrap_or_default()
+}
+
+/// A change to the snapshot; none for records that are not part of it.
+type DecodedChange = Result<Option<RecordChange>, DecodeError>;
+
+/// What a [`Record`] implementation does for a key, without its type. Each function returns `None`
+/// if the key is not of this kind.
+struct Kind {
+    written: fn(key: &str, record: &KeyValue) -> Option<DecodedChange>,
+    deleted: fn(key: &str) -> Option<DecodedChange>,
+    last_known: fn(key: &str, cluster: &Cluster) -> Option<RecordChange>,
+}
+
+impl Kind {
+    const fn of<R: Record>() -> Self {
+        Kind {
+            written: |key, record| {
+                let id = parse_id::<R>(key)?;
+                let stored = Stored::decode(record);
+                Some(stored.and_then(|stored| R::change(id, Some(stored))))
+            },
+            deleted: |key| Some(R::change(parse_id::<R>(key)?, None)),
+            last_known: |key, cluster| R::last_known(parse_id::<R>(key)?, cluster),
+        }
+    }
+}
+
+/// Parses a key without the cluster's prefix.
+fn parse_id<R: Record>(key: &str) -> Option<R::Id> {
+    R::Id::parse(key.strip_prefix(R::PREFIX)?).ok()
+}

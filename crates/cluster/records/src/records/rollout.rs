@@ -1,0 +1,64 @@
+//! `rollout/<service>`: the latest update of a service, a few units at a time.
+//!
+//! `rollout/<service>/<revision>`: a later step of it.
+
+use model::rollout::RolloutProgress;
+use model::{RecordChange, Rollout};
+use unitfile::UnitName;
+
+use super::{DecodeError, DecodedChange, Record, Stored, Text};
+
+/// Written by the API, and by the leader, which records the progress and the outcome. The leader
+/// deletes it when none of the units exists any more.
+///
+/// A malformed record counts as deleted: the units keep the versions that they have.
+impl Record for Rollout {
+    const PREFIX: &'static str = "rollout/";
+    type Id = UnitName;
+
+    fn change(service: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
+        let rollout = record.map(|record| Rollout {
+            revision: record.mod_revision,
+            ..record.value
+        });
+        Ok(Some(RecordChange::Rollout(service, rollout)))
+    }
+}
+
+/// Written by the leader, which deletes them when it writes the whole rollout. Their keys follow that
+/// of the rollout, in the order of their writes.
+impl Record for RolloutProgress {
+    const PREFIX: &'static str = "rollout/";
+    type Id = (UnitName, BaseRevision);
+
+    /// A malformed step changes no target. It must count: no other one can be based on its revision.
+    fn decode(value: &[u8]) -> Result<Self, DecodeError> {
+        Ok(serde_json::from_slice(value).unwrap_or_else(|error| {
+            tracing::warn!(%error, "ignoring a malformed step of a rollout");
+            RolloutProgress::default()
+        }))
+    }
+
+    fn change((service, _): Self::Id, record: Option<Stored<Self>>) -> DecodedChange {
+        Ok(record.map(|record| {
+            let progress = RolloutProgress {
+                revision: record.mod_revision,
+                ..record.value
+            };
+            RecordChange::RolloutProgress(service, progress)
+        }))
+    }
+}
+
+/// The revision of the rollout that a step is based on. Its texts sort like the numbers.
+pub(crate) struct BaseRevision(pub(crate) i64);
+
+impl Text for BaseRevision {
+    fn parse(text: &str) -> Result<Self, DecodeError> {
+        Ok(BaseRevision(text.parse()?))
+    }
+
+    fn format(&self) -> String {
+        format!("{:019}", self.0)
+    }
+}

@@ -1,0 +1,58 @@
+//! The text form of names and ids in keys.
+
+use model::MachineId;
+use model::content::Digest;
+use unitfile::{Hash, UnitName};
+
+use super::DecodeError;
+
+/// A value that is written as text.
+pub(crate) trait Text: Sized {
+    /// Parses what [`format`](Text::format) returns.
+    fn parse(text: &str) -> Result<Self, DecodeError>;
+
+    /// Returns the text.
+    fn format(&self) -> String;
+}
+
+macro_rules! text_by_display {
+    ($($type:ty),+) => {$(
+        impl Text for $type {
+            fn parse(text: &str) -> Result<Self, DecodeError> {
+                Ok(text.parse()?)
+            }
+
+            fn format(&self) -> String {
+                self.to_string()
+            }
+        }
+    )+};
+}
+
+text_by_display!(UnitName, MachineId, Hash, Digest, String, u32);
+
+/// The id of a record that exists once.
+impl Text for () {
+    fn parse(text: &str) -> Result<Self, DecodeError> {
+        match text {
+            "" => Ok(()),
+            _ => Err("unexpected text after the key".into()),
+        }
+    }
+
+    fn format(&self) -> String {
+        String::new()
+    }
+}
+
+/// Two parts of a key, separated by a slash. Only the second one may contain slashes.
+impl<A: Text, B: Text> Text for (A, B) {
+    fn parse(text: &str) -> Result<Self, DecodeError> {
+        let (first, second) = text.split_once('/').ok_or("expected two parts")?;
+        Ok((A::parse(first)?, B::parse(second)?))
+    }
+
+    fn format(&self) -> String {
+        format!("{}/{}", self.0.format(), self.1.format())
+    }
+}

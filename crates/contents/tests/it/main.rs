@@ -1,5 +1,0 @@
-//! Tests of the plans and of the store. `crates/fleetd/tests/it/contents.rs` tests whole daemons.
-#![allow(clippy::unwrap_used)]
-
-mod plan;
-mod store;

@@ -1,0 +1,284 @@
+//! Takes one cluster through the phases.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent::Directories;
+use anyhow::{Context as _, Result, bail, ensure};
+use fleetd::config::Config;
+use fleetd::daemon::{Daemon, Parts, Shutdown};
+use model::rollout::RolloutPhase;
+use model::{Activity, Cluster, DesiredState, Machine, MachineId, Protocols, Rollout, UnitRecord};
+use records::{Channel, Mirror, Precondition, Registry, UnitWrite};
+use systemd::{Bus, FakeSystemd, Tools};
+use tempfile::TempDir;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+use unitfile::{Hash, UnitFile, UnitName};
+
+use super::host::{Server, Worker};
+use super::traffic::Traffic;
+use super::{Cost, Phase, StoreKind};
+use crate::cluster::create_disks;
+use crate::machine::KEY_PREFIX;
+
+const JOIN_TIME: Duration = Duration::from_secs(10);
+/// Long enough for every machine to compare its states with the records, which it does about once a minute.
+const REST_TIME: Duration = Duration::from_secs(120);
+const UNITS_PER_MACHINE: usize = 3;
+const GLOBAL_UNIT: &str = "agent.service";
+
+/// The lease and the limit of requests in real time. All machines share one thread, and stall together.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// How often the end of a phase is checked, and for how long.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A cluster. Its fields end in their order: the machines before their store and their disks.
+struct Measured {
+    kind: StoreKind,
+    /// The first one leads.
+    members: Vec<Member>,
+    leader: Worker,
+    others: Worker,
+    /// The operator's connection, whose costs do not count.
+    registry: Registry,
+    mirror: Mirror,
+    server: Server,
+    /// The processor time of leader, other machines and store at the end of the previous phase.
+    times: [Duration; 3],
+    disks: TempDir,
+}
+
+struct Member {
+    traffic: Traffic,
+    power_off: CancellationToken,
+    task: JoinHandle<Result<()>>,
+}
+
+/// Returns the cost of each phase.
+pub(super) async fn run(machines: u32, kind: StoreKind, parallelism: u32) -> Result<Vec<Cost>> {
+    let mut cluster = Measured::new(kind).await?;
+    let mut costs = Vec::new();
+    cluster.join(machines).await?;
+    costs.push(cluster.cost(Phase::Join)?);
+    cluster.start_units(parallelism).await?;
+    costs.push(cluster.cost(Phase::Start)?);
+    sleep(REST_TIME).await;
+    costs.push(cluster.cost(Phase::Rest)?);
+    cluster.roll_out(parallelism).await?;
+    costs.push(cluster.cost(Phase::RollOut)?);
+    cluster.lose_a_tenth().await?;
+    costs.push(cluster.cost(Phase::Lose)?);
+    Ok(costs)
+}
+
+impl Measured {
+    async fn new(kind: StoreKind) -> Result<Measured> {
+        let disks = create_disks()?;
+        let server = Server::start(kind, disks.path()).await?;
+        let operator = Worker::start(StoreKind::Simulated).await?;
+        let channel = Channel::Custom(server.connect(&operator));
+        let registry = Registry::from_channel(channel, KEY_PREFIX, PATIENCE).await?;
+        registry.ping().await?;
+        let mut cluster = Measured {
+            kind,
+            members: Vec::new(),
+            leader: Worker::start(kind).await?,
+            others: Worker::start(kind).await?,
+            mirror: registry.mirror().await,
+            registry,
+            server,
+            times: Default::default(),
+            disks,
+        };
+        cluster.take_times()?;
+        Ok(cluster)
+    }
+
+    async fn join(&mut self, machines: u32) -> Result<()> {
+        self.boot()?;
+        self.wait_until(|it| it.leader.is_some()).await?;
+        let started = Instant::now();
+        for number in 1..machines {
+            sleep_until(started + JOIN_TIME * number / machines).await;
+            self.boot()?;
+        }
+        let count = self.members.len();
+        self.wait_until(|it| it.scheduled_generations.len() == count)
+            .await
+    }
+
+    async fn start_units(&mut self, parallelism: u32) -> Result<()> {
+        let (global, other) = (global_file(1, parallelism)?, service_file("")?);
+        let count = self.members.len() * UNITS_PER_MACHINE;
+        let others = (0..count).map(|number| (format!("web@{number:06}.service"), &other));
+        let mut writes = Vec::new();
+        for (name, file) in others.chain([(GLOBAL_UNIT.to_owned(), &global)]) {
+            writes.push(UnitWrite {
+                name: UnitName::parse(&name)?,
+                record: UnitRecord::new(file.hash(), DesiredState::Launched),
+                file: Some(file),
+                precondition: Precondition::Absent,
+                machine: None,
+            });
+        }
+        self.registry.put_units(&writes).await?;
+        let copies = count + self.members.len();
+        self.wait_until(|it| running(it) == copies).await
+    }
+
+    async fn roll_out(&mut self, parallelism: u32) -> Result<()> {
+        let (records, file) = (self.mirror.cluster(), global_file(2, parallelism)?);
+        let unit = records.units.get(GLOBAL_UNIT).context("no global unit")?;
+        let mut rollout = Rollout::new("1".into(), "".into(), 0);
+        rollout.add_update(records, unit, (file.hash(), Some(&file)), None);
+        let files = BTreeMap::from([(file.hash(), &file)]);
+        let registry = &self.registry;
+        registry
+            .put_rollout(&unit.name, 0, &rollout, &files)
+            .await?;
+        let has_ended = |it: &Cluster| it.rollouts.values().any(|it| !it.is_active());
+        self.wait_until(has_ended).await?;
+        let records = self.mirror.cluster();
+        let mut phases = records.rollouts.values().map(|it| it.phase);
+        let mut states = records.unit_states.get(GLOBAL_UNIT).into_iter().flatten();
+        ensure!(
+            phases.all(|it| it == RolloutPhase::Succeeded)
+                && states.all(|(_, state)| state.hash == file.hash()),
+            "the rollout has not reached all machines"
+        );
+        Ok(())
+    }
+
+    async fn lose_a_tenth(&mut self) -> Result<()> {
+        let all = self.members.len();
+        for member in self.members.iter().skip(9).step_by(10) {
+            member.power_off.cancel();
+        }
+        let left = all - all / 10;
+        let copies = all * UNITS_PER_MACHINE + left;
+        self.wait_until(|it| it.machines.len() == left && running(it) == copies)
+            .await
+    }
+
+    fn boot(&mut self) -> Result<()> {
+        let number = self.members.len();
+        let worker = match number {
+            0 => &self.leader,
+            _ => &self.others,
+        };
+        let id = &Hash::of(&number.to_string()).to_string()[..32];
+        let machine = Machine {
+            address: format!("10.0.{}.{}", number / 250, number % 250 + 1),
+            boot_id: id.to_owned(),
+            protocols: Protocols::SUPPORTED,
+            ..Machine::new(MachineId::parse(id)?)
+        };
+        let config = Config {
+            agent_ttl: (self.kind != StoreKind::Simulated).then_some(PATIENCE),
+            ..Config::default()
+        };
+        let (traffic, power_off) = (Traffic::default(), CancellationToken::new());
+        let channel = traffic.channel(self.server.connect(worker));
+        let (disk, is_off) = (self.disks.path().join(id), power_off.clone());
+        let task = worker.runtime.spawn(async move {
+            let directories = Directories::in_directory(&disk);
+            let parts = Parts {
+                config,
+                machine,
+                registry: Registry::from_channel(channel, KEY_PREFIX, PATIENCE).await?,
+                systemd: FakeSystemd::boot(&directories.units),
+                tools: Tools::new(Bus::System),
+                directories,
+                content_dir: Some(disk.join("contents")),
+                listeners: Vec::new(),
+                cluster: None,
+            };
+            let daemon = Box::pin(Daemon::start(parts)).await?;
+            is_off.cancelled().await;
+            Box::pin(daemon.stop(Shutdown::KeepUnits)).await;
+            Ok(())
+        });
+        self.members.push(Member {
+            traffic,
+            power_off,
+            task,
+        });
+        Ok(())
+    }
+
+    async fn wait_until(&mut self, condition: impl Fn(&Cluster) -> bool) -> Result<()> {
+        let deadline = Instant::now() + PHASE_TIMEOUT;
+        while !condition(self.mirror.cluster()) {
+            ensure!(Instant::now() < deadline, "a phase does not end");
+            let has_failed =
+                |it: &&mut Member| it.task.is_finished() && !it.power_off.is_cancelled();
+            if let Some(member) = self.members.iter_mut().find(has_failed) {
+                (&mut member.task).await??;
+                bail!("a machine has stopped");
+            }
+            let next_check = Instant::now() + CHECK_INTERVAL;
+            while timeout_at(next_check, self.mirror.changed()).await.is_ok()
+                && Instant::now() < next_check
+            {}
+        }
+        Ok(())
+    }
+
+    /// Returns what was used since the previous phase.
+    fn cost(&mut self, phase: Phase) -> Result<Cost> {
+        let [leader, others, store] = self.take_times()?;
+        let mut bytes = Vec::from_iter(self.members.iter().map(|it| it.traffic.take()));
+        let all = bytes.iter().sum();
+        let (leader_bytes, of_others) = bytes.split_first_mut().context("no machine")?;
+        of_others.sort_unstable();
+        let is_shared = self.kind == StoreKind::Simulated;
+        Ok(Cost {
+            phase,
+            bytes: all,
+            leader_bytes: *leader_bytes,
+            member_bytes: of_others.get(of_others.len() / 2).copied().unwrap_or(0),
+            time: if is_shared {
+                others
+            } else {
+                leader + others + store
+            },
+            leader_and_store_time: (!is_shared).then_some((leader, store)),
+        })
+    }
+
+    fn take_times(&mut self) -> Result<[Duration; 3]> {
+        let mut used = [
+            self.leader.processor_time()?,
+            self.others.processor_time()?,
+            self.server.processor_time()?.unwrap_or_default(),
+        ];
+        let before = std::mem::replace(&mut self.times, used);
+        for (time, before) in used.iter_mut().zip(before) {
+            *time = time.saturating_sub(before);
+        }
+        Ok(used)
+    }
+}
+
+/// Counts the running copies of all units.
+fn running(records: &Cluster) -> usize {
+    let states = records.unit_states.values().flat_map(BTreeMap::values);
+    states
+        .filter(|it| it.activity() == Activity::Running)
+        .count()
+}
+
+fn global_file(version: u32, parallelism: u32) -> Result<UnitFile> {
+    service_file(&format!(
+        "Nice={version}\n[X-Fleet]\nGlobal=yes\nUpdateParallelism={parallelism}\nUpdateSettleSec=1\n"
+    ))
+}
+
+fn service_file(options: &str) -> Result<UnitFile> {
+    let text = format!("[Service]\nExecStart=/bin/sleep infinity\n{options}");
+    Ok(UnitFile::parse(text.as_bytes())?)
+}

@@ -1,0 +1,60 @@
+//! The programs of earlier releases, for the stories of upgrades and of compatibility.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use integration::Version;
+
+use crate::build::run_in_workspace;
+
+/// Builds fleetd and fleetctl of each earlier release, unless they exist already.
+///
+/// # Errors
+/// The repository does not have a commit, or a build fails.
+pub(crate) fn build() -> Result<()> {
+    Version::RELEASED.into_iter().try_for_each(build_release)
+}
+
+fn build_release(version: Version) -> Result<()> {
+    let Version { number, commit } = version;
+    let folder = version.folder();
+    let (source, programs) = (folder.join("source"), folder.join("programs"));
+    let built_from = folder.join("commit");
+    if fs::read_to_string(&built_from).is_ok_and(|built| built == commit) {
+        return Ok(());
+    }
+    println!("Building release {number} ({commit}), about 10 minutes");
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    for folder in [&source, &programs] {
+        fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+    }
+    let mut archive = Command::new("git");
+    let workspace = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+    archive.args(["-C", workspace, "archive", commit]);
+    archive.stdout(Stdio::piped());
+    let mut archive = archive.spawn().context("running git")?;
+    let mut unpack = Command::new("tar");
+    unpack.arg("-x").arg("-C").arg(&source);
+    unpack.stdin(archive.stdout.take().context("no output of git")?);
+    run_in_workspace(&mut unpack)?;
+    ensure!(
+        archive.wait()?.success(),
+        "the repository does not have the commit {commit}: run \"git fetch --unshallow\""
+    );
+    let target = folder.join("target");
+    let mut build = integration::cargo_command(&[]);
+    build
+        .args(["build", "--package", "fleetd", "--package", "fleetctl"])
+        .current_dir(&source)
+        .env("CARGO_TARGET_DIR", &target);
+    let status = build.status().context("running cargo")?;
+    ensure!(status.success(), "release {number} cannot be built");
+    for program in ["fleetd", "fleetctl"] {
+        fs::copy(target.join("debug").join(program), programs.join(program))?;
+    }
+    fs::remove_dir_all(&target)?;
+    fs::write(&built_from, commit).context("noting the commit")
+}

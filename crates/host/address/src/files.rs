@@ -1,0 +1,319 @@
+//! The files with which fleetd grants addresses, and with which the services report about them.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use model::address::UnitAddress;
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
+use nix::time::{ClockId, clock_gettime};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::interfaces::InterfaceAddress;
+use crate::netlink;
+
+/// The suffix of the files that the services write.
+const REPORT: &str = "report";
+/// Held while an address is added, and while its grant is revoked.
+const LOCK: &str = "lock";
+/// The service removes an address this long before the grant ends, and its lifetime ends no later. The
+/// kernel may delete an address a second late, and other machines wait for a second after the grant.
+/// Lifetimes are whole seconds: with a margin of a full second, each would end two seconds early.
+const MARGIN: Duration = Duration::from_millis(800);
+/// The kernel's timers are late by up to this part of their duration.
+const TIMER_SLACK_DIVISOR: u64 = 8;
+/// A lifetime that is set this long before a whole second loses little by rounding.
+const RENEWAL_LEAD: Duration = Duration::from_millis(100);
+/// Raise this to have fleetd replace the running services of earlier releases.
+const SERVICE_REVISION: u32 = 1;
+
+/// The right of this machine to have an address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The address.
+    pub address: UnitAddress,
+    /// Whether the unit starts before the machine has the address (`MoveOrder=start-first`).
+    pub start_first: bool,
+    /// The end of the machine's lease, as [`boot_time`]. Zero while the machine has not claimed the
+    /// address.
+    pub until: Duration,
+}
+
+/// For how long the kernel keeps an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Lifetime {
+    pub(crate) seconds: u32,
+    /// When to set the lifetime again, because it ends well before the grant.
+    pub(crate) renew_at: Duration,
+}
+
+impl Grant {
+    /// When the service removes the address.
+    pub(crate) fn removal_time(&self) -> Duration {
+        self.until.saturating_sub(MARGIN)
+    }
+
+    /// Whether the machine may have the address.
+    pub fn is_valid(&self, now: Duration) -> bool {
+        now < self.removal_time()
+    }
+
+    /// Returns a lifetime with which the kernel deletes the address in time; none within the last second.
+    pub(crate) fn lifetime(&self, now: Duration) -> Option<Lifetime> {
+        let remaining = self.removal_time().saturating_sub(now).as_secs();
+        let slack = remaining / TIMER_SLACK_DIVISOR;
+        let renew_at = match slack {
+            0 => Duration::MAX,
+            _ => self.removal_time() - Duration::from_secs(remaining / 2) - RENEWAL_LEAD,
+        };
+        (remaining > 0).then(|| Lifetime {
+            seconds: u32::try_from(remaining - slack).unwrap_or(u32::MAX - 1),
+            renew_at,
+        })
+    }
+}
+
+/// What a service has achieved.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// Whether the service may have added the address. It is not removed from the machine otherwise.
+    pub added: bool,
+    /// Why the machine does not have the address; may be empty.
+    pub problem: String,
+    /// The revision of the service that has added the address; 0 for release 1.1.0.
+    #[serde(default)]
+    revision: u32,
+}
+
+impl Report {
+    /// Creates the report of a service of this release.
+    pub fn new(added: bool, problem: &str) -> Report {
+        Report {
+            added,
+            problem: problem.to_owned(),
+            revision: if added { SERVICE_REVISION } else { 0 },
+        }
+    }
+
+    /// Whether the service of an earlier release has added the address, and is to be replaced.
+    pub fn is_outdated(&self) -> bool {
+        self.added && self.revision < SERVICE_REVISION
+    }
+}
+
+/// The directory with both kinds of files. It must not survive a reboot.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AddressFiles {
+    directory: PathBuf,
+}
+
+impl AddressFiles {
+    /// Uses a directory, which may not exist yet.
+    pub fn new(directory: impl Into<PathBuf>) -> AddressFiles {
+        let directory = directory.into();
+        AddressFiles { directory }
+    }
+
+    /// The path of the directory.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Grants an address, or renews the grant.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn grant(&self, grant: &Grant) -> io::Result<()> {
+        self.write(&grant.address.ip().to_string(), grant)
+    }
+
+    /// Revokes a grant. Returns false if the service is adding an address just now: try again.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub fn revoke(&self, ip: IpAddr) -> io::Result<bool> {
+        let path = self.directory.join(ip.to_string());
+        if !path.exists() {
+            return Ok(true);
+        }
+        let Some(_lock) = self.lock(FlockArg::LockExclusiveNonblock)? else {
+            return Ok(false);
+        };
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(true),
+        }
+    }
+
+    /// Returns the grant of an address.
+    pub fn read_grant(&self, ip: IpAddr) -> Option<Grant> {
+        self.read(&ip.to_string())
+    }
+
+    /// Returns what the service of an address has reported.
+    pub fn report(&self, ip: IpAddr) -> Report {
+        self.read(&format!("{ip}.{REPORT}")).unwrap_or_default()
+    }
+
+    /// Whether the machine does not have an address because its grant has run out.
+    pub fn has_expired(&self, ip: IpAddr) -> bool {
+        self.read_grant(ip)
+            .is_some_and(|grant| grant.lifetime(boot_time()).is_none())
+            && self.is_gone(ip)
+    }
+
+    /// Whether the machine does not have an address whose grant was revoked.
+    pub fn is_gone(&self, ip: IpAddr) -> bool {
+        let is_absent = |addresses: Vec<InterfaceAddress>| {
+            addresses
+                .iter()
+                .all(|it| it.network.ip != ip || it.is_permanent)
+        };
+        !self.report(ip).added || netlink::addresses().is_ok_and(is_absent)
+    }
+
+    /// The addresses that the units of this machine need.
+    pub(crate) fn needed(&self) -> Vec<UnitAddress> {
+        let grants = self.list("").filter_map(|ip| self.read_grant(ip));
+        grants.map(|grant| grant.address).collect()
+    }
+
+    /// The addresses that the services may have added.
+    pub(crate) fn added(&self) -> BTreeSet<IpAddr> {
+        let suffix = format!(".{REPORT}");
+        self.list(&suffix)
+            .filter(|ip| self.report(*ip).added)
+            .collect()
+    }
+
+    /// The addresses that have a file with this suffix.
+    fn list(&self, suffix: &str) -> impl Iterator<Item = IpAddr> {
+        let entries = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries.filter_map(move |entry| {
+            entry
+                .file_name()
+                .to_str()?
+                .strip_suffix(suffix)?
+                .parse()
+                .ok()
+        })
+    }
+
+    /// Removes the report about an address that is gone.
+    pub fn forget(&self, ip: IpAddr) {
+        // a file that is left is replaced later
+        let _ = fs::remove_file(self.directory.join(format!("{ip}.{REPORT}")));
+    }
+
+    /// Reports what the service of an address has achieved.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn write_report(&self, ip: IpAddr, report: &Report) -> io::Result<()> {
+        self.write(&format!("{ip}.{REPORT}"), report)
+    }
+
+    /// Calls `add` with the present lifetime of an address. The grant cannot be revoked meanwhile.
+    pub(crate) fn with_lifetime<T>(
+        &self,
+        ip: IpAddr,
+        add: impl FnOnce(Option<Lifetime>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let _lock = self.lock(FlockArg::LockExclusive)?;
+        let grant = self.read_grant(ip);
+        add(grant.and_then(|grant| grant.lifetime(boot_time())))
+    }
+
+    fn lock(&self, argument: FlockArg) -> io::Result<Option<Flock<File>>> {
+        let path = self.directory.join(LOCK);
+        let file = File::options()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(path)?;
+        match Flock::lock(file, argument) {
+            Ok(lock) => Ok(Some(lock)),
+            Err((_, Errno::EWOULDBLOCK)) => Ok(None),
+            Err((_, error)) => Err(error.into()),
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        let text = fs::read(self.directory.join(name)).ok()?;
+        serde_json::from_slice(&text).ok()
+    }
+
+    /// Writes a file under another name and renames it, so that readers never see half of it.
+    fn write(&self, name: &str, content: &impl Serialize) -> io::Result<()> {
+        fs::create_dir_all(&self.directory)?;
+        let temporary = self.directory.join(format!("{name}.new"));
+        fs::write(&temporary, serde_json::to_vec(content)?)?;
+        fs::rename(temporary, self.directory.join(name))
+    }
+}
+
+/// The time since the machine booted. It includes the time for which the machine was suspended.
+pub fn boot_time() -> Duration {
+    let now = clock_gettime(ClockId::CLOCK_BOOTTIME);
+    // it exists since Linux 2.6.39
+    now.map_or(Duration::MAX, Duration::from)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn lifetime_ends_before_the_grant_even_if_the_kernel_is_late() {
+        let grant = Grant {
+            address: "10.0.0.50/24".parse().unwrap(),
+            start_first: false,
+            until: Duration::from_secs(100),
+        };
+        let at = Duration::from_millis;
+        let lifetime = |now| grant.lifetime(at(now)).map(|it| (it.seconds, it.renew_at));
+        assert_eq!(lifetime(70_000), Some((26, at(85_100))));
+        assert_eq!(lifetime(85_100), Some((13, at(92_100))));
+        assert_eq!(lifetime(92_100), Some((7, Duration::MAX)));
+        assert_eq!(lifetime(98_300), None);
+        assert!(grant.is_valid(at(99_100)) && !grant.is_valid(at(99_200)));
+    }
+
+    #[test]
+    fn service_of_release_1_1_is_outdated() {
+        let earlier: Report = serde_json::from_str(r#"{"added":true,"problem":""}"#).unwrap();
+        assert!(earlier.is_outdated());
+        assert!(!Report::new(true, "").is_outdated() && !Report::default().is_outdated());
+    }
+
+    #[test]
+    fn revoked_address_has_no_lifetime() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = AddressFiles::new(directory.path().join("addresses"));
+        let grant = Grant {
+            address: "192.0.2.50/24 eth1".parse().unwrap(),
+            start_first: true,
+            until: boot_time() + Duration::from_secs(60),
+        };
+        let ip = grant.address.ip();
+        files.grant(&grant).unwrap();
+        assert_eq!(files.read_grant(ip), Some(grant));
+        let adding = files.with_lifetime(ip, |lifetime| {
+            assert!(!files.revoke(ip).unwrap(), "revoked while it was added");
+            Ok(lifetime)
+        });
+        assert!(adding.unwrap().is_some());
+        assert!(files.revoke(ip).unwrap());
+        assert_eq!(files.with_lifetime(ip, Ok).unwrap(), None);
+        assert!(files.read_grant(ip).is_none() && files.is_gone(ip));
+    }
+}

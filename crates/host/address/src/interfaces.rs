@@ -1,0 +1,256 @@
+//! The network interfaces of this machine, with its own addresses and those of units.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::path::Path;
+
+use model::Refusal;
+use model::address::{IpNetwork, Networks, UnitAddress};
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
+use nix::sys::socket::LinkAddr;
+
+use crate::neighbours::Mac;
+use crate::{AddressFiles, netlink};
+
+/// The hardware type of Ethernet and everything that behaves like it, see arp(7).
+const ETHERNET: u16 = 1;
+
+/// The network interfaces of this machine at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct Interfaces(pub(crate) Vec<Interface>);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Interface {
+    pub(crate) name: String,
+    pub(crate) index: u32,
+    pub(crate) state: LinkState,
+    /// None for a tunnel.
+    pub(crate) link: Option<LinkAddr>,
+    /// In the kernel's order, which decides the source address of new connections.
+    pub(crate) addresses: Vec<InterfaceAddress>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkState {
+    /// Up, with a carrier.
+    Connected,
+    Disconnected,
+    /// The loopback interface, or part of a bridge or bond. It gets no addresses of units.
+    Internal,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct InterfaceAddress {
+    pub(crate) network: IpNetwork,
+    /// The index of the interface.
+    pub(crate) interface: u32,
+    /// Whether a unit has brought the address to this machine.
+    pub(crate) of_unit: bool,
+    /// Whether it has no lifetime. That of a unit always has one.
+    pub(crate) is_permanent: bool,
+    /// In IPv4, an address after the first one of its network; in IPv6, a temporary one.
+    pub(crate) is_secondary: bool,
+    /// Whether the kernel keeps the route of the network with this address.
+    pub(crate) has_prefix_route: bool,
+}
+
+impl Interface {
+    /// The MAC address; none if the interface has no neighbours that would ask for it.
+    pub(crate) fn mac(&self) -> Option<Mac> {
+        let link = self.link?;
+        link.addr()
+            .filter(|_| link.hatype() == ETHERNET && link.halen() == 6)
+    }
+
+    /// The machine's own addresses on this interface, without link-local ones.
+    pub(crate) fn own_addresses(&self) -> impl Iterator<Item = &InterfaceAddress> {
+        self.addresses.iter().filter(|address| address.is_own())
+    }
+}
+
+impl InterfaceAddress {
+    pub(crate) fn is_own(&self) -> bool {
+        let is_link_local = match self.network.ip {
+            IpAddr::V4(ip) => ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_unicast_link_local(),
+        };
+        !self.of_unit && !is_link_local
+    }
+}
+
+impl Interfaces {
+    /// Asks the kernel. `files` tell which addresses belong to units.
+    ///
+    /// # Errors
+    /// The kernel does not answer.
+    pub fn read(files: &AddressFiles) -> io::Result<Interfaces> {
+        // A report is written before its address is added, and after it was removed. One of the two
+        // readings has each address that the kernel has in between.
+        let mut of_units = files.added();
+        let mut addresses = netlink::addresses()?;
+        of_units.extend(files.added());
+        for address in &mut addresses {
+            address.of_unit = !address.is_permanent && of_units.contains(&address.network.ip);
+        }
+        // the entries with IP addresses have labels, such as eth0:1, in place of names
+        let links = getifaddrs()?.filter_map(|entry| {
+            let link = match entry.address {
+                Some(address) => Some(*address.as_link_addr()?),
+                None => None,
+            };
+            let index = match link {
+                Some(link) => u32::try_from(link.ifindex()).ok()?,
+                None => if_nametoindex(entry.interface_name.as_str()).ok()?,
+            };
+            let of_link = addresses.iter().filter(|it| it.interface == index);
+            Some(Interface {
+                state: link_state(&entry.interface_name, entry.flags),
+                name: entry.interface_name,
+                index,
+                link,
+                addresses: of_link.copied().collect(),
+            })
+        });
+        Ok(Interfaces(links.collect()))
+    }
+
+    /// Whether an address is the machine's own, and not that of a unit.
+    pub fn is_own(&self, ip: IpAddr) -> bool {
+        ip.is_loopback()
+            || self
+                .addresses()
+                .any(|it| it.network.ip == ip && !it.of_unit)
+    }
+
+    /// The machine's own addresses in its networks, without temporary ones.
+    pub fn own_addresses(&self) -> BTreeSet<IpAddr> {
+        let external = self.0.iter().filter(|it| it.state != LinkState::Internal);
+        let addresses = external.flat_map(Interface::own_addresses);
+        let lasting = addresses.filter(|it| it.network.ip.is_ipv4() || !it.is_secondary);
+        lasting.map(|address| address.network.ip).collect()
+    }
+
+    /// The machine's own addresses on an interface, the primary ones first.
+    pub fn own_addresses_on(&self, name: &str) -> impl Iterator<Item = IpAddr> {
+        let named = self.0.iter().filter(move |it| it.name == name);
+        named
+            .flat_map(Interface::own_addresses)
+            .map(|it| it.network.ip)
+    }
+
+    /// The machine's own networks on the interfaces that have a carrier.
+    pub fn connected_networks(&self) -> Networks {
+        self.networks(LinkState::Connected)
+    }
+
+    /// The machine's own networks on the interfaces that are down or have no carrier.
+    pub fn disconnected_networks(&self) -> Networks {
+        self.networks(LinkState::Disconnected)
+    }
+
+    /// Whether the machine cannot reach other machines from `source`, or from any address.
+    pub fn is_cut_off(&self, source: Option<IpAddr>) -> bool {
+        let own_in = |state| {
+            let interfaces = self.0.iter().filter(move |it| it.state == state);
+            interfaces.flat_map(Interface::own_addresses)
+        };
+        own_in(LinkState::Connected).next().is_none()
+            || own_in(LinkState::Disconnected).any(|it| Some(it.network.ip) == source)
+    }
+
+    /// Returns the interface that gets the address of a unit. The scheduler decides by the same rule.
+    pub(crate) fn select(&self, address: &UnitAddress) -> Result<&Interface, Refusal> {
+        let connected = self.connected_networks();
+        let name = address.interface_in(&connected, &self.disconnected_networks())?;
+        let interface = self.0.iter().find(|interface| interface.name == name);
+        interface.ok_or_else(|| Refusal::NoInterface(address.clone()))
+    }
+
+    /// Where the machine has the address of a unit.
+    pub(crate) fn of_unit(&self, ip: IpAddr) -> impl Iterator<Item = &InterfaceAddress> {
+        self.addresses()
+            .filter(move |it| it.of_unit && it.network.ip == ip)
+    }
+
+    pub(crate) fn macs(&self) -> Vec<Mac> {
+        self.0.iter().filter_map(Interface::mac).collect()
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &InterfaceAddress> {
+        self.0.iter().flat_map(|interface| &interface.addresses)
+    }
+
+    fn networks(&self, state: LinkState) -> Networks {
+        let of_interface = |interface: &Interface| {
+            let networks = interface.own_addresses().map(|it| IpNetwork {
+                ip: it.network.first_address(),
+                ..it.network
+            });
+            let networks: BTreeSet<IpNetwork> = networks.filter(|it| !it.is_host()).collect();
+            (interface.name.clone(), networks.into_iter().collect())
+        };
+        let interfaces = self.0.iter().filter(|interface| interface.state == state);
+        interfaces.map(of_interface).collect()
+    }
+}
+
+fn link_state(name: &str, flags: InterfaceFlags) -> LinkState {
+    let master = Path::new("/sys/class/net").join(name).join("master");
+    // IFF_RUNNING follows the carrier up to a second late
+    let has_carrier = flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_LOWER_UP)
+        && !flags.contains(InterfaceFlags::IFF_DORMANT);
+    if flags.contains(InterfaceFlags::IFF_LOOPBACK) || master.exists() {
+        LinkState::Internal
+    } else if has_carrier {
+        LinkState::Connected
+    } else {
+        LinkState::Disconnected
+    }
+}
+
+#[cfg(test)]
+impl Interfaces {
+    /// Builds connected interfaces `eth0`, `eth1`, ... from lists such as `10.0.0.7/24, 10.0.0.50/32 unit`.
+    #[allow(clippy::unwrap_used)]
+    pub(crate) fn example(interfaces: &[&str]) -> Interfaces {
+        let interface = |(index, list): (u32, &&str)| {
+            let address = |text: &str| InterfaceAddress {
+                network: text.split(' ').next().unwrap().parse().unwrap(),
+                interface: index,
+                of_unit: text.contains("unit"),
+                is_permanent: !text.contains("unit"),
+                is_secondary: text.contains("secondary"),
+                has_prefix_route: !text.contains("noprefixroute"),
+            };
+            Interface {
+                name: format!("eth{index}"),
+                index,
+                state: LinkState::Connected,
+                link: None,
+                addresses: list.split_terminator(", ").map(address).collect(),
+            }
+        };
+        Interfaces((0..).zip(interfaces).map(interface).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn address_of_a_unit_is_neither_the_machines_own_nor_one_of_its_networks() {
+        let interfaces = Interfaces::example(&[
+            "10.0.0.50/24 unit, 10.0.0.7/24 secondary, fe80::1/64",
+            "10.1.0.50/24 unit",
+        ]);
+        let own: IpAddr = "10.0.0.7".parse().unwrap();
+        assert!(interfaces.is_own(own) && !interfaces.is_own("10.0.0.50".parse().unwrap()));
+        assert_eq!(interfaces.own_addresses(), [own].into());
+        assert_eq!(interfaces.own_addresses_on("eth0").next(), Some(own));
+        assert_eq!(interfaces.connected_networks()["eth1"], []);
+    }
+}

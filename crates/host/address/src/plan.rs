@@ -1,0 +1,214 @@
+//! In which form the machine has the address of a unit, and which changes lead there.
+//!
+//! The address must never take the place of the machine's own. So it has no network, whatever the prefix
+//! in `Address=`: the machine's own address and routes reach the neighbours.
+//!
+//! | with a network, the address would | instead |
+//! |---|---|
+//! | be the primary one if it is added first, and take the others along when it is deleted | IPv4: it is a /32 |
+//! | be the source of connections to a network inside the machine's own | the same |
+//! | limit the route of the network to its own lifetime | IPv6: it has `noprefixroute` |
+//!
+//! A connection whose route suggests no source gets the first address of the interface, so an IPv4
+//! address stays behind the machine's own. An IPv6 address is deprecated for the same reason.
+
+use std::net::IpAddr;
+
+use model::address::{IpNetwork, UnitAddress};
+
+use crate::interfaces::{Interface, InterfaceAddress, Interfaces};
+
+/// Where the machine is to have an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Placement {
+    pub(crate) ip: IpAddr,
+    /// The index of the interface.
+    pub(crate) interface: u32,
+    /// The network that needs a route, because the machine has no address of its own in it.
+    pub(crate) route: Option<IpNetwork>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// Adds the address, or renews its lifetime.
+    Put(Placement),
+    Delete(InterfaceAddress),
+    /// Lets the secondary addresses of an interface outlive their primary one.
+    PromoteSecondaries(u32),
+    /// Gives the route of a network the lifetime of the machine's own address again.
+    Restore(InterfaceAddress),
+}
+
+impl Placement {
+    pub(crate) fn new(address: &UnitAddress, interface: &Interface) -> Placement {
+        let network = address.network;
+        let mut own = interface.own_addresses();
+        let is_reached = network.is_host() || own.any(|it| it.network.overlaps(&network));
+        Placement {
+            ip: network.ip,
+            interface: interface.index,
+            route: (!is_reached).then_some(IpNetwork {
+                ip: network.first_address(),
+                ..network
+            }),
+        }
+    }
+}
+
+/// Returns the changes after which the machine has an address as `target` says, or not at all.
+/// `must_renew`: the lifetime is to be set even if the address is in its place.
+pub(crate) fn changes(
+    ip: IpAddr,
+    target: Option<Placement>,
+    must_renew: bool,
+    interfaces: &Interfaces,
+) -> Vec<Change> {
+    let (mut before, mut after, mut is_in_place) = (Vec::new(), Vec::new(), false);
+    for interface in &interfaces.0 {
+        let is_target = target.is_some_and(|target| target.interface == interface.index);
+        let present = interfaces.of_unit(ip);
+        for address in present.filter(|it| it.interface == interface.index) {
+            if has_network(address) {
+                // the new form comes first, so that no packet is lost
+                after.extend(take_network_away(address, interface, is_target));
+            } else if is_target && !precedes_own(address, interface) {
+                is_in_place = true;
+            } else {
+                before.push(Change::Delete(*address));
+            }
+        }
+    }
+    let put = target.filter(|_| must_renew || !is_in_place);
+    before
+        .into_iter()
+        .chain(put.map(Change::Put))
+        .chain(after)
+        .collect()
+}
+
+/// Whether the address has the form in which release 1.1.0 added it.
+fn has_network(address: &InterfaceAddress) -> bool {
+    match address.network.ip {
+        IpAddr::V4(_) => !address.network.is_host(),
+        IpAddr::V6(_) => address.has_prefix_route,
+    }
+}
+
+/// Ends that form without harm to the machine's own addresses and routes.
+fn take_network_away(
+    address: &InterfaceAddress,
+    interface: &Interface,
+    is_target: bool,
+) -> Vec<Change> {
+    let others = interface.addresses.iter().filter(|other| *other != address);
+    let mut in_network = others.filter(|other| address.network.contains(other.network.ip));
+    let delete = Change::Delete(*address);
+    if address.network.ip.is_ipv4() {
+        let has_secondaries = !address.is_secondary && in_network.any(|it| it.is_secondary);
+        let promote = has_secondaries.then_some(Change::PromoteSecondaries(interface.index));
+        return promote.into_iter().chain([delete]).collect();
+    }
+    let with_route = in_network.filter(|it| it.is_own() && it.has_prefix_route && !it.is_secondary);
+    // an interface has an IPv6 address only once, and `Put` has changed it
+    let delete = (!is_target).then_some(delete);
+    delete
+        .into_iter()
+        .chain(with_route.copied().map(Change::Restore))
+        .collect()
+}
+
+fn precedes_own(address: &InterfaceAddress, interface: &Interface) -> bool {
+    let is_primary =
+        |it: &InterfaceAddress| it.is_own() && it.network.ip.is_ipv4() && !it.is_secondary;
+    let position = interface.addresses.iter().position(|it| it == address);
+    let first_own = interface.addresses.iter().position(is_primary);
+    address.network.ip.is_ipv4() && position < first_own
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// The changes for a value of `Address=` on a machine with these interfaces.
+    fn plan(address: &str, interfaces: &[&str]) -> String {
+        let address: UnitAddress = address.parse().unwrap();
+        let interfaces = Interfaces::example(interfaces);
+        let interface = interfaces.select(&address).ok();
+        let target = interface.map(|interface| Placement::new(&address, interface));
+        let describe = |change| match change {
+            Change::Put(Placement {
+                interface, route, ..
+            }) => match route {
+                Some(route) => format!("put on eth{interface} with route {route}"),
+                None => format!("put on eth{interface}"),
+            },
+            Change::Delete(address) => format!("delete {}", address.network),
+            Change::PromoteSecondaries(_) => "promote".to_owned(),
+            Change::Restore(address) => format!("restore {}", address.network),
+        };
+        let changes = changes(address.ip(), target, false, &interfaces);
+        changes
+            .into_iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+
+    #[test]
+    fn address_comes_after_the_machines_own_and_leaves_with_it() {
+        let plan = |interfaces: &[&str]| plan("10.0.0.50/24", interfaces);
+        assert_eq!(plan(&["10.0.0.7/16"]), "put on eth0");
+        assert_eq!(plan(&["10.0.0.7/16, 10.0.0.50/32 unit, 10.1.0.7/24"]), "");
+        assert_eq!(plan(&[""]), "");
+        assert_eq!(plan(&["10.0.0.50/32 unit"]), "delete 10.0.0.50/32");
+        assert_eq!(
+            plan(&["10.0.0.50/32 unit, 10.0.0.7/24"]),
+            "delete 10.0.0.50/32; put on eth0"
+        );
+        assert_eq!(
+            plan(&["10.0.0.50/32 unit", "10.0.0.7/24"]),
+            "delete 10.0.0.50/32; put on eth1"
+        );
+    }
+
+    #[test]
+    fn network_gets_a_route_only_if_the_machine_has_no_address_in_it() {
+        let plan = |own: &str| plan("10.0.0.50/24 eth0", &[own]);
+        assert_eq!(plan("10.1.0.7/24"), "put on eth0 with route 10.0.0.0/24");
+        assert_eq!(
+            plan("10.0.0.51/24 unit"),
+            "put on eth0 with route 10.0.0.0/24"
+        );
+        assert_eq!(plan("10.0.1.7/16"), "put on eth0");
+        assert_eq!(plan("10.0.0.7/32"), "put on eth0");
+    }
+
+    #[test]
+    fn address_of_release_1_1_loses_its_network_without_harm() {
+        for (address, present, expected) in [
+            (
+                "10.0.0.50/24",
+                "10.0.0.7/24, 10.0.0.50/24 unit secondary",
+                "put on eth0; delete 10.0.0.50/24",
+            ),
+            (
+                "10.0.0.50/24",
+                "10.0.0.50/24 unit, 10.0.0.7/24 secondary",
+                "put on eth0; promote; delete 10.0.0.50/24",
+            ),
+            (
+                "fd00::50/64",
+                "fd00::50/64 unit, fd00::7/64, fd00::8/64 secondary",
+                "put on eth0; restore fd00::7/64",
+            ),
+            (
+                "fd00::50/64",
+                "fd00::50/64 unit noprefixroute, fd00::7/64",
+                "",
+            ),
+        ] {
+            assert_eq!(plan(address, &[present]), expected, "{present}");
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The agent: its connections to systemd, etcd and the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use address::{AddressFiles, boot_time};
+use model::UnitState;
+use records::Registry;
+use systemd::{Systemd, SystemdError};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+use unitfile::UnitName;
+
+use crate::addresses::Addresses;
+use crate::containers::Containers;
+use crate::counters::Counters;
+use crate::credentials::CredentialSource;
+use crate::fence::Fence;
+use crate::fetch::ContentSource;
+use crate::liveness::Liveness;
+use crate::own_units::{OwnUnitGuard, OwnUnits};
+use crate::publisher::Publisher;
+use crate::revision_file::RevisionFile;
+use crate::runs::{RunObserver, RunWriter};
+use crate::start_stop::StartStop;
+use crate::task_result::TaskResult;
+use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
+
+/// Runs the units that are assigned to this machine.
+#[derive(Debug)]
+pub struct Agent<S> {
+    pub(crate) registry: Registry,
+    pub(crate) systemd: Arc<S>,
+    pub(crate) files: Arc<UnitFiles>,
+    /// `None` if the machine has no certificate of a cluster.
+    pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
+    /// `None` if the machine keeps no contents.
+    pub(crate) contents: Option<Arc<dyn ContentSource>>,
+    pub(crate) containers: Arc<Containers>,
+    /// Whether systemd looks for unit files in the directory that fleetd writes to.
+    pub(crate) in_unit_path: bool,
+    pub(crate) own_units: OwnUnitGuard<S>,
+    pub(crate) revision_file: RevisionFile,
+    pub(crate) publisher: Arc<Publisher>,
+    pub(crate) runs: RunObserver,
+    pub(crate) run_writer: Arc<RunWriter>,
+    pub(crate) fence: Arc<Fence<S>>,
+    pub(crate) addresses: Arc<Addresses<S>>,
+    pub(crate) counters: Counters,
+    pub(crate) liveness: Liveness,
+}
+
+/// Why an agent cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentError {
+    /// The directories cannot be used.
+    #[error("cannot prepare the agent's directories")]
+    Files(#[from] FileError),
+    /// systemd cannot be reached.
+    #[error("cannot read systemd's unit path")]
+    Systemd(#[from] SystemdError),
+}
+
+impl<S: Systemd> Agent<S> {
+    /// Creates an agent, and the directories that are missing.
+    ///
+    /// # Errors
+    /// The directories cannot be created, or systemd cannot be reached.
+    pub async fn new(
+        registry: Registry,
+        systemd: S,
+        directories: Directories,
+        credentials: Option<Arc<dyn CredentialSource>>,
+        contents: Option<Arc<dyn ContentSource>>,
+    ) -> Result<Arc<Self>, AgentError> {
+        let unit_path = systemd.unit_path().await?;
+        let (own_directory, other_unit_directories): (Vec<PathBuf>, Vec<PathBuf>) = unit_path
+            .into_iter()
+            .partition(|path| *path == directories.units);
+        let revision_file = RevisionFile::new(&directories);
+        let in_unit_path = !own_directory.is_empty();
+        let systemd = Arc::new(systemd);
+        let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
+        // before fleetd is ready: needrestart runs as soon as the package manager has restarted it
+        let has_new_service = files.update_address_service()?;
+        if files.write_drop_ins()? || has_new_service {
+            systemd.reload().await?;
+        }
+        revision_file.load(&registry);
+        let fence = Arc::new(Fence::new(registry.clone(), systemd.clone(), files.clone()));
+        let run_writer = Arc::new(RunWriter::new(registry.clone()));
+        let publisher = Arc::new(Publisher::new(Arc::clone(&run_writer)));
+        let addresses = Arc::new(Addresses::new(
+            &files.directories.addresses,
+            registry.clone(),
+            systemd.clone(),
+            publisher.clone(),
+            fence.clone(),
+        ));
+        let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
+        let podman = files.directories.podman.clone();
+        let has_resolver = files.directories.resolv_conf.is_some();
+        let containers = Box::pin(Containers::new(podman, credentials.clone(), has_resolver)).await;
+        Ok(Arc::new(Agent {
+            containers: Arc::new(containers),
+            registry,
+            systemd,
+            files,
+            credentials,
+            contents,
+            in_unit_path,
+            own_units,
+            revision_file,
+            publisher,
+            runs: RunObserver::new(Arc::clone(&run_writer)),
+            run_writer,
+            fence,
+            addresses,
+            counters: Counters::default(),
+            liveness: Liveness::default(),
+        }))
+    }
+
+    /// Returns the state of each unit as it is or will be published.
+    pub fn states(&self) -> BTreeMap<UnitName, UnitState> {
+        self.publisher.states()
+    }
+
+    /// Returns the units whose latest state is not published yet.
+    pub fn unpublished(&self) -> BTreeSet<UnitName> {
+        self.publisher.unpublished()
+    }
+
+    /// Returns the units that this machine refuses because of their names.
+    pub fn own_units(&self) -> watch::Receiver<OwnUnits> {
+        self.own_units.refused()
+    }
+
+    /// Returns the addresses that the units of this machine need, and whether the machine has them.
+    pub fn addresses(&self) -> BTreeMap<IpAddr, bool> {
+        self.addresses.states()
+    }
+
+    /// Returns the podman of this machine.
+    pub fn containers(&self) -> &Arc<Containers> {
+        &self.containers
+    }
+
+    /// Returns what the agent has done so far.
+    pub fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// Returns when the reconciler has answered. Returns as well if none runs, or if it waits for
+    /// systemd.
+    pub async fn responds(&self) {
+        self.liveness.probe().await;
+    }
+
+    /// Returns which units of the cluster the machine has and had.
+    pub fn unit_history(&self) -> UnitHistory {
+        self.files.history.clone()
+    }
+
+    /// Returns the agent's systemd.
+    pub fn systemd(&self) -> &S {
+        &self.systemd
+    }
+
+    /// Whether the cluster's records answer.
+    pub async fn reaches_records(&self) -> bool {
+        self.registry.ping().await.is_ok()
+    }
+
+    /// Whether fenced units may be running that this agent or an earlier one has started.
+    pub fn may_run_fenced(&self) -> bool {
+        let files = self.files.scan().unwrap_or_default();
+        let launched = files.values().filter(|found| found.phase.is_launched());
+        let mut versions = launched.filter_map(|found| found.file.version());
+        self.fence.has_claims() || versions.any(|version| version.spec.requirements.fence)
+    }
+
+    /// Whether the machine may have the address of a unit until its lease ends.
+    pub fn may_have_addresses(&self) -> bool {
+        let files = AddressFiles::new(&self.files.directories.addresses);
+        let units = self.files.scan().unwrap_or_default();
+        let versions = units.values().filter_map(|found| found.file.version());
+        let addresses = versions.flat_map(|version| &version.spec.requirements.addresses);
+        let mut grants = addresses.filter_map(|address| files.read_grant(address.ip()));
+        grants.any(|grant| grant.until > boot_time())
+    }
+
+    pub(crate) fn start_stop<'a>(
+        &'a self,
+        results: &'a UnboundedSender<TaskResult>,
+    ) -> StartStop<'a, S> {
+        StartStop {
+            systemd: &self.systemd,
+            files: &self.files,
+            runs: &self.runs,
+            counters: &self.counters,
+            results,
+        }
+    }
+}

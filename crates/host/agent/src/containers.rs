@@ -1,0 +1,176 @@
+//! The podman of this machine: it turns Quadlets into services, and pulls their images.
+
+mod resolve;
+mod upkeep;
+
+use std::io;
+use std::sync::Arc;
+
+use agent_plan::{Failure, FailureKind, Version};
+use model::credentials::{UsedCredential, used_credentials};
+use model::quadlet::PodmanVersion;
+use podman::Podman;
+use quadlet::{GeneratorInput, Installed, Quadlet, REGISTRY_LOGIN};
+use tokio::sync::watch;
+use unitfile::{UnitFile, UnitName};
+
+use crate::credentials::CredentialSource;
+use resolve::Resolutions;
+
+/// The podman of this machine, which need not be installed.
+#[derive(Debug)]
+pub struct Containers {
+    podman: Podman,
+    /// The whole version; none without podman.
+    version: watch::Sender<Option<String>>,
+    credentials: Option<Arc<dyn CredentialSource>>,
+    /// Whether the machine serves the cluster's names.
+    has_resolver: bool,
+    resolutions: Resolutions,
+}
+
+impl Containers {
+    pub(crate) async fn new(
+        podman: Podman,
+        credentials: Option<Arc<dyn CredentialSource>>,
+        has_resolver: bool,
+    ) -> Self {
+        podman.remove_downloads();
+        let containers = Containers {
+            podman,
+            version: watch::Sender::default(),
+            credentials,
+            has_resolver,
+            resolutions: Resolutions::default(),
+        };
+        containers.read_version().await;
+        containers
+    }
+
+    /// Returns the whole version of podman, as it changes.
+    pub fn version(&self) -> watch::Receiver<Option<String>> {
+        self.version.subscribe()
+    }
+
+    /// Returns false if podman is installed and does not tell its version.
+    async fn read_version(&self) -> bool {
+        let version = match self.podman.installation() {
+            Some(_) => match self.podman.version().await {
+                Ok(version) => Some(version),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot read the version of podman");
+                    return false;
+                }
+            },
+            None => None,
+        };
+        self.version
+            .send_if_modified(|known| std::mem::replace(known, version.clone()) != version);
+        true
+    }
+
+    /// Returns for each Quadlet why the generator rejects it, if it does.
+    ///
+    /// # Errors
+    /// The generator cannot be run.
+    pub async fn check(&self, units: &[(UnitName, Quadlet)]) -> io::Result<Vec<Option<String>>> {
+        let inputs = Vec::from_iter(
+            units
+                .iter()
+                .map(|(name, quadlet)| self.input(name, quadlet)),
+        );
+        let services = self.podman.generate(&inputs).await?.into_iter();
+        Ok(services
+            .map(|service| service.err().map(|it| self.rejection(&it)))
+            .collect())
+    }
+
+    fn input(&self, unit: &UnitName, quadlet: &Quadlet) -> GeneratorInput {
+        GeneratorInput::new(unit, quadlet, self.has_resolver)
+    }
+
+    fn rejection(&self, message: &str) -> String {
+        let version = self.version.borrow().clone().unwrap_or_default();
+        format!("podman {version} rejects the Quadlet: {message}")
+    }
+
+    /// Returns the unit file of a Quadlet as the machine writes it; none for other units.
+    pub(crate) async fn generate(&self, version: &Version) -> Result<Option<String>, Failure> {
+        let Some(quadlet) = Quadlet::of(&version.file) else {
+            return Ok(None);
+        };
+        let required = version.spec.requirements.podman;
+        let installed = self.version.borrow().clone();
+        let Some(podman) = installed.filter(|it| PodmanVersion::parse(it) >= required) else {
+            let required = required.unwrap_or(PodmanVersion::EARLIEST);
+            return Err(not_fetched(format!(
+                "this machine lacks podman {required} or later"
+            )));
+        };
+        let input = self.input(&version.spec.names.record, &quadlet);
+        let generated = self.podman.generate(&[input]).await;
+        let generated = generated
+            .map_err(|error| not_fetched(format!("cannot run podman's generator: {error}")))?;
+        let service = generated
+            .into_iter()
+            .next()
+            .unwrap_or_else(|| Err(String::new()));
+        let service = service.map_err(|message| not_fetched(self.rejection(&message)))?;
+        let source = version.file.to_string();
+        Ok(Some(Installed { source, podman }.to_text(&service)))
+    }
+
+    /// Makes sure that the machine can run a version, while the previous one still runs.
+    pub(crate) async fn fetch(
+        &self,
+        version: &Version,
+        progress: &(dyn Fn(String) + Send + Sync),
+    ) -> Result<(), Failure> {
+        self.generate(version).await?;
+        let unit = &version.spec.names.record;
+        let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());
+        let Some(image) = quadlet.and_then(|quadlet| quadlet.image(unit)) else {
+            return Ok(());
+        };
+        if self.podman.has_image(&image.reference).await {
+            return Ok(());
+        }
+        let pull = async {
+            let login = self.login(&version.file).await?;
+            self.podman
+                .pull(&image, login.as_deref(), progress)?
+                .fetch()
+                .await
+        };
+        let name = image.reference.split('@').next().unwrap_or_default();
+        pull.await.map_err(|error| {
+            // a registry may delete an image when its tag has moved on
+            let is_deleted = error.to_string().contains("manifest unknown");
+            let remedy = if is_deleted {
+                "; \"fleetctl apply --pull\" takes the tag's present image"
+            } else {
+                ""
+            };
+            not_fetched(format!("cannot pull {name}: {error}{remedy}"))
+        })
+    }
+
+    /// The login that a unit file names, or else the cluster's latest.
+    async fn login(&self, file: &UnitFile) -> io::Result<Option<Vec<u8>>> {
+        let Some(source) = &self.credentials else {
+            return Ok(None);
+        };
+        let own = used_credentials(file)
+            .into_iter()
+            .find(|it| it.name == REGISTRY_LOGIN);
+        let credential = own.unwrap_or_else(|| UsedCredential {
+            name: REGISTRY_LOGIN.to_owned(),
+            version: None,
+        });
+        source.read(&credential).await.map_err(io::Error::other)
+    }
+}
+
+fn not_fetched(problem: String) -> Failure {
+    Failure::new(FailureKind::NotFetched, problem)
+}

@@ -1,0 +1,106 @@
+//! Follows the upgrades of podman, and removes the images that no version needs.
+
+use std::time::Duration;
+
+use agent_plan::FileState;
+use records::RecordKind;
+use systemd::Systemd;
+use tokio::time::{Instant, sleep};
+use unitfile::UnitFile;
+
+use crate::agent::Agent;
+use crate::failure::with_causes;
+
+/// How often to look whether podman has changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(600);
+
+/// An image is pulled before the version that names it is stored.
+const MIN_AGE: Duration = Duration::from_secs(3600);
+
+impl<S: Systemd> Agent<S> {
+    pub(crate) async fn follow_podman(&self) {
+        let podman = &self.containers.podman;
+        let (mut followed, mut collect_at) = (None, Instant::now());
+        loop {
+            let installation = podman.installation();
+            if installation != followed
+                && self.containers.read_version().await
+                && self.regenerate_services().await
+            {
+                followed = installation;
+            }
+            if installation.is_some() && Instant::now() >= collect_at {
+                collect_at = Instant::now() + COLLECTION_INTERVAL;
+                self.remove_unused_images().await;
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Replaces the services of another podman, as a daemon-reload would on one machine. The units keep
+    /// running. Returns false if that must be tried again.
+    async fn regenerate_services(&self) -> bool {
+        let Some(podman) = self.containers.version.borrow().clone() else {
+            return true;
+        };
+        let (mut must_reload, mut is_complete) = (false, true);
+        for (unit, found) in self.files.scan().unwrap_or_default() {
+            let FileState::Present(version) = found.file else {
+                continue;
+            };
+            if self
+                .files
+                .installed_quadlet(&unit)
+                .is_none_or(|it| it.podman == podman)
+            {
+                continue;
+            }
+            let replaced = self.containers.generate(&version).await.and_then(|text| {
+                Ok(self
+                    .files
+                    .replace_generated(&version, &text.unwrap_or_default())?)
+            });
+            match replaced {
+                Ok(()) => must_reload = true,
+                Err(failure) => {
+                    tracing::warn!(%unit, problem = failure.problem, "keeping the service of an earlier podman");
+                    is_complete = false;
+                }
+            }
+        }
+        if must_reload {
+            tracing::info!(podman, "services of Quadlets generated again");
+            if let Err(error) = self.systemd.reload().await {
+                tracing::warn!(error = %with_causes(&error), "cannot reload systemd");
+            }
+        }
+        is_complete
+    }
+
+    async fn remove_unused_images(&self) {
+        let podman = &self.containers.podman;
+        let mut unused = podman.pulled_images(MIN_AGE);
+        let is_named = |image: &String, file: &UnitFile| {
+            file.options().iter().any(|it| it.value.contains(image))
+        };
+        if !unused.is_empty() {
+            let own = self.files.read_all();
+            unused.retain(|image| !own.iter().any(|file| is_named(image, file)));
+        }
+        if unused.is_empty() {
+            return;
+        }
+        let Ok(cluster) = self.registry.snapshot(&[RecordKind::Files]).await else {
+            return;
+        };
+        unused.retain(|image| !cluster.files.values().any(|it| is_named(image, &it.file)));
+        for image in unused {
+            match podman.remove_image(&image).await {
+                Ok(()) => tracing::info!(image, "unused image removed"),
+                Err(error) => tracing::debug!(image, %error, "cannot remove unused image"),
+            }
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Makes a plan, and starts its actions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use agent_plan::{Action, Basis, Intents, Note, Observation, Question, UnitEvent, Version, Wait};
+use model::activity::CLEAN_EXIT;
+use systemd::Systemd;
+use unitfile::{Hash, UnitName};
+
+use super::Driver;
+use crate::agent::Agent;
+use crate::failure::with_causes;
+use crate::file_batch::FileBatch;
+use crate::health::{log_health, restart_unhealthy};
+use crate::lookup::{Asker, fetch_files};
+use crate::start_stop::{Stop, reload_unit};
+use crate::task_result::TaskResult;
+
+/// The actions of a plan, grouped into the tasks that carry them out.
+#[derive(Default)]
+struct Work {
+    fetches: Vec<(UnitName, Hash)>,
+    questions: BTreeMap<Question, Vec<UnitName>>,
+    stops: Vec<Stop>,
+    batch: FileBatch,
+    starts: Vec<Arc<Version>>,
+}
+
+impl<S: Systemd> Driver<S> {
+    /// Plans, and starts the actions. Returns whether the machine has come as far as it can.
+    pub(crate) fn act(&mut self, intents: &Intents) -> bool {
+        let has_lease_expired = self.observe_fence();
+        let plan = self.machine.plan(intents, self.clock.now());
+        let mut work = Work::default();
+        for (name, action) in plan.actions {
+            self.sort(name, action, &mut work);
+        }
+        // after the notes about the units that the expiry has stopped
+        if has_lease_expired && let Err(error) = self.agent.files.remove_lease_expired_mark() {
+            tracing::warn!(error = %with_causes(&error), "cannot remove mark of expired lease");
+        }
+        self.start_work(work, intents.basis);
+        self.end_fetches();
+        self.log_new_waits(&plan.waits);
+        (self.waits, self.wake_at) = (plan.waits, plan.wake_at);
+        plan.is_final
+    }
+
+    /// Returns whether the lease has expired since the previous call.
+    fn observe_fence(&mut self) -> bool {
+        self.observe(Observation::Claims(self.agent.fence.claimed()));
+        if !self.agent.fence.take_lease_expired() {
+            return false;
+        }
+        for (unit, version) in self.machine.versions() {
+            if version.spec.requirements.fence && self.machine.is_launched(unit) {
+                tracing::warn!(%unit, "unit stopped: the machine's lease was not renewed in time");
+            }
+        }
+        self.observe(Observation::LeaseExpired);
+        true
+    }
+
+    /// Adds an action to its group, or carries it out if it has none.
+    fn sort(&mut self, name: UnitName, action: Action, work: &mut Work) {
+        let batch = &mut work.batch;
+        let version = self.machine.version(&name).cloned();
+        match action {
+            Action::Prepare(hash) => work.fetches.push((name, hash)),
+            Action::Fetch(version) => self.start_fetch(name, &version),
+            Action::Ask(question) => work.questions.entry(question).or_default().push(name),
+            Action::Stop { may_return } => {
+                work.stops.extend(version.map(|version| Stop {
+                    version,
+                    may_return,
+                }));
+            }
+            Action::RemoveFile { is_referenced } => batch.removals.push((name, is_referenced)),
+            Action::WriteFile(version) => batch.writes.push(version),
+            Action::KeepRunning { must_reload } => drop(batch.running.insert(name, must_reload)),
+            Action::CheckFile => batch.checks.extend(version),
+            Action::Claim(version, assignment) => batch.claims.push((version, assignment)),
+            Action::Reload => batch.must_reload = true,
+            Action::Restart => drop(batch.restarts.insert(name)),
+            Action::RemoveStamp => batch.harmful_stamps.push(name),
+            Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
+            Action::Start => work.starts.extend(version),
+            Action::ReloadUnit => {
+                if let Some(version) = version {
+                    self.run(|agent| async move { reload_unit(agent.systemd(), &version).await });
+                }
+            }
+            Action::RestartUnhealthy => self.run(|agent| restart_unhealthy(agent, name)),
+            Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
+            Action::Release => {
+                let fence = Arc::clone(&self.agent.fence);
+                self.spawn(async move { fence.release_claim(&name).await });
+            }
+            Action::Note(note) => self.write_note(&name, note),
+        }
+    }
+
+    fn start_work(&mut self, work: Work, basis: Basis) {
+        let Work {
+            fetches,
+            questions,
+            stops,
+            batch,
+            starts,
+        } = work;
+        // if the store is restored to a state before these changes while fleetd is down, the next
+        // agent must notice it
+        if (!stops.is_empty() || !batch.is_empty())
+            && let Err(error) = self.agent.revision_file.save(&self.agent.registry)
+        {
+            tracing::warn!(error = %with_causes(&error), "cannot save the revision of the store");
+        }
+        if !fetches.is_empty() {
+            let known = self.known_files.clone();
+            self.run(|agent| async move {
+                TaskResult::of_units(fetch_files(&agent.registry, fetches, known).await)
+            });
+        }
+        for (question, units) in questions {
+            let asker = Asker {
+                registry: self.agent.registry.clone(),
+                machine: self.machine_id.clone(),
+                is_leaving: matches!(basis, Basis::Leaving(_)),
+            };
+            self.run(|_| async move { TaskResult::Observed(asker.ask(question, units).await) });
+        }
+        if !stops.is_empty() {
+            let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
+            self.spawn(async move { agent.start_stop(&results).stop_units(stops).await });
+        }
+        if !batch.is_empty() {
+            self.run(|agent| async move { TaskResult::of_units(batch.apply(&agent).await) });
+        }
+        if !starts.is_empty() {
+            let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
+            self.spawn(async move { agent.start_stop(&results).start_units(starts).await });
+        }
+    }
+
+    /// Runs a task that has one result.
+    fn run<F>(&mut self, task: impl FnOnce(Arc<Agent<S>>) -> F)
+    where
+        F: Future<Output = TaskResult> + Send + 'static,
+    {
+        let (task, results) = (
+            Box::pin(task(Arc::clone(&self.agent))),
+            self.result_sender(),
+        );
+        self.spawn(async move { drop(results.send(task.await)) });
+    }
+
+    fn write_note(&self, unit: &UnitName, note: Note) {
+        let files = &self.agent.files;
+        let written = match note {
+            Note::Launched => files.mark_launched(unit),
+            Note::NotLaunched => files.remove_launch_mark(unit),
+            Note::StartRequest(request) => files.mark_start_request(unit, request),
+            Note::Order(serial) => files.mark_order(unit, serial),
+            Note::UpToDate => files.mark_outdated(unit, false),
+            Note::Health => {
+                let health = self.machine.report(unit).and_then(|state| state.health);
+                health.map_or(Ok(()), |health| {
+                    log_health(unit, &health);
+                    files.mark_health(unit, &health)
+                })
+            }
+        };
+        if let Err(error) = written {
+            tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
+        }
+    }
+
+    fn log_new_waits(&self, waits: &BTreeMap<UnitName, Wait>) {
+        let is_new = |(unit, wait): &(&UnitName, &Wait)| self.waits.get(*unit) != Some(wait);
+        for (unit, wait) in waits.iter().filter(is_new) {
+            match wait {
+                // these concern all units at once, and usually for a moment
+                Wait::Confirmation | Wait::OthersStopping => {
+                    tracing::debug!(%unit, reason = %wait, "unit waits");
+                }
+                _ => tracing::info!(%unit, reason = %wait, "unit waits"),
+            }
+        }
+    }
+}
+
+/// Searches the journal for the reason why a unit has ended since the Unix time `since`.
+async fn explain_crash<S: Systemd>(
+    agent: Arc<Agent<S>>,
+    name: UnitName,
+    since: Duration,
+) -> TaskResult {
+    let (systemd, since) = (agent.systemd(), UNIX_EPOCH + since);
+    let (is_clean, line) = tokio::join!(
+        systemd.has_only_exited_cleanly(&name, since),
+        systemd.explain_failure(&name, since)
+    );
+    let reason = match line {
+        _ if is_clean => CLEAN_EXIT.to_owned(),
+        Some(line) => format!("crashed: {line}"),
+        None => "crashed; the journal has no explanation".to_owned(),
+    };
+    TaskResult::of_units([(name, UnitEvent::CrashExplained(reason))])
+}

@@ -1,0 +1,192 @@
+//! Reads the status of units from systemd.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use agent_plan::{Observation, Reading, UnitEvent};
+use model::address::address_of_service;
+use systemd::{ChangedUnits, Status, Systemd, SystemdError};
+use tokio::time::Instant;
+use unitfile::UnitName;
+
+use super::Driver;
+use super::clock::unix_time;
+use crate::failure::with_causes;
+use crate::templates::template_status;
+
+/// Shortest time between two status checks. Changes in between are checked together.
+const STATUS_INTERVAL: Duration = Duration::from_millis(15);
+/// Pause after systemd did not answer.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+type Statuses = BTreeMap<UnitName, Status>;
+
+impl<S: Systemd> Driver<S> {
+    pub(super) async fn read_adopted_units(&mut self) {
+        let names = Vec::from_iter(self.machine.versions().map(|(name, _)| name.clone()));
+        let status = self.read_status(&names).await;
+        let running = status.iter().filter(|(_, status)| status.is_up());
+        let running: Vec<UnitName> = running.map(|(name, _)| name.clone()).collect();
+        self.agent.systemd.remember(&running).await;
+        let timed = status.clone();
+        self.observe_status(status, &timed).await;
+        self.read_start_results(&running).await;
+        self.read_restarts(running).await;
+        self.read_dependencies().await;
+    }
+
+    pub(super) async fn read_changed_units(&mut self, changed: ChangedUnits) {
+        let mut names = self.address_users(&changed.names);
+        if changed.all {
+            self.observe(Observation::Reloaded);
+            names.extend(self.machine.versions().map(|(name, _)| name.clone()));
+        }
+        let has_files = |name: &&UnitName| self.machine.version(name).is_some();
+        names.extend(changed.names.iter().filter(has_files).cloned());
+        if !names.is_empty() {
+            let names = Vec::from_iter(names);
+            let status = self.read_status(&names).await;
+            let mut timed = status.clone();
+            timed.retain(|name, status| {
+                changed.names.contains(name) && self.machine.needs_state_time(name, status)
+            });
+            self.observe_status(status, &timed).await;
+            self.read_start_results(&names).await;
+            self.read_restarts(names).await;
+            self.next_status_check = Instant::now() + STATUS_INTERVAL;
+        }
+        self.read_dependencies().await;
+    }
+
+    /// Returns the units that use the address services among `changed`.
+    ///
+    /// A unit that `systemctl`, a timer or a socket starts does not change while it waits for the
+    /// address. Only the service of the address does.
+    fn address_users(&self, changed: &BTreeSet<UnitName>) -> BTreeSet<UnitName> {
+        let changed: BTreeSet<IpAddr> = changed.iter().filter_map(address_of_service).collect();
+        if changed.is_empty() {
+            return BTreeSet::new();
+        }
+        let users = self.machine.versions().filter(|(_, version)| {
+            let mut addresses = version.spec.requirements.addresses.iter();
+            addresses.any(|address| changed.contains(&address.ip()))
+        });
+        users.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Adds the details that the planner needs. `timed` are the units that need the time of their state.
+    async fn observe_status(&mut self, status: Statuses, timed: &Statuses) {
+        let systemd = self.agent.systemd();
+        let versions = status.keys().filter_map(|name| self.machine.version(name));
+        // before the endings are read, which lets systemd forget the runs
+        self.agent
+            .runs
+            .observe(systemd, &Vec::from_iter(versions.cloned()))
+            .await;
+        let mut times = optional(timed.is_empty(), systemd.state_times(timed)).await;
+        let ended = status
+            .iter()
+            .filter(|(name, it)| self.machine.needs_ending(name, it));
+        let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
+        let mut endings = optional(ended.is_empty(), systemd.endings(&ended)).await;
+        for (name, status) in status {
+            let ending = endings.remove(&name);
+            // systemd may have forgotten it when the next agent asks
+            if let Some(Err(error)) = ending
+                .as_ref()
+                .map(|it| self.agent.files.mark_ended(&name, it))
+            {
+                tracing::warn!(unit = %name, error = %with_causes(&error), "cannot write launch mark");
+            }
+            let since = times.remove(&name).map(unix_time);
+            let reading = Reading {
+                status,
+                since,
+                ending,
+            };
+            self.observe(Observation::Unit(name, UnitEvent::Read(reading)));
+        }
+    }
+
+    async fn read_start_results(&mut self, names: &[UnitName]) {
+        for name in names {
+            if self.machine.needs_start_result(name) && self.agent.systemd.has_crashed(name).await {
+                self.observe(Observation::Unit(
+                    name.clone(),
+                    UnitEvent::CrashedWhileStarting,
+                ));
+            }
+        }
+    }
+
+    async fn read_restarts(&mut self, mut names: Vec<UnitName>) {
+        names.retain(|name| self.machine.needs_restarts(name));
+        let restarts = optional(names.is_empty(), self.agent.systemd.restarts(&names)).await;
+        for (name, count) in restarts {
+            self.observe(Observation::Unit(name, UnitEvent::Restarts(count)));
+        }
+    }
+
+    async fn read_dependencies(&mut self) {
+        let awaited = Vec::from_iter(self.machine.awaited_dependencies());
+        for (name, status) in self.read_status(&awaited).await {
+            self.observe(Observation::Dependency(name, status));
+        }
+    }
+
+    /// Returns the status of units. Waits until systemd answers, and omits units that it refuses to
+    /// report.
+    async fn read_status(&self, names: &[UnitName]) -> Statuses {
+        let (templates, units): (Vec<UnitName>, Vec<UnitName>) =
+            names.iter().cloned().partition(UnitName::is_template);
+        let mut status = self.read_unit_status(&units).await;
+        status.extend(templates.into_iter().map(|name| (name, template_status())));
+        status
+    }
+
+    async fn read_unit_status(&self, names: &[UnitName]) -> Statuses {
+        if names.is_empty() {
+            return Statuses::new();
+        }
+        loop {
+            match self.agent.systemd.status(names).await {
+                Ok(status) => return status,
+                Err(error) if !error.is_transient() => return self.read_each_status(names).await,
+                Err(error) => {
+                    tracing::warn!(error = %with_causes(&error), "cannot read unit status; retrying");
+                    self.agent.liveness.waits_for_systemd();
+                }
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn read_each_status(&self, names: &[UnitName]) -> Statuses {
+        let mut all_status = Statuses::new();
+        for name in names {
+            match self.agent.systemd.status(std::slice::from_ref(name)).await {
+                Ok(status) => all_status.extend(status),
+                Err(error) => {
+                    tracing::warn!(unit = %name, error = %with_causes(&error), "cannot read unit status");
+                }
+            }
+        }
+        all_status
+    }
+}
+
+/// Reads details of units, unless there are no units. All units count as changed when systemd answers
+/// again, so a failure only delays the details.
+async fn optional<T>(
+    is_empty: bool,
+    read: impl Future<Output = Result<BTreeMap<UnitName, T>, SystemdError>>,
+) -> BTreeMap<UnitName, T> {
+    if is_empty {
+        return BTreeMap::new();
+    }
+    read.await.unwrap_or_else(|error| {
+        tracing::debug!(error = %with_causes(&error), "cannot read details of units");
+        BTreeMap::new()
+    })
+}

@@ -1,0 +1,91 @@
+//! Gets what a version needs apart from its unit file, while the previous version still runs.
+
+use std::error::Error;
+use std::fmt::Debug;
+use std::io;
+use std::sync::Arc;
+
+use agent_plan::{Failure, FailureKind};
+use futures_util::future::BoxFuture;
+use model::content::{Content, Digest};
+use model::files::Manifest;
+use tokio::time::Instant;
+use unitfile::UnitName;
+
+use crate::blocking::run_blocking;
+use crate::failure::with_causes;
+use crate::unit_files::{FileError, Reservation, UnitFiles};
+
+/// The result of [`ContentSource::fetch`].
+pub type FetchResult = Result<Arc<Manifest>, Box<dyn Error + Send + Sync>>;
+
+/// Where an agent gets the contents of files.
+pub trait ContentSource: Debug + Send + Sync {
+    /// Gets a manifest and all its contents onto this machine. Cancel safe.
+    fn fetch(&self, manifest: Digest) -> BoxFuture<'_, FetchResult>;
+
+    /// Writes a content that was fetched. Blocks.
+    ///
+    /// # Errors
+    /// The content is missing or damaged, and the next fetch replaces it; or it cannot be written.
+    fn copy_to(&self, content: Content, to: &mut dyn io::Write) -> io::Result<()>;
+}
+
+/// The fetch of the files of one unit.
+pub(crate) struct FileFetch {
+    pub(crate) unit: UnitName,
+    pub(crate) manifest: Digest,
+    pub(crate) reservation: Reservation,
+    pub(crate) files: Arc<UnitFiles>,
+    pub(crate) source: Option<Arc<dyn ContentSource>>,
+}
+
+impl FileFetch {
+    /// Makes the tree of the manifest complete. An intact one needs no other machine.
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        let trees = &self.files.trees;
+        trees.check_place(&self.unit).map_err(file_failure)?;
+        let requested = Instant::now();
+        let mut verified_at = self.reservation.lock_owned().await;
+        // the instances of a template wait here together
+        if verified_at.is_some_and(|began| began > requested) {
+            return Ok(());
+        }
+        let (tree, began) = (trees.tree(self.manifest), Instant::now());
+        let present = tree.clone();
+        if blocking(move || present.verify()).await? {
+            *verified_at = Some(began);
+            return Ok(());
+        }
+        let source = self.source.ok_or_else(|| {
+            failure("cannot fetch its files: this machine is not a member of a cluster")
+        })?;
+        let fetched = source.fetch(self.manifest).await;
+        let manifest = fetched.map_err(|error| failure(with_causes(&*error)))?;
+        let previous = trees.tree_of(&self.unit);
+        // the work continues if the fetch is abandoned, and keeps the lock until it ends
+        let unpacked = blocking(move || {
+            let began = Instant::now();
+            tree.unpack(&manifest, previous.as_ref(), &*source)?;
+            *verified_at = Some(began);
+            Ok(())
+        });
+        unpacked.await?.map_err(file_failure)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let result = run_blocking(work).await;
+    result.map_err(|error| failure(format!("cannot install its files: {error}")))
+}
+
+/// A disk that is too small for these files may have space for those of other units.
+fn file_failure(error: FileError) -> Failure {
+    failure(Failure::from(error).problem)
+}
+
+fn failure(problem: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::NotFetched, problem)
+}

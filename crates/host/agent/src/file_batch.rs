@@ -1,0 +1,162 @@
+//! Changes unit files in batches, so that many changes need one daemon-reload at most.
+
+mod check;
+mod install;
+mod reload;
+mod remove;
+mod results;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use agent_plan::{Outcome, UnitEvent, Version};
+use model::Assignment;
+use systemd::Systemd;
+use unitfile::UnitName;
+
+use crate::agent::Agent;
+use crate::failure::{systemd_failure, with_causes};
+use crate::runs::{remove_stamp, resume};
+use crate::unit_files::UnitFiles;
+use results::Results;
+use write::FileWriter;
+
+/// The actions of a batch, in the order in which they are carried out. [`agent_plan::Action`] describes
+/// them.
+#[derive(Debug, Default)]
+pub(crate) struct FileBatch {
+    /// Each with whether other units refer to it.
+    pub(crate) removals: Vec<(UnitName, bool)>,
+    pub(crate) writes: Vec<Arc<Version>>,
+    /// The written units that keep running, each with whether it must reload.
+    pub(crate) running: BTreeMap<UnitName, bool>,
+    pub(crate) checks: Vec<Arc<Version>>,
+    pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
+    pub(crate) must_reload: bool,
+    pub(crate) restarts: BTreeSet<UnitName>,
+    pub(crate) harmful_stamps: Vec<UnitName>,
+    pub(crate) resumes: Vec<(Arc<Version>, Assignment)>,
+}
+
+impl FileBatch {
+    /// The other actions accompany a write, a check or a restart.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.removals.is_empty()
+            && self.writes.is_empty()
+            && self.checks.is_empty()
+            && self.restarts.is_empty()
+    }
+
+    /// Carries out all actions, and returns an event for each unit. A failure affects only its own unit.
+    pub(crate) async fn apply<S: Systemd>(
+        mut self,
+        agent: &Agent<S>,
+    ) -> Vec<(UnitName, UnitEvent)> {
+        let (systemd, files) = (agent.systemd(), &agent.files);
+        let mut results = Results::default();
+        remove::remove_files(systemd, files, &agent.runs, &self.removals, &mut results).await;
+        self.mark_outdated(files);
+        let writer = FileWriter {
+            files,
+            running: &self.running,
+            own_units: &agent.own_units,
+            containers: &agent.containers,
+            credentials: agent.credentials.as_deref(),
+        };
+        self.must_reload |= writer.write(&self.writes, &mut results).await;
+        let linker = install::Linker {
+            systemd,
+            files,
+            in_unit_path: agent.in_unit_path,
+        };
+        let mut new_links = linker.create_links(&self.writes, &mut results).await;
+        agent.own_units.remove_taken_aliases(&mut new_links);
+        check::check_files(files, &self.checks, &mut results).await;
+
+        let claimed = self.claim(agent, &mut results).await;
+        let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
+        let changed = results.changed();
+        match reload::reload_if_needed(systemd, &agent.counters, &changed, &new_links, must_reload)
+            .await
+        {
+            Ok(true) => agent.fence.reloaded(),
+            Ok(false) => {}
+            // without the reload, systemd would not stop the claimed units with the lease
+            Err(error) => {
+                for name in changed.iter().chain(claimed).chain(&self.restarts) {
+                    results.revoke(name, systemd_failure("reload", &error));
+                }
+            }
+        }
+
+        self.restart(systemd, files, &mut results).await;
+        self.resumes
+            .retain(|(version, _)| results.continues(&version.spec.names.record));
+        let stamps = systemd.timer_stamps();
+        if let Some(stamps) = &stamps {
+            let timers = self
+                .harmful_stamps
+                .iter()
+                .filter(|it| results.continues(it));
+            timers.for_each(|timer| remove_stamp(stamps, timer));
+        }
+        for (name, outcome) in Box::pin(resume(
+            &self.resumes,
+            &agent.registry,
+            stamps,
+            &agent.run_writer,
+            files,
+        ))
+        .await
+        {
+            results.set_outcome(&name, outcome);
+        }
+        results.into_events()
+    }
+
+    /// Marks the units that keep running while their files are replaced. The mark exists until systemd
+    /// has accepted the restart, or the unit has reloaded: if fleetd ends in between, the next agent
+    /// restarts the unit.
+    fn mark_outdated(&self, files: &UnitFiles) {
+        for unit in self.writes.iter().map(|it| &it.spec.names.record) {
+            let is_outdated = self.restarts.contains(unit) || self.running.get(unit) == Some(&true);
+            // without its mark, the unit is updated all the same
+            if let Err(error) = files.mark_outdated(unit, is_outdated) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot write restart mark");
+            }
+        }
+    }
+
+    /// Returns the units that were claimed.
+    async fn claim<S: Systemd>(&self, agent: &Agent<S>, results: &mut Results) -> Vec<&UnitName> {
+        let mut claimed = Vec::new();
+        for (version, assignment) in &self.claims {
+            let name = &version.spec.names.record;
+            if !results.continues(name) {
+                continue;
+            }
+            match agent.fence.claim_before_start(version, assignment).await {
+                Ok(()) => claimed.push(name),
+                Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
+            }
+        }
+        claimed
+    }
+
+    async fn restart(&self, systemd: &impl Systemd, files: &UnitFiles, results: &mut Results) {
+        for unit in &self.restarts {
+            if !results.continues(unit) {
+                continue;
+            }
+            if let Err(error) = systemd.try_restart(unit).await {
+                results.revoke(unit, systemd_failure("restart", &error));
+                continue;
+            }
+            results.set_outcome(unit, Outcome::Done);
+            if let Err(error) = files.mark_outdated(unit, false) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot remove restart mark");
+            }
+        }
+    }
+}

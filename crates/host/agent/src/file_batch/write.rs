@@ -1,0 +1,139 @@
+//! Writes unit files and their credentials to disk.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent_plan::{Failure, FileChange, Outcome, Version};
+use systemd::Systemd;
+use unitfile::UnitName;
+
+use super::results::Results;
+use crate::blocking::run_blocking;
+use crate::containers::Containers;
+use crate::credentials::{CredentialSource, read_credentials};
+use crate::failure::systemd_failure;
+use crate::own_units::OwnUnitGuard;
+use crate::unit_files::{Credentials, UnitFiles};
+
+/// The parts of an agent that put unit files and their credentials in place.
+pub(super) struct FileWriter<'a, S> {
+    pub(super) files: &'a Arc<UnitFiles>,
+    /// The units that stay started.
+    pub(super) running: &'a BTreeMap<UnitName, bool>,
+    pub(super) own_units: &'a OwnUnitGuard<S>,
+    pub(super) containers: &'a Containers,
+    pub(super) credentials: Option<&'a dyn CredentialSource>,
+}
+
+impl<S: Systemd> FileWriter<'_, S> {
+    /// Returns whether systemd must reload its files, because it may not notice the changes.
+    pub(super) async fn write(&self, versions: &[Arc<Version>], results: &mut Results) -> bool {
+        let name = |version: &Arc<Version>| version.spec.names.record.clone();
+        self.refuse_own_units(versions.iter().map(name), results)
+            .await;
+        let generated = Box::pin(self.generate_services(versions, results)).await;
+        let mut accepted = versions.to_vec();
+        accepted.retain(|version| results.continues(&version.spec.names.record));
+        if accepted.is_empty() {
+            return false;
+        }
+        let names: Vec<UnitName> = accepted.iter().map(name).collect();
+        let credentials = read_credentials(self.credentials, self.files, &accepted).await;
+        let (files, running) = (Arc::clone(self.files), self.running.clone());
+        let written = run_blocking(move || {
+            let none = Ok(Credentials::new());
+            let write = |version: &Arc<Version>| {
+                let credentials = credentials.get(&version.hash).unwrap_or(&none);
+                let credentials = credentials.as_ref().map_err(Failure::clone)?;
+                let name = &version.spec.names.record;
+                write_file(
+                    &files,
+                    version,
+                    credentials,
+                    generated.get(name),
+                    running.contains_key(name),
+                )
+            };
+            Vec::from_iter(accepted.iter().map(write))
+        });
+        let written = written.await.unwrap_or_else(|error| {
+            let failure = Failure::transient(format!("cannot write unit files: {error}"));
+            vec![Err(failure); names.len()]
+        });
+        let must_reload = written.contains(&Ok(true));
+        for (name, written) in names.iter().zip(written) {
+            let install_problem = None;
+            match written {
+                Ok(_) => results.set_change(name, FileChange::Written { install_problem }),
+                Err(failure) => {
+                    // otherwise a unit with this name is not fleetd's to stop or remove
+                    if self.files.is_managed(name) {
+                        results.set_change(name, FileChange::Uncertain);
+                    }
+                    results.set_outcome(name, Outcome::Failed(failure));
+                }
+            }
+        }
+        must_reload
+    }
+
+    /// Returns the unit files of the Quadlets among the versions.
+    async fn generate_services(
+        &self,
+        versions: &[Arc<Version>],
+        results: &mut Results,
+    ) -> BTreeMap<UnitName, String> {
+        let mut generated = BTreeMap::new();
+        for version in versions {
+            let name = &version.spec.names.record;
+            match self.containers.generate(version).await {
+                Ok(text) => generated.extend(text.map(|text| (name.clone(), text))),
+                Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
+            }
+        }
+        generated
+    }
+
+    /// Refuses units with names that belong to this machine, such as those of its packages.
+    async fn refuse_own_units(&self, names: impl Iterator<Item = UnitName>, results: &mut Results) {
+        let new: Vec<UnitName> = names.filter(|name| !self.files.is_managed(name)).collect();
+        match self.own_units.refuse(new.clone()).await {
+            Ok(refused) => {
+                for (name, origin) in refused {
+                    let problem = format!(
+                        "this machine has a {name} of its own ({origin}); choose another name for the unit"
+                    );
+                    results.set_outcome(&name, Outcome::Failed(Failure::transient(problem)));
+                }
+            }
+            Err(error) => {
+                for name in new {
+                    results.set_outcome(&name, Outcome::Failed(systemd_failure("status", &error)));
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether systemd must reload its files.
+fn write_file(
+    files: &UnitFiles,
+    version: &Version,
+    credentials: &Credentials,
+    generated: Option<&String>,
+    keeps_running: bool,
+) -> Result<bool, Failure> {
+    let name = &version.spec.names.record;
+    tracing::info!(unit = %name, hash = %version.hash, "writing unit file");
+    // if this process ends before the unit is started, the next agent must not take it for started
+    if !keeps_running {
+        files.remove_launch_mark(name)?;
+    }
+    let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
+    must_reload |= files.write_credentials(name, credentials)?;
+    must_reload |= match generated {
+        Some(text) => files.write_as(version, text)?,
+        None => files.write(version)?,
+    };
+    Ok(files.write_names(version, credentials)? || must_reload)
+}

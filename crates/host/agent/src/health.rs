@@ -1,0 +1,240 @@
+//! Runs the health checks of units (`HealthCheck=`), each in a task of its own.
+//!
+//! The crate `machine` lists the checks and judges their results. A check that keeps passing is not
+//! reported, so it costs no plan, no record and no line in the journal.
+
+mod check_service;
+mod command;
+mod network;
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_plan::{Machine, UnitEvent, Version, starting_pause};
+use model::requirements::{HealthCheck, Probe};
+use model::{Health, HealthStatus};
+use systemd::Systemd;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until, timeout};
+use unitfile::{Hash, UnitName};
+
+use crate::agent::Agent;
+use crate::driver::Clock;
+use crate::failure::with_causes;
+use crate::task_result::TaskResult;
+use command::CommandRunner;
+use network::Connector;
+
+/// How many characters of a check's output are kept.
+const MAX_OUTPUT: usize = 200;
+/// Checks at longer intervals begin together at multiples of this time. Waking a thread costs more than a
+/// check over the loopback interface.
+const TICK: Duration = Duration::from_millis(500);
+
+/// The result of one check. The error is its output.
+type Verdict = Result<(), String>;
+
+/// The checks that are running.
+#[derive(Default)]
+pub(crate) struct Checks(BTreeMap<UnitName, RunningCheck>);
+
+struct RunningCheck {
+    /// The run and the version that it checks; none once it was told to end.
+    subject: Option<(u64, Hash)>,
+    /// The task ends when this is dropped.
+    keep: Option<oneshot::Sender<()>>,
+    /// Closed when the task has cleaned up.
+    ended: oneshot::Receiver<()>,
+}
+
+impl Checks {
+    /// Ends the checks that the machine no longer lists. Returns the tasks of the new ones.
+    pub(crate) fn follow<S>(
+        &mut self,
+        machine: &Machine,
+        agent: &Arc<Agent<S>>,
+        clock: Clock,
+        results: &UnboundedSender<TaskResult>,
+    ) -> Vec<CheckTask<S>> {
+        let listed = machine
+            .checks()
+            .map(|it| (&it.version.spec.names.record, it));
+        let listed = BTreeMap::from_iter(listed);
+        self.0.retain(|name, running| {
+            if running.subject != listed.get(name).map(|it| (it.run, it.version.hash)) {
+                (running.subject, running.keep) = (None, None);
+            }
+            running.subject.is_some()
+                || running.ended.try_recv() == Err(oneshot::error::TryRecvError::Empty)
+        });
+        let mut tasks = Vec::new();
+        for (name, check) in listed {
+            if self.0.get(name).is_some_and(|it| it.subject.is_some()) {
+                continue;
+            }
+            let ((keep, kept), (end, ended)) = (oneshot::channel(), oneshot::channel());
+            let running = RunningCheck {
+                subject: Some((check.run, check.version.hash)),
+                keep: Some(keep),
+                ended,
+            };
+            tasks.push(CheckTask {
+                previous: self.0.insert(name.clone(), running).map(|it| it.ended),
+                kept,
+                _end: end,
+                job: CheckJob {
+                    agent: Arc::clone(agent),
+                    version: Arc::clone(check.version),
+                    options: check.options.clone(),
+                    run: check.run,
+                    ready_by: check.ready_by.map(|time| clock.instant(time)),
+                    epoch: clock.instant(Duration::ZERO),
+                    results: results.clone(),
+                },
+            });
+        }
+        tasks
+    }
+}
+
+/// The check of one run of a unit, from the end of the previous one to its own.
+pub(crate) struct CheckTask<S> {
+    job: CheckJob<S>,
+    previous: Option<oneshot::Receiver<()>>,
+    kept: oneshot::Receiver<()>,
+    _end: oneshot::Sender<()>,
+}
+
+struct CheckJob<S> {
+    agent: Arc<Agent<S>>,
+    version: Arc<Version>,
+    options: HealthCheck,
+    run: u64,
+    ready_by: Option<Instant>,
+    /// The time from which ticks are counted.
+    epoch: Instant,
+    results: UnboundedSender<TaskResult>,
+}
+
+impl<S: Systemd> CheckTask<S> {
+    pub(crate) async fn run(mut self) {
+        // both would use the same service for their commands
+        if let Some(previous) = self.previous.take() {
+            let _ = previous.await;
+        }
+        let mut commands = CommandRunner::new(&self.job.agent, &self.job.version);
+        tokio::select! {
+            biased;
+            _ = &mut self.kept => {}
+            () = Box::pin(self.job.repeat(&mut commands)) => {}
+        }
+        commands.close().await;
+    }
+}
+
+impl<S: Systemd> CheckJob<S> {
+    /// Checks the unit again and again. Never returns.
+    async fn repeat(&self, commands: &mut CommandRunner<'_, S>) {
+        let mut connector = Connector::default();
+        let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
+        let interval = self.options.interval;
+        let mut due = Instant::now() + ready_by.map_or(self.offset(), |_| Duration::ZERO);
+        loop {
+            let is_rare = ready_by.is_none() && interval >= 2 * TICK;
+            sleep_until(if is_rare { self.tick_before(due) } else { due }).await;
+            let result = self.check(&mut connector, commands).await;
+            let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
+            if !(had_passed && has_passed) {
+                self.report(result);
+            }
+            let now = Instant::now();
+            due = if ready_by
+                .take_if(|time| has_passed || *time <= now)
+                .is_some()
+            {
+                now + self.offset()
+            } else if ready_by.is_some() {
+                failures = failures.saturating_add(1);
+                now + starting_pause(&self.options, failures - 1)
+            } else {
+                (due + interval).max(now)
+            };
+        }
+    }
+
+    fn report(&self, result: Verdict) {
+        let (unit, run) = (self.version.spec.names.record.clone(), self.run);
+        let result = result.map_err(|output| one_line(&output));
+        let checked = (unit, UnitEvent::Checked { run, result });
+        // the driver may have ended
+        let _ = self.results.send(TaskResult::of_units([checked]));
+    }
+
+    /// Returns a part of the interval that differs between units, so that units which start together are
+    /// not checked together.
+    fn offset(&self) -> Duration {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(self.version.spec.names.record.as_str().as_bytes());
+        self.options.interval / 64 * (1 + u32::from(hasher.finish().to_le_bytes()[0] % 64))
+    }
+
+    async fn check(
+        &self,
+        connector: &mut Connector,
+        commands: &mut CommandRunner<'_, S>,
+    ) -> Verdict {
+        let limit = self.options.timeout;
+        let checked = match &self.options.probe {
+            Probe::Command(line) => return Box::pin(commands.run(line, limit)).await,
+            Probe::Tcp(address) => timeout(limit, connector.check_tcp(address)).await,
+            Probe::Http {
+                address,
+                path,
+                is_tls,
+            } => timeout(limit, connector.check_http(address, path, *is_tls)).await,
+        };
+        checked.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
+    }
+
+    fn tick_before(&self, time: Instant) -> Instant {
+        let beyond = (time - self.epoch).as_nanos() % TICK.as_nanos();
+        time - Duration::from_nanos(u64::try_from(beyond).unwrap_or_default())
+    }
+}
+
+/// Shortens an output to one line that is safe to print.
+fn one_line(output: &str) -> String {
+    let words = Vec::from_iter(output.split_whitespace()).join(" ");
+    let line = model::escape::cell(&words);
+    match line.char_indices().nth(MAX_OUTPUT) {
+        Some((end, _)) => format!("{}...", &line[..end]),
+        None => line.into_owned(),
+    }
+}
+
+/// Logs a new verdict.
+pub(crate) fn log_health(unit: &UnitName, health: &Health) {
+    match health.status {
+        HealthStatus::Starting => {}
+        HealthStatus::Ready => tracing::info!(%unit, "unit is ready"),
+        HealthStatus::Unhealthy => {
+            tracing::warn!(%unit, output = health.output, "unit is unhealthy")
+        }
+    }
+}
+
+/// Asks systemd to restart a unit. If that fails, the unit becomes unhealthy again.
+pub(crate) async fn restart_unhealthy<S: Systemd>(
+    agent: Arc<Agent<S>>,
+    unit: UnitName,
+) -> TaskResult {
+    tracing::warn!(%unit, "restarting unhealthy unit");
+    let name = model::spec::UnitNames::of(&unit).systemd;
+    if let Err(error) = agent.systemd.try_restart(&name).await {
+        tracing::warn!(%unit, error = %with_causes(&error), "cannot restart unit");
+    }
+    TaskResult::of_units([(unit, UnitEvent::RestartQueued)])
+}

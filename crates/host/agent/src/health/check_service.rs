@@ -1,0 +1,153 @@
+//! The service in which the command of a health check runs: `fleet-health-UNIT`.
+//!
+//! It has the `[Service]` options of its unit, including those of all drop-ins, so systemd gives it the
+//! same user, environment, credentials and sandbox. Only options about the life cycle are left out: an
+//! option that a later systemd adds applies to the check, too.
+//!
+//! The service is a shell that runs the command for each line that it reads from fleetd. A new
+//! service for each check would cost PID 1 a sandbox, and the journal some lines, every time.
+
+use std::path::Path;
+
+use model::names::RESOLVER_SOCKET;
+use systemd::Execution;
+use unitfile::{UnitFile, UnitName};
+
+/// Ends the output of the command with the line that has asked for it, and the exit status.
+const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
+
+const PRESERVE: &str = "RuntimeDirectoryPreserve";
+
+/// The beginnings of the options that say how a service starts, ends and logs.
+const LIFE_CYCLE: [&str; 36] = [
+    "BusName",
+    "Delegate",
+    "ExecCondition",
+    "ExecReload",
+    "ExecStart",
+    "ExecStop",
+    "ExitType",
+    "FailureAction",
+    "FileDescriptorStore",
+    "FinalKillSignal",
+    "GuessMainPID",
+    "Kill",
+    "NonBlocking",
+    "NotifyAccess",
+    "OOMPolicy",
+    "OpenFile",
+    "PIDFile",
+    "RebootArgument",
+    "RefreshOnReload",
+    "ReloadSignal",
+    "RemainAfterExit",
+    "Restart",
+    "RuntimeMaxSec",
+    "RuntimeRandomizedExtraSec",
+    "SendSIG",
+    "Sockets",
+    "Standard",
+    "StartLimit",
+    "SuccessAction",
+    "SuccessExitStatus",
+    "TTY",
+    "Timeout",
+    "Type",
+    "USBFunction",
+    "Utmp",
+    "Watchdog",
+];
+
+/// Returns the unit file of the service. `files` are the file of the unit and its drop-ins.
+pub(super) fn text(
+    unit: &UnitName,
+    files: &[&UnitFile],
+    execution: &Execution,
+    command: &str,
+    socket: &Path,
+) -> String {
+    let mut text = format!(
+        "# written by fleetd because of HealthCheck=: runs the command as the unit's own commands run\n\
+         [Unit]\nDescription=Health check of {unit}\nJoinsNamespaceOf={unit}\nDefaultDependencies=no\n\
+         StartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n[Service]\nSlice=system.slice\n"
+    );
+    let mut add = |option: &str, value: &str| text.extend([option, "=", value, "\n"]);
+    let preserving = files
+        .iter()
+        .rfind(|file| file.values("Service", PRESERVE).next().is_some());
+    let keeps_directories = preserving.is_some_and(|file| file.is_enabled("Service", PRESERVE));
+    let mut directories = Vec::new();
+    for option in files.iter().flat_map(|file| file.section("Service")) {
+        let name = option.name.as_str();
+        let value = with_names_of(unit, &option.value, name == "Environment");
+        match name {
+            _ if LIFE_CYCLE.iter().any(|it| name.starts_with(it)) => {}
+            // systemd would remove them at the end of this service
+            "RuntimeDirectory" if !keeps_directories && value.is_empty() => directories.clear(),
+            "RuntimeDirectory" if !keeps_directories => {
+                let names = value.split_whitespace().flat_map(|it| it.split(':').next());
+                directories.extend(names.map(|name| format!("%t/{}", name.trim_matches('"'))));
+            }
+            _ => add(name, &value),
+        }
+    }
+    if !directories.is_empty() {
+        add("BindPaths", &format!("-{}", directories.join(" -")));
+        add(
+            "Environment",
+            &format!("RUNTIME_DIRECTORY={}", directories.join(":")),
+        );
+    }
+    // with `DynamicUser=`, systemd would derive another user from the name of this service
+    for (option, name) in [("User", &execution.user), ("Group", &execution.group)] {
+        if !name.is_empty() {
+            add(option, &name.replace('%', "%%"));
+        }
+    }
+    if execution.main_pid != 0 {
+        add("Environment", &format!("MAINPID={}", execution.main_pid));
+    }
+    let command = with_names_of(unit, command, true);
+    add("ExecStart", &format!("/bin/sh -c '{LOOP}' sh {command}"));
+    let socket = format!("file:{}", socket.display()).replace('%', "%%");
+    add("StandardInput", &socket);
+    add("StandardOutput", &socket);
+    let mut wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
+    // fleetd restores the resolv.conf of the services that want the resolver
+    if wanted.any(|unit| unit == RESOLVER_SOCKET) {
+        text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
+    }
+    text + "StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
+            TimeoutStopSec=5\nLogLevelMax=notice\n"
+}
+
+/// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:
+/// systemd reads backslashes in the value as escapes.
+fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) -> String {
+    let mut expanded = String::new();
+    let mut chars = value.chars();
+    while let Some(char) = chars.next() {
+        let Some(specifier) = (char == '%').then(|| chars.next()).flatten() else {
+            expanded.push(char);
+            continue;
+        };
+        let name = match specifier {
+            'n' => unit.to_string(),
+            'N' => unit.stem().to_owned(),
+            'p' => unit.prefix().to_owned(),
+            'P' => unescape(unit.prefix()),
+            'f' if unit.instance().is_none() => format!("/{}", unescape(unit.prefix())),
+            _ => {
+                expanded.extend(['%', specifier]);
+                continue;
+            }
+        };
+        expanded += &name.replace('\\', if is_unescaped { r"\\" } else { r"\" });
+    }
+    expanded
+}
+
+/// Undoes systemd-escape(1) for the one character that names commonly need it for.
+fn unescape(name: &str) -> String {
+    name.replace('-', "/").replace(r"\x2d", "-")
+}

@@ -1,0 +1,185 @@
+//! Runs the command of a health check in its [service](super::check_service), never in fleetd.
+//!
+//! systemd connects the service to a socket of fleetd before it drops any rights. The service ends when
+//! that connection does, so it does not outlive fleetd.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use agent_plan::Version;
+use systemd::{JobResult, Systemd};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::timeout;
+use unitfile::{UnitFile, UnitName};
+
+use super::{Verdict, check_service};
+use crate::agent::Agent;
+use crate::failure::with_causes;
+
+/// The line that asks for a check. The service repeats it after the output, with the exit status.
+const REQUEST: &str = "fleetd-end-of-check";
+/// How much of the end of an output is kept.
+const MAX_TAIL: usize = 4096;
+/// How long systemd may take to start the service. The time limit of the check begins afterwards.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts the service of a unit's check when it is needed.
+pub(super) struct CommandRunner<'a, S> {
+    agent: &'a Agent<S>,
+    version: &'a Version,
+    /// The service, if it may be up.
+    service: Option<UnitName>,
+    socket: Option<PathBuf>,
+    connection: Option<UnixStream>,
+}
+
+impl<'a, S: Systemd> CommandRunner<'a, S> {
+    pub(super) fn new(agent: &'a Agent<S>, version: &'a Version) -> Self {
+        CommandRunner {
+            agent,
+            version,
+            service: None,
+            socket: None,
+            connection: None,
+        }
+    }
+
+    /// Runs the command once. One that takes longer than `limit` is killed, with all its processes.
+    pub(super) async fn run(&mut self, command: &str, limit: Duration) -> Verdict {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => {
+                let started = timeout(START_TIMEOUT, self.start(command)).await;
+                let late = |_| {
+                    Err(format!(
+                        "systemd has not started it within {START_TIMEOUT:?}"
+                    ))
+                };
+                let started = started.unwrap_or_else(late);
+                started.map_err(|error| format!("cannot run the command: {error}"))?
+            }
+        };
+        let mut output = Vec::new();
+        let failure = match timeout(limit, request(&mut connection, &mut output)).await {
+            Ok(Ok(0)) => None,
+            Ok(Ok(status)) => Some(format!("exit status {status}")),
+            Ok(Err(_)) => return Err(with_last_line("the command was killed", &output)),
+            Err(_) => {
+                self.close().await;
+                return Err(with_last_line(
+                    &format!("no result within {limit:?}"),
+                    &output,
+                ));
+            }
+        };
+        self.connection = Some(connection);
+        failure.map_or(Ok(()), |failure| Err(with_last_line(&failure, &output)))
+    }
+
+    /// Stops the service, and removes its files.
+    pub(super) async fn close(&mut self) {
+        self.connection = None;
+        if let Some(socket) = self.socket.take() {
+            // the next start removes it otherwise
+            let _ = fs::remove_file(socket);
+        }
+        let Some(service) = &self.service else {
+            return;
+        };
+        if let Ok(job) = self.agent.systemd.stop(service).await {
+            job.result().await;
+        }
+        if let Err(error) = self.agent.files.remove_check_service(service) {
+            tracing::warn!(%service, error = %with_causes(&error), "cannot remove unit file");
+        }
+        self.service = None;
+    }
+
+    async fn start(&mut self, command: &str) -> Result<UnixStream, String> {
+        let (systemd, files) = (self.agent.systemd(), &self.agent.files);
+        let unit = &self.version.spec.names.systemd;
+        let service = files.check_service_name(unit);
+        let service =
+            service.ok_or_else(|| format!("the name fleet-health-{unit} is too long or in use"))?;
+        // an earlier agent may have left it, and systemd reads the file of a stopped service again
+        self.service = Some(service.clone());
+        self.close().await;
+        self.service = Some(service.clone());
+
+        let execution = systemd
+            .execution(unit)
+            .await
+            .map_err(|it| with_causes(&it))?;
+        let drop_ins = read_drop_ins(&execution.drop_ins)?;
+        let unit_files = Vec::from_iter([&*self.version.file].into_iter().chain(&drop_ins));
+        let socket = files
+            .prepare_check_socket(unit)
+            .map_err(|it| with_causes(&it))?;
+        let cannot_listen = |error| format!("cannot listen at {}: {error}", socket.display());
+        let listener = UnixListener::bind(&socket).map_err(cannot_listen)?;
+        self.socket = Some(socket.clone());
+        let text = check_service::text(unit, &unit_files, &execution, command, &socket);
+        files
+            .write_check_service(&service, &text)
+            .map_err(|it| with_causes(&it))?;
+
+        let started_at = SystemTime::now();
+        let job = systemd
+            .start(&service)
+            .await
+            .map_err(|it| with_causes(&it))?;
+        if let JobResult::Failed(reason) = job.result().await {
+            let line = systemd.explain_failure(&service, started_at).await;
+            return Err(line.unwrap_or(reason));
+        }
+        let (connection, _) = listener.accept().await.map_err(cannot_listen)?;
+        Ok(connection)
+    }
+}
+
+/// A drop-in that cannot be read is an error: it may be the one that takes rights away.
+fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> {
+    let read = |path: &PathBuf| {
+        let text = fs::read(path).map_err(|error| error.to_string());
+        let file = text.and_then(|text| UnitFile::parse(&text).map_err(|error| error.to_string()));
+        file.map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    paths.iter().map(read).collect()
+}
+
+/// Asks for a check. Returns its exit status, and leaves the end of its output in `output`.
+async fn request(connection: &mut UnixStream, output: &mut Vec<u8>) -> io::Result<u8> {
+    connection
+        .write_all(format!("{REQUEST}\n").as_bytes())
+        .await?;
+    loop {
+        output.drain(..output.len().saturating_sub(MAX_TAIL));
+        output.reserve(MAX_TAIL);
+        if connection.read_buf(output).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if let Some((length, status)) = find_end(output) {
+            output.truncate(length);
+            return Ok(status);
+        }
+    }
+}
+
+/// Returns the length of the command's own output and its exit status, once both are complete.
+fn find_end(output: &[u8]) -> Option<(usize, u8)> {
+    let mut candidates = output.windows(REQUEST.len());
+    let length = candidates.rposition(|text| text == REQUEST.as_bytes())?;
+    let rest = String::from_utf8_lossy(&output[length + REQUEST.len()..]);
+    Some((length, rest.split_once('\n')?.0.trim().parse().ok()?))
+}
+
+fn with_last_line(failure: &str, output: &[u8]) -> String {
+    let output = String::from_utf8_lossy(output);
+    match output.lines().rfind(|line| !line.trim().is_empty()) {
+        Some(line) => format!("{failure}: {line}"),
+        None => failure.to_owned(),
+    }
+}

@@ -1,0 +1,162 @@
+//! Checks a service over the network. Each check opens a new connection, as a new client would.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use http_body_util::{BodyExt as _, Empty};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use identity::tls::AcceptAnyCertificate;
+use model::requirements::ProbeAddress;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, lookup_host};
+use tokio_rustls::TlsConnector;
+
+use super::Verdict;
+use crate::failure::with_causes;
+
+/// How much of a response is read. Servers log an error if a client leaves in the middle of one.
+const MAX_BODY: usize = 256 << 10;
+/// How much of the response to a failed check is kept for its output.
+const MAX_EXCERPT: usize = 1024;
+
+/// Opens the connections of one check.
+#[derive(Default)]
+pub(super) struct Connector {
+    /// The address that has accepted the latest connection. It is tried first.
+    preferred: Option<SocketAddr>,
+    tls: Option<TlsConnector>,
+}
+
+impl Connector {
+    pub(super) async fn check_tcp(&mut self, address: &ProbeAddress) -> Verdict {
+        self.connect(address).await.map(drop)
+    }
+
+    pub(super) async fn check_http(
+        &mut self,
+        address: &ProbeAddress,
+        path: &str,
+        is_tls: bool,
+    ) -> Verdict {
+        let request = Request::get(path)
+            .header(HOST, &address.authority)
+            .header(USER_AGENT, "fleetd-health-check")
+            .header(ACCEPT, "*/*")
+            .header(CONNECTION, "close")
+            .body(Empty::new())
+            .map_err(|error| format!("invalid request: {error}"))?;
+        let stream = self.connect(address).await?;
+        if !is_tls {
+            return exchange(stream, request).await;
+        }
+        Box::pin(async {
+            let secured = self.secure(stream, &address.host).await;
+            let secured = secured.map_err(|error| format!("TLS handshake failed: {error}"))?;
+            exchange(secured, request).await
+        })
+        .await
+    }
+
+    async fn connect(&mut self, address: &ProbeAddress) -> Result<TcpStream, String> {
+        let resolved = resolve(address).await;
+        let mut candidates =
+            resolved.map_err(|error| format!("cannot resolve {}: {error}", address.host))?;
+        candidates.sort_by_key(|candidate| Some(*candidate) != self.preferred);
+        let mut first_error = None;
+        for candidate in candidates {
+            match TcpStream::connect(candidate).await {
+                Ok(stream) => {
+                    self.preferred = Some(candidate);
+                    return Ok(stream);
+                }
+                Err(error) => first_error = first_error.or(Some(error.kind())),
+            }
+        }
+        let error = first_error.unwrap_or(io::ErrorKind::AddrNotAvailable);
+        Err(format!("cannot connect to {}: {error}", address.authority))
+    }
+
+    /// The certificate is not verified. It names the service and not `localhost`, and a check sends no
+    /// secret.
+    async fn secure(
+        &mut self,
+        stream: TcpStream,
+        host: &str,
+    ) -> io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let connector = match self.tls.take() {
+            Some(connector) => connector,
+            None => tls_connector().map_err(io::Error::other)?,
+        };
+        self.tls.insert(connector).connect(name, stream).await
+    }
+}
+
+fn tls_connector() -> Result<TlsConnector, rustls::Error> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
+        .with_no_client_auth();
+    Ok(Arc::new(config).into())
+}
+
+/// `localhost` needs no resolver, which would take a thread and read files for each check.
+async fn resolve(address: &ProbeAddress) -> io::Result<Vec<SocketAddr>> {
+    let ProbeAddress { host, port, .. } = address;
+    if host.eq_ignore_ascii_case("localhost") {
+        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        return Ok(loopback.map(|ip| SocketAddr::new(ip, *port)).into());
+    }
+    Ok(lookup_host((host.as_str(), *port)).await?.collect())
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Empty<Bytes>>,
+) -> Verdict {
+    let invalid = |error: hyper::Error| format!("no valid HTTP response: {}", with_causes(&error));
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+    let (mut sender, connection) = handshake.await.map_err(invalid)?;
+    let verdict = async { judge(sender.send_request(request).await.map_err(invalid)?).await };
+    let connection = async {
+        // the request gets its errors
+        let _ = connection.await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        verdict = verdict => verdict,
+        verdict = connection => verdict,
+    }
+}
+
+/// The output of a failure is the status, and the beginning of a body that is no web page.
+async fn judge(response: Response<Incoming>) -> Verdict {
+    let (head, mut body) = response.into_parts();
+    let has_passed = head.status.is_success() || head.status.is_redirection();
+    let content_type = head.headers.get(CONTENT_TYPE);
+    let is_page = content_type.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let (mut length, mut excerpt) = (0, Vec::new());
+    while length < MAX_BODY
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        let data = frame.into_data().unwrap_or_default();
+        length += data.len();
+        if !has_passed && !is_page {
+            excerpt.extend(data.iter().take(MAX_EXCERPT - excerpt.len()));
+        }
+    }
+    match String::from_utf8_lossy(&excerpt).trim() {
+        _ if has_passed => Ok(()),
+        "" => Err(format!("HTTP {}", head.status)),
+        text => Err(format!("HTTP {}: {text}", head.status)),
+    }
+}

@@ -1,0 +1,46 @@
+//! Starts units on a machine that has booted and cannot reach the cluster's records.
+
+use std::sync::Arc;
+
+use agent_plan::Intent;
+use model::MachineId;
+use systemd::Systemd;
+
+use crate::agent::{Agent, AgentError};
+use crate::driver::Driver;
+use crate::last_schedule::LastSchedule;
+
+impl<S: Systemd> Agent<S> {
+    /// Starts the units of the last schedule that can run on no other machine than this one, apart from
+    /// those that fleetd has started since the machine booted. Call this before [`Agent::run`], which
+    /// adopts them.
+    ///
+    /// # Errors
+    /// The receipts of the unit files cannot be read.
+    pub async fn start_isolated(self: &Arc<Self>, machine: &MachineId) -> Result<(), AgentError> {
+        let saved = LastSchedule::read(&self.files.directories, machine).versions();
+        if saved.is_empty() {
+            return Ok(());
+        }
+        let mut driver = Driver::adopt(self, None).await?;
+        let files = saved.iter().map(|it| (it.hash, Arc::clone(&it.file)));
+        driver.known_files = files.collect();
+        let intents = driver.machine.intents_alone(&saved);
+        let to_start = intents
+            .units
+            .iter()
+            .filter(|(_, it)| matches!(it, Intent::Run { .. }));
+        let units = Vec::from_iter(to_start.map(|(name, _)| name));
+        if !units.is_empty() {
+            tracing::warn!(
+                ?units,
+                "cannot reach the cluster's store: starting the units that can run on no other machine"
+            );
+        }
+        while !driver.act(&intents) {
+            let news = driver.wait().await;
+            driver.observe_news(news).await;
+        }
+        Ok(())
+    }
+}

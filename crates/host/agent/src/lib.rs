@@ -1,0 +1,60 @@
+//! Runs the units that the cluster's schedule assigns to this machine.
+//!
+//! The crate `machine` decides. This crate observes systemd, the disk and the cluster's records,
+//! carries out the plans, and publishes the state of every unit. A new agent first adopts the units
+//! that an earlier one has left, and does not touch those that run as they should.
+//!
+//! | module | |
+//! |---|---|
+//! | `driver` | passes observations to the planner, and starts the actions of its plans |
+//! | `reconciler`, `isolation`, `leave` | drive the planner with the schedule, with the last schedule after a boot without the cluster, and when the machine leaves |
+//! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
+//! | `fence` | claims and the lease timer of fenced units |
+//! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `health` | runs the health checks of units (`HealthCheck=`) |
+//! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
+//! | `templates` | templates that systemd instantiates |
+//! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |
+//! | `unit_files` | files on disk, and fleetd's receipts and marks for them |
+//! | `liveness` | whether the reconciler still works, for systemd's watchdog |
+//! | `credentials` | the values that units read at their start |
+//! | `last_schedule` | the units that start although the cluster is out of reach |
+//! | `publisher` | unit states and events on their way to the records |
+
+mod addresses;
+mod agent;
+mod blocking;
+mod containers;
+mod counters;
+mod credentials;
+mod driver;
+mod event_queue;
+mod failure;
+mod fence;
+mod fetch;
+mod file_batch;
+mod health;
+mod isolation;
+mod last_schedule;
+mod leave;
+mod liveness;
+mod lookup;
+mod own_units;
+mod publisher;
+mod reconciler;
+mod revision_file;
+mod run;
+mod runs;
+mod start_stop;
+mod task_result;
+mod templates;
+mod unit_files;
+
+pub use agent::{Agent, AgentError};
+pub use agent_plan::LeaveLimits;
+pub use containers::Containers;
+pub use counters::Counters;
+pub use credentials::{CredentialResult, CredentialSource};
+pub use fetch::{ContentSource, FetchResult};
+pub use own_units::OwnUnits;
+pub use unit_files::{Directories, FileError, UnitHistory, own_program};

@@ -1,0 +1,265 @@
+//! Follows the machine's schedule, and publishes the states of its units.
+//!
+//! Everything that happens wakes one loop: a new schedule, a changed unit in systemd, the result of a
+//! background task, a renewed lease, or the time that the latest plan has named. The planner then looks
+//! at the complete state, so that no event is needed to be correct.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_plan::{Basis, Intent, Intents};
+use records::{Membership, ScheduleWatch};
+use systemd::Systemd;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
+use unitfile::UnitName;
+
+use crate::addresses::{NeededAddress, NeededAddresses};
+use crate::agent::{Agent, AgentError};
+use crate::driver::Driver;
+use crate::event_queue::Cause;
+use crate::failure::with_causes;
+use crate::fence::StartedUnit;
+use crate::last_schedule::UnitsToSave;
+use crate::task_result::TaskResult;
+
+/// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
+/// does not keep a processor busy.
+const PAUSE_FACTOR: u32 = 3;
+/// Pauses below the resolution of the timer are skipped.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+
+/// The schedule of this machine, and the driver that follows it.
+pub(crate) struct Reconciler<S> {
+    agent: Arc<Agent<S>>,
+    driver: Driver<S>,
+    schedule: ScheduleWatch,
+    memberships: watch::Receiver<Membership>,
+    /// The schedule as the planner takes it.
+    intents: Intents,
+    /// What is saved for a boot without the cluster.
+    units_to_save: watch::Sender<UnitsToSave>,
+    /// Orphaned units that were logged.
+    orphans: BTreeSet<UnitName>,
+    /// Whether the lease had not been renewed in time at the last reconciliation.
+    lease_overdue: bool,
+    /// The latest rollback of the store that was handled.
+    handled_rollback: Option<Instant>,
+}
+
+impl<S: Systemd> Reconciler<S> {
+    /// Adopts the units of an earlier agent, and publishes their states.
+    pub(crate) async fn adopt(
+        agent: &Arc<Agent<S>>,
+        memberships: watch::Receiver<Membership>,
+    ) -> Result<Self, AgentError> {
+        let machine = memberships.borrow().machine.id.clone();
+        let schedule = agent.registry.watch_schedule(&machine).await;
+        let mut reconciler = Reconciler {
+            agent: Arc::clone(agent),
+            handled_rollback: agent.registry.last_rollback(),
+            driver: Driver::adopt(agent, Some(machine)).await?,
+            schedule,
+            memberships,
+            intents: Intents::default(),
+            units_to_save: watch::Sender::default(),
+            orphans: BTreeSet::new(),
+            lease_overdue: false,
+        };
+        tracing::info!(
+            units = reconciler.driver.machine.versions().count(),
+            "adopting units"
+        );
+        reconciler.read_schedule();
+        reconciler.publish(Vec::new());
+        agent.publisher.end_baseline();
+        reconciler.recover_fence();
+        Ok(reconciler)
+    }
+
+    /// Returns the channel on which background tasks report their results.
+    pub(crate) fn result_sender(&self) -> mpsc::UnboundedSender<TaskResult> {
+        self.driver.result_sender()
+    }
+
+    /// Returns the schedule as far as it has to be saved.
+    pub(crate) fn units_to_save(&self) -> watch::Receiver<UnitsToSave> {
+        self.units_to_save.subscribe()
+    }
+
+    /// Reconciles after each event. Never returns.
+    pub(crate) async fn run(&mut self) {
+        self.reconcile();
+        // the first plan has noted the requests that it found
+        if let Err(error) = self.agent.files.begin_marking_requests() {
+            tracing::warn!(error = %with_causes(&error), "cannot write launch mark");
+        }
+        loop {
+            self.handle_event().await;
+            let started = Instant::now();
+            self.reconcile();
+            let pause = started.elapsed() * PAUSE_FACTOR;
+            if pause >= MIN_PAUSE {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    fn reconcile(&mut self) {
+        self.lease_overdue = self.memberships.borrow().is_overdue();
+        let is_confirmed = self.is_schedule_confirmed();
+        self.intents.basis = if self.lease_overdue || self.is_schedule_outdated() {
+            Basis::Outdated
+        } else if is_confirmed {
+            Basis::Confirmed
+        } else {
+            Basis::Unconfirmed
+        };
+        if is_confirmed {
+            self.agent.registry.follow_epoch(self.schedule.epoch);
+        }
+        self.handle_rollback();
+        self.driver.act(&self.intents);
+        self.driver.run_checks();
+        self.agent.addresses.set_needed(self.needed_addresses());
+        self.publish(Vec::new());
+        let mut completed = self.schedule.removals.clone();
+        completed.retain(|name, _| is_confirmed && !self.driver.machine.has(name));
+        self.agent.publisher.set_completed_removals(completed);
+        if is_confirmed {
+            self.log_orphans();
+            self.save_schedule();
+        }
+    }
+
+    async fn handle_event(&mut self) {
+        let (exclusive_for, mut renewals) = {
+            let membership = self.memberships.borrow();
+            (membership.exclusive_for(), membership.renewals())
+        };
+        let lease_renewed = async {
+            let renewed = renewals.wait_for(|renewal| renewal.elapsed() < exclusive_for);
+            renewed.await.is_ok()
+        };
+        tokio::select! {
+            () = self.schedule.changed() => self.read_schedule(),
+            news = self.driver.wait() => {
+                let address_problems = self.driver.observe_news(news).await;
+                // before the next plan, or the events would omit a state that lasts only until then
+                self.publish(address_problems);
+            }
+            Ok(()) = self.memberships.changed() => self.recover_fence(),
+            true = lease_renewed, if self.lease_overdue => {}
+        }
+    }
+
+    fn read_schedule(&mut self) {
+        let assigned = self.schedule.assignments.iter();
+        let assigned = assigned.map(|(name, assignment)| (name.clone(), assignment.into()));
+        let removed = self.schedule.removals.keys();
+        let removed = removed.map(|name| (name.clone(), Intent::Remove));
+        self.intents.units = assigned.chain(removed).collect();
+        let assigned = self.schedule.assignments.iter();
+        let orders = assigned.filter_map(|(name, it)| Some((name.clone(), it.order?)));
+        self.intents.orders = orders.collect();
+    }
+
+    /// Publishes the states that may have changed, and those of `more_units`.
+    fn publish(&mut self, more_units: Vec<UnitName>) {
+        let machine = &mut self.driver.machine;
+        for name in machine.take_changed().into_iter().chain(more_units) {
+            let mut state = machine.report(&name);
+            if let Some(state) = state.as_mut().filter(|state| state.problem.is_empty()) {
+                self.agent.addresses.problems.add_to(&name, state);
+            }
+            let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_timer(&name)
+            {
+                Cause::Known("the machine's lease was not renewed in time (Fence=)")
+            } else if machine.is_explaining_crash(&name) {
+                Cause::Pending
+            } else {
+                Cause::InState
+            };
+            self.agent.publisher.set_state(&name, state, cause);
+        }
+    }
+
+    fn needed_addresses(&self) -> NeededAddresses {
+        let mut needed = NeededAddresses::new();
+        for user in self.driver.machine.address_users() {
+            let (unit, requirements) = (&user.spec.names.record, &user.spec.requirements);
+            for address in &requirements.addresses {
+                needed.entry(address.ip()).or_insert_with(|| NeededAddress {
+                    address: address.clone(),
+                    unit: unit.clone(),
+                    assignment: self.schedule.assignments.get(unit).cloned(),
+                    start_first: requirements.start_first,
+                    is_before_handover: user.is_before_handover,
+                });
+            }
+        }
+        needed
+    }
+
+    /// Checks in the background which of the running fenced units belong to this machine.
+    fn recover_fence(&mut self) {
+        let machine = &self.driver.machine;
+        let started_units = machine
+            .versions()
+            .filter(|(_, version)| version.spec.requirements.fence)
+            .filter(|(name, _)| machine.is_launched(name) || machine.may_be_up(name))
+            .map(|(name, version)| StartedUnit {
+                version: Arc::clone(version),
+                is_up: machine.may_be_up(name),
+                assignment: self.schedule.assignments.get(name).cloned(),
+            });
+        let fence = Arc::clone(&self.agent.fence);
+        let task = fence.recover(started_units.collect(), self.result_sender());
+        self.driver.spawn(task);
+    }
+
+    /// After a rollback of the store, other machines may have claims on units that run here, and the
+    /// published states are old.
+    fn handle_rollback(&mut self) {
+        let last_rollback = self.agent.registry.last_rollback();
+        if self.handled_rollback != last_rollback {
+            self.handled_rollback = last_rollback;
+            self.recover_fence();
+            self.agent.publisher.reset();
+        }
+    }
+
+    /// Logs each orphan once.
+    fn log_orphans(&mut self) {
+        let orphans: BTreeSet<UnitName> = self.driver.machine.orphans().cloned().collect();
+        for unit in orphans.difference(&self.orphans) {
+            tracing::warn!(%unit, "unit is missing in the schedule; it keeps running");
+        }
+        self.orphans = orphans;
+    }
+
+    fn save_schedule(&self) {
+        let units = self.driver.machine.units_to_start_alone();
+        self.units_to_save.send_if_modified(|known| {
+            let is_new = known.as_ref() != Some(&units);
+            *known = Some(units);
+            is_new
+        });
+    }
+
+    /// Whether the leader has decided the schedule for the machine's current registration.
+    ///
+    /// The leader may have moved the units of a machine that was frozen or disconnected for longer
+    /// than its lease. The schedule of such a machine does not say what must run on it when it is
+    /// back.
+    fn is_schedule_confirmed(&self) -> bool {
+        let generation = self.memberships.borrow().generation;
+        !self.is_schedule_outdated() && self.schedule.generation == Some(generation)
+    }
+
+    /// Whether the schedule belongs to an earlier epoch: the store was rolled back since.
+    fn is_schedule_outdated(&self) -> bool {
+        self.schedule.epoch < self.agent.registry.epoch()
+    }
+}

@@ -1,0 +1,65 @@
+//! Runs an agent for as long as its machine is a member of the cluster.
+
+use std::sync::Arc;
+
+use records::Membership;
+use systemd::Systemd;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use crate::agent::{Agent, AgentError};
+use crate::last_schedule::keep_last_schedule;
+use crate::reconciler::Reconciler;
+use crate::task_result::TaskResult;
+
+impl<S: Systemd> Agent<S> {
+    /// Runs the units of this machine until the future is dropped, which stops no unit.
+    ///
+    /// `memberships` holds the machine's current membership. While its lease is lost, units keep running
+    /// and changes wait for the next membership.
+    ///
+    /// # Errors
+    /// The receipts of an earlier agent cannot be read. Without them, its units would run unattended.
+    pub async fn run(
+        self: &Arc<Self>,
+        memberships: watch::Receiver<Membership>,
+    ) -> Result<(), AgentError> {
+        self.fence.set_membership(memberships.borrow().clone());
+        let mut reconciler = Reconciler::adopt(self, memberships.clone()).await?;
+        self.liveness.set_reconciler(reconciler.result_sender());
+        let read_files = || self.files.read_all();
+        let machine = memberships.borrow().machine.id.clone();
+        let last_schedule =
+            keep_last_schedule(&self.files, machine.clone(), reconciler.units_to_save());
+        let publisher = self.publisher.run(memberships.clone(), read_files);
+        let mut lease = JoinSet::new();
+        lease.spawn(Arc::clone(self).follow_lease(memberships.clone(), reconciler.result_sender()));
+        tokio::join!(
+            Box::pin(reconciler.run()),
+            Box::pin(publisher),
+            lease.join_all(),
+            Box::pin(last_schedule),
+            Box::pin(self.run_writer.run(&machine, self.systemd())),
+            self.revision_file.keep_saved(&self.registry, memberships),
+            Box::pin(self.follow_podman()),
+            self.own_units.release_names()
+        );
+        Ok(())
+    }
+
+    /// Extends the time of fenced units and addresses with the lease. It needs a task of its own,
+    /// because the reconciler's task waits for the disk.
+    async fn follow_lease(
+        self: Arc<Self>,
+        memberships: watch::Receiver<Membership>,
+        results: mpsc::UnboundedSender<TaskResult>,
+    ) {
+        tokio::join!(
+            Box::pin(
+                self.fence
+                    .keep_lease_timer_armed(memberships.clone(), results.clone())
+            ),
+            Box::pin(self.addresses.run(memberships, results)),
+        );
+    }
+}

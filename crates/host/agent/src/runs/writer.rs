@@ -1,0 +1,161 @@
+//! Writes this machine's run logs, and adds the last line of each run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use model::MachineId;
+use model::run::{MAX_RUNS, Run, RunResult, RunUpdate};
+use records::{Backoff, Registry};
+use systemd::Systemd;
+use tokio::sync::Notify;
+use unitfile::UnitName;
+
+use super::stamps::remove_leftovers;
+use crate::failure::with_causes;
+
+/// How many updates of a unit wait while the records are unavailable. They fill a log.
+const MAX_UPDATES: usize = 4 * MAX_RUNS;
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(500);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The updates of run logs that are not written yet.
+#[derive(Debug)]
+pub(crate) struct RunWriter {
+    registry: Registry,
+    pending: Mutex<Pending>,
+    /// Held during a write, so that updates take effect in their order.
+    writing: tokio::sync::Mutex<()>,
+    has_work: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    updates: BTreeMap<UnitName, Vec<RunUpdate>>,
+    /// Runs whose end was not seen, each from its start to that of the next one.
+    without_result: BTreeMap<UnitName, Vec<Range<u64>>>,
+    /// Recorded runs whose last line is still to be read.
+    without_line: BTreeMap<UnitName, Vec<Run>>,
+    /// Timers that have left the machine, and may have left a stamp.
+    removed_timers: BTreeSet<UnitName>,
+}
+
+impl RunWriter {
+    pub(crate) fn new(registry: Registry) -> Self {
+        RunWriter {
+            registry,
+            pending: Mutex::default(),
+            writing: tokio::sync::Mutex::default(),
+            has_work: Notify::new(),
+        }
+    }
+
+    pub(super) fn push(&self, unit: &UnitName, update: RunUpdate) {
+        let mut pending = self.lock();
+        let updates = pending.updates.entry(unit.clone()).or_default();
+        push_bounded(updates, update, MAX_UPDATES);
+        self.has_work.notify_one();
+    }
+
+    /// Adds the result of a run from the journal. A timer that is overdue starts its job again before
+    /// the agent can read the result from systemd.
+    pub(super) fn look_up_result(&self, unit: &UnitName, period: Range<u64>) {
+        let mut pending = self.lock();
+        let periods = pending.without_result.entry(unit.clone()).or_default();
+        push_bounded(periods, period, MAX_RUNS);
+    }
+
+    /// Removes the stamp of a timer when it is recorded, unless the timer is to return.
+    pub(super) fn timer_removed(&self, timer: &UnitName) {
+        self.lock().removed_timers.insert(timer.clone());
+        self.has_work.notify_one();
+    }
+
+    /// Writes updates as they arrive. Never returns.
+    pub(crate) async fn run(&self, machine: &MachineId, systemd: &impl Systemd) {
+        loop {
+            let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
+            while let Err(error) = self.flush_with_lines(machine, systemd).await {
+                tracing::warn!(error = %with_causes(&error), "cannot record runs; retrying");
+                backoff.wait().await;
+            }
+            self.has_work.notified().await;
+        }
+    }
+
+    /// Writes all updates so far. Cancel safe.
+    pub(crate) async fn flush(&self, machine: &MachineId) -> Result<(), records::Error> {
+        let _writing = self.writing.lock().await;
+        let batch = self.lock().updates.clone();
+        let updates = Vec::from_iter(batch.clone());
+        let changed = Box::pin(self.registry.update_run_logs(machine, &updates)).await?;
+        let mut pending = self.lock();
+        let is_written = |unit: &UnitName, update: &RunUpdate| {
+            batch
+                .get(unit)
+                .is_some_and(|written| written.contains(update))
+        };
+        pending.updates.retain(|unit, updates| {
+            updates.retain(|update| !is_written(unit, update));
+            !updates.is_empty()
+        });
+        for (unit, log) in changed {
+            for run in log.runs {
+                let has_output = matches!(run.result, RunResult::Succeeded | RunResult::Failed);
+                let updates = [
+                    RunUpdate::Latest(Some(run.clone())),
+                    RunUpdate::Ended(run.clone()),
+                ];
+                if has_output && updates.iter().any(|update| is_written(&unit, update)) {
+                    let runs = pending.without_line.entry(unit.clone()).or_default();
+                    push_bounded(runs, run, MAX_RUNS);
+                    self.has_work.notify_one();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes all updates so far, and then what the journal adds to the runs that have ended.
+    /// The journal is slow, so unit states do not wait for it.
+    pub(crate) async fn flush_with_lines(
+        &self,
+        machine: &MachineId,
+        systemd: &impl Systemd,
+    ) -> Result<(), records::Error> {
+        let timers = Vec::from_iter(self.lock().removed_timers.clone());
+        self.flush(machine).await?;
+        if let Some(stamps) = systemd.timer_stamps() {
+            Box::pin(remove_leftovers(&timers, machine, &self.registry, &stamps)).await?;
+        }
+        self.lock().removed_timers.retain(|it| !timers.contains(it));
+        let without_result = std::mem::take(&mut self.lock().without_result);
+        for (unit, periods) in without_result {
+            for period in periods {
+                if let Some(run) = systemd.logged_run(&unit, period).await {
+                    self.push(&unit, RunUpdate::Ended(run));
+                }
+            }
+        }
+        let without_line = std::mem::take(&mut self.lock().without_line);
+        for (unit, runs) in without_line {
+            for run in runs {
+                if let Some(line) = systemd.last_line(&unit, &run).await {
+                    self.push(&unit, RunUpdate::LastLine(run.started, line));
+                }
+            }
+        }
+        self.flush(machine).await
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Appends an item, and drops the oldest beyond `max`.
+fn push_bounded<T>(items: &mut Vec<T>, item: T, max: usize) {
+    items.push(item);
+    items.drain(..items.len().saturating_sub(max));
+}

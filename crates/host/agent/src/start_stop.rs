@@ -1,0 +1,199 @@
+//! Starts, reloads and stops units, and keeps their launch marks.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::SystemTime;
+
+use agent_plan::{Failure, StartResult, UnitEvent, Version};
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use model::requirements::can_reload;
+use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
+use tokio::sync::mpsc::UnboundedSender;
+use unitfile::UnitName;
+
+use crate::counters::Counters;
+use crate::failure::{systemd_failure, with_causes};
+use crate::runs::RunObserver;
+use crate::task_result::TaskResult;
+use crate::unit_files::UnitFiles;
+
+/// A unit to stop.
+pub(crate) struct Stop {
+    pub(crate) version: Arc<Version>,
+    /// Whether it may be up again right after its stop.
+    pub(crate) may_return: bool,
+}
+
+/// Asks systemd for starts and stops, and reports each result as soon as it is known.
+pub(crate) struct StartStop<'a, S> {
+    pub(crate) systemd: &'a S,
+    pub(crate) files: &'a UnitFiles,
+    pub(crate) runs: &'a RunObserver,
+    pub(crate) counters: &'a Counters,
+    pub(crate) results: &'a UnboundedSender<TaskResult>,
+}
+
+impl<S: Systemd> StartStop<'_, S> {
+    /// Stops units concurrently. Sockets, timers and paths are first, so that they do not start their
+    /// services again.
+    pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
+        let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
+        for unit in versions.iter().map(|version| &version.spec.names.record) {
+            // if this process ends first, the next agent must know that the unit was stopped
+            if let Err(error) = self.files.mark_stopping(unit) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
+            }
+        }
+        // a stop lets systemd forget a job that has just ended
+        self.runs.observe(self.systemd, &versions).await;
+        let is_trigger = |stop: &Stop| stop.version.spec.kind.activated_unit().is_some();
+        let (triggers, others): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_trigger);
+        let requested_at = SystemTime::now();
+        let queued = join_all(triggers.iter().map(|stop| self.queue_stop(stop))).await;
+        let triggers = triggers.into_iter().zip(queued.into_iter().map(Some));
+        let all = triggers.chain(others.into_iter().map(|stop| (stop, None)));
+        run_all(all.map(|(stop, queued)| self.stop_unit(stop, queued, requested_at))).await;
+    }
+
+    async fn queue_stop(&self, stop: &Stop) -> Result<Queued, SystemdError> {
+        let names = &stop.version.spec.names;
+        tracing::info!(unit = %names.record, "stopping unit");
+        self.counters.stops.fetch_add(1, Relaxed);
+        self.systemd.stop(&names.systemd).await
+    }
+
+    /// Stops a unit, unless its stop is queued already, and waits until it is down.
+    async fn stop_unit(
+        &self,
+        stop: Stop,
+        queued: Option<Result<Queued, SystemdError>>,
+        requested_at: SystemTime,
+    ) {
+        let names = &stop.version.spec.names;
+        let queued = match queued {
+            Some(queued) => queued,
+            None => self.queue_stop(&stop).await,
+        };
+        let mut stopped = self.wait_until_down(&stop, queued).await;
+        // such as "umount: /srv: target is busy."
+        if let Err(failure) = &mut stopped
+            && let Some(line) = self
+                .systemd
+                .explain_failure(&names.systemd, requested_at)
+                .await
+        {
+            failure.problem = format!("{}: {line}", failure.problem);
+        }
+        self.runs
+            .observe(self.systemd, std::slice::from_ref(&stop.version))
+            .await;
+        self.report(&names.record, UnitEvent::Stopped(stopped));
+    }
+
+    async fn wait_until_down(
+        &self,
+        stop: &Stop,
+        queued: Result<Queued, SystemdError>,
+    ) -> Result<Status, Failure> {
+        let names = &stop.version.spec.names;
+        let stop_failed = |error| systemd_failure("stop", &error);
+        let result = queued.map_err(stop_failed)?.result().await;
+        let status = self
+            .systemd
+            .status(std::slice::from_ref(&names.systemd))
+            .await;
+        match status.map_err(stop_failed)?.remove(&names.systemd) {
+            Some(status) if !status.is_up() || stop.may_return && result == JobResult::Done => {
+                self.files.remove_launch_mark(&names.record)?;
+                Ok(status)
+            }
+            _ => Err(Failure::transient(format!(
+                "the unit is still active after its stop job (result: {result})"
+            ))),
+        }
+    }
+
+    /// Starts units concurrently. Sockets, timers and paths are first: systemd refuses a socket whose
+    /// service runs, and forgets the run of a job that no timer refers to.
+    pub(crate) async fn start_units(&self, versions: Vec<Arc<Version>>) {
+        let is_trigger = |it: &Arc<Version>| it.spec.kind.activated_unit().is_some();
+        let (triggers, others): (Vec<_>, Vec<_>) = versions.into_iter().partition(is_trigger);
+        let queued = join_all(triggers.iter().map(|it| self.queue_start(it))).await;
+        let triggers = triggers.iter().zip(queued);
+        tokio::join!(
+            run_all(triggers.map(|(version, queued)| self.report_outcome(version, queued))),
+            run_all(others.iter().map(|version| self.start_unit(version)))
+        );
+    }
+
+    async fn start_unit(&self, version: &Version) {
+        let queued = self.queue_start(version).await;
+        self.report_outcome(version, queued).await;
+    }
+
+    /// Asks systemd to start a unit, and reports whether it has accepted that.
+    async fn queue_start(&self, version: &Version) -> Option<Queued> {
+        let names = &version.spec.names;
+        tracing::info!(unit = %names.record, "starting unit");
+        self.counters.starts.fetch_add(1, Relaxed);
+        let (queued, result) = match self.systemd.start(&names.systemd).await {
+            Ok(queued) => {
+                let marked = self.files.mark_launched(&names.record);
+                (Some(queued), marked.map_err(Failure::from))
+            }
+            Err(error) => (None, Err(systemd_failure("start", &error))),
+        };
+        self.report(&names.record, UnitEvent::StartQueued(result));
+        queued
+    }
+
+    async fn report_outcome(&self, version: &Version, queued: Option<Queued>) {
+        let Some(queued) = queued else {
+            return;
+        };
+        let names = &version.spec.names;
+        let result = match self.systemd.start_outcome(&names.systemd, queued).await {
+            JobResult::Done => StartResult::Succeeded,
+            JobResult::Failed(reason) => StartResult::Failed(reason),
+            JobResult::Canceled | JobResult::Skipped | JobResult::Lost => StartResult::Inconclusive,
+        };
+        self.report(&names.record, UnitEvent::StartEnded(result));
+    }
+
+    fn report(&self, name: &UnitName, event: UnitEvent) {
+        // the driver may have ended
+        let _ = self
+            .results
+            .send(TaskResult::of_units([(name.clone(), event)]));
+    }
+}
+
+/// Runs the `ExecReload=` of a unit, and waits for its end.
+pub(crate) async fn reload_unit(systemd: &impl Systemd, version: &Version) -> TaskResult {
+    let (names, requested_at) = (&version.spec.names, SystemTime::now());
+    tracing::info!(unit = %names.record, "reloading unit");
+    let result = match systemd.reload_unit(&names.systemd).await {
+        Ok(queued) => match queued.result().await {
+            JobResult::Done => Ok(()),
+            result => {
+                let line = systemd.explain_failure(&names.systemd, requested_at).await;
+                Err(line.unwrap_or_else(|| format!("the result of systemd's job is \"{result}\"")))
+            }
+        },
+        // otherwise a drop-in of the machine may have the command
+        Err(error) if !error.is_transient() && !can_reload(&version.file) => {
+            Err("the unit has no ExecReload=".to_owned())
+        }
+        Err(error) => Err(with_causes(&error)),
+    };
+    if let Err(reason) = &result {
+        tracing::warn!(unit = %names.record, reason, "reload failed");
+    }
+    TaskResult::of_units([(names.record.clone(), UnitEvent::ReloadEnded(result))])
+}
+
+/// Runs futures concurrently. They are first polled in their order.
+async fn run_all(futures: impl Iterator<Item = impl Future<Output = ()>>) {
+    FuturesUnordered::from_iter(futures).collect::<()>().await;
+}

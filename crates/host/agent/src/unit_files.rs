@@ -1,0 +1,401 @@
+//! The unit files that fleetd writes on this machine, and its receipts and marks for them.
+//!
+//! Each unit file has a *receipt* with its hash: see `receipts`. The receipt is written before the unit
+//! file appears and removed after the file has gone. A file without a receipt therefore never belongs
+//! to fleetd, even after a power failure. When a file is replaced, the receipt is replaced after it: if
+//! that is interrupted, the file is written again.
+
+mod addresses;
+mod credentials;
+mod error;
+mod fence;
+mod health;
+mod history;
+mod launch_marks;
+mod names;
+mod quadlets;
+mod receipts;
+#[cfg(test)]
+mod tests;
+mod tree_drop_in;
+mod trees;
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use agent_plan::{FileState, Found, Phase, Version};
+use model::spec::UnitNames;
+use podman::Podman;
+use unitfile::{Hash, UnitFile, UnitName};
+
+pub use addresses::own_program;
+pub(crate) use credentials::{Credential, Credentials};
+pub use error::FileError;
+use error::OrFileError as _;
+pub use history::UnitHistory;
+use quadlets::read_stored_text;
+pub(crate) use trees::Reservation;
+use trees::Trees;
+
+/// The directories that an agent uses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Directories {
+    /// Unit files (`units_directory=` in fleet.conf).
+    pub units: PathBuf,
+    /// Receipts of the unit files that fleetd has written. Must survive a reboot if `units` does.
+    pub receipts: PathBuf,
+    /// Marks of units that fleetd has started. Must not survive a reboot.
+    pub marks: PathBuf,
+    /// Fencing tokens, drop-ins with credentials and the units of the machine's lease. systemd must
+    /// look for units here, and the directory must not survive a reboot.
+    pub runtime_units: PathBuf,
+    /// Copies of credentials. Must be in memory.
+    pub credentials: PathBuf,
+    /// The addresses that this machine may have. Must not survive a reboot.
+    pub addresses: PathBuf,
+    /// The files that travel with units (`Files=`).
+    pub files: PathBuf,
+    /// The generator of podman, and the directories for its commands.
+    pub podman: Podman,
+    /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
+    pub resolv_conf: Option<PathBuf>,
+}
+
+impl Directories {
+    /// Puts all of them into one directory, for a machine that is simulated.
+    pub fn in_directory(root: &Path) -> Self {
+        Directories {
+            units: root.join("units"),
+            receipts: root.join("receipts"),
+            marks: root.join("marks"),
+            runtime_units: root.join("runtime"),
+            credentials: root.join("credentials"),
+            addresses: root.join("addresses"),
+            files: root.join("files"),
+            podman: Podman::in_directory(root),
+            resolv_conf: Some(root.join("resolv.conf")),
+        }
+    }
+}
+
+impl Default for Directories {
+    fn default() -> Self {
+        Directories {
+            units: "/etc/systemd/system".into(),
+            receipts: "/var/lib/fleet/units".into(),
+            marks: "/run/fleet/launched".into(),
+            runtime_units: "/run/systemd/system".into(),
+            credentials: "/run/fleet/credentials".into(),
+            addresses: "/run/fleet/addresses".into(),
+            files: model::files::DIRECTORY.into(),
+            podman: Podman::default(),
+            resolv_conf: None,
+        }
+    }
+}
+
+/// The unit files that fleetd has written on this machine.
+#[derive(Debug)]
+pub(crate) struct UnitFiles {
+    pub(crate) directories: Directories,
+    /// The drop-ins that bind units to the lease and to their addresses. They survive a reboot if the unit files do.
+    lasting_drop_ins: PathBuf,
+    pub(crate) history: UnitHistory,
+    pub(crate) trees: Trees,
+    /// Held while a unit file is replaced or removed: an upgrade of podman does that beside the batches.
+    unit_file_lock: Mutex<()>,
+}
+
+/// The name under which a file is written before it is renamed. systemd ignores it.
+const TEMPORARY_NAME: &str = ".fleet-unit.new";
+
+impl UnitFiles {
+    /// Creates the directories that are missing. `in_unit_path`: systemd looks for unit files in
+    /// `directories.units`.
+    pub(crate) fn open(
+        directories: Directories,
+        in_unit_path: bool,
+    ) -> Result<UnitFiles, FileError> {
+        let Directories {
+            units,
+            receipts,
+            marks,
+            runtime_units,
+            credentials: _,
+            addresses: _,
+            files: _,
+            podman: _,
+            resolv_conf: _,
+        } = &directories;
+        for path in [units, receipts, marks, runtime_units] {
+            create_directory(path, 0o755)?;
+        }
+        let lasting_drop_ins = if in_unit_path {
+            units.clone()
+        } else {
+            // systemd forgets the units at a reboot, because links make them known to it
+            runtime_units.clone()
+        };
+        let mut files = UnitFiles {
+            lasting_drop_ins,
+            history: UnitHistory::default(),
+            trees: Trees::new(&directories),
+            unit_file_lock: Mutex::default(),
+            directories,
+        };
+        files.restore_receipts()?;
+        let receipts = &files.directories.receipts;
+        let present = receipts::names_in(receipts)?;
+        files.history = UnitHistory::load(receipts, &present);
+        Ok(files)
+    }
+
+    /// Returns all units with a receipt. Ignores malformed receipts with a warning.
+    pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, Found>, FileError> {
+        let directory = &self.directories.receipts;
+        let units = receipts::names_in(directory)?;
+        Ok(units
+            .into_iter()
+            .filter_map(|name| {
+                let file = self.find(&name)?;
+                Some((name, file))
+            })
+            .collect())
+    }
+
+    /// Reads the unit files that were not edited after fleetd had written them, without templates.
+    pub(crate) fn read_all(&self) -> Vec<UnitFile> {
+        let names = receipts::names_in(&self.directories.receipts).unwrap_or_default();
+        let units = names.iter().filter(|name| !name.is_template());
+        let unedited = units.filter_map(|name| {
+            let file = UnitFile::from_canonical(&read_stored_text(&self.path(name)).ok()?).ok()?;
+            (Some(file.hash()) == receipts::read_hash(&self.receipt_path(name))).then_some(file)
+        });
+        unedited.collect()
+    }
+
+    /// Returns the path of a unit's file.
+    pub(crate) fn path(&self, name: &UnitName) -> PathBuf {
+        self.directories
+            .units
+            .join(UnitNames::of(name).file.as_str())
+    }
+
+    /// Writes a unit's file. Fails if there is one that fleetd has not written. Returns whether
+    /// systemd must reload its files, because it may not notice the change.
+    ///
+    /// The file of a fenced unit never exists without the drop-in that prevents its start.
+    pub(crate) fn write(&self, version: &Version) -> Result<bool, FileError> {
+        self.write_as(version, &version.file.to_string())
+    }
+
+    /// Like [`write`](Self::write), with the text that systemd is to read.
+    pub(crate) fn write_as(&self, version: &Version, text: &str) -> Result<bool, FileError> {
+        let _lock = self.lock_unit_files();
+        let Version { hash, file, spec } = version;
+        let (name, hash) = (&spec.names.record, *hash);
+        let path = self.path(name);
+        let is_new = !self.is_managed(name);
+        if is_new {
+            if path.symlink_metadata().is_ok() {
+                return Err(FileError::NotManaged(path));
+            }
+            self.write_receipt(name, hash)?;
+            self.history.begin(name);
+        }
+        let is_fenced = spec.requirements.fence;
+        let mut must_reload = is_fenced && self.write_fence(name, file)?;
+        must_reload |= self.write_addresses(name, &spec.requirements)?;
+        must_reload |= self.install_tree(version)?;
+        replace_file(&path, text)?;
+        if !is_fenced {
+            self.remove_fence(name)?;
+        }
+        if !is_new {
+            self.write_receipt(name, hash)?;
+        }
+        Ok(must_reload)
+    }
+
+    /// Removes a unit's file and everything that belongs to it. Does nothing if fleetd has not
+    /// written the file.
+    pub(crate) fn remove(&self, name: &UnitName) -> Result<(), FileError> {
+        if !self.is_managed(name) {
+            return Ok(());
+        }
+        let _lock = self.lock_unit_files();
+        remove_file(&self.path(name))?;
+        self.remove_fence(name)?;
+        self.remove_addresses(name)?;
+        self.remove_names(name)?;
+        self.remove_credentials(name)?;
+        self.remove_tree(name)?;
+        self.remove_marks(name)?;
+        self.remove_health_files(name)?;
+        self.remove_receipt(name)?;
+        self.history.end(name);
+        Ok(())
+    }
+
+    fn find(&self, name: &UnitName) -> Option<Found> {
+        let path = self.receipt_path(name);
+        let Some(hash) = receipts::read_hash(&path) else {
+            tracing::warn!(path = %path.display(), "ignoring malformed receipt of a unit file");
+            return None;
+        };
+        let phase = self.marked_phase(name);
+        Some(Found {
+            file: self.check_file(name, hash, phase),
+            phase,
+            ending: self.marked_ending(name),
+            is_outdated: self.is_outdated(name),
+            start_request: self.marked_start_request(name),
+            order: self.marked_order(name),
+            health: self.marked_health(name),
+        })
+    }
+
+    /// Compares the file that is there with the hash of the one that fleetd has written.
+    ///
+    /// An edited file of a started unit counts as unchanged, because replacing it would stop the
+    /// unit. Otherwise an edited file is written again.
+    fn check_file(&self, name: &UnitName, hash: Hash, phase: Phase) -> FileState {
+        let path = self.path(name);
+        let text = read_stored_text(&path).ok();
+        let file = text.as_deref().and_then(|text| {
+            let edited = |_| UnitFile::parse(text.as_bytes());
+            UnitFile::from_canonical(text).or_else(edited).ok()
+        });
+        let version = Version::new(name, hash, Arc::new(file.unwrap_or_default()));
+        let is_complete = match text {
+            None => false,
+            Some(text) if Hash::of(&text) == hash => {
+                let spec = &version.spec;
+                phase.is_launched()
+                    || !(self.lacks_credentials(spec) || self.trees.is_lacking(spec))
+            }
+            Some(_) => {
+                tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");
+                phase.is_launched()
+            }
+        };
+        if is_complete {
+            FileState::Present(version)
+        } else {
+            FileState::Uncertain(version)
+        }
+    }
+
+    /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.
+    fn remove_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
+        let directory = self.drop_in_directory(name);
+        let path = directory.join(drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(&directory).map(|()| true)
+    }
+
+    /// Removes a drop-in that survives a reboot, if it exists. Returns whether it did.
+    fn remove_lasting_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
+        let directory = self.lasting_drop_in_directory(name);
+        let path = directory.join(drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(&directory).map(|()| true)
+    }
+
+    fn lasting_drop_in_directory(&self, name: &UnitName) -> PathBuf {
+        self.lasting_drop_ins.join(format!("{name}.d"))
+    }
+
+    fn drop_in_directory(&self, name: &UnitName) -> PathBuf {
+        self.directories.runtime_units.join(format!("{name}.d"))
+    }
+}
+
+fn parse_receipt_name(receipt: &Path) -> Option<UnitName> {
+    let name = receipt.file_name()?.to_str()?;
+    // fleetd's other files in this directory
+    if name.starts_with(".fleet-") {
+        return None;
+    }
+    match UnitName::parse(name) {
+        Ok(name) => Some(name),
+        Err(error) => {
+            tracing::warn!(path = %receipt.display(), %error, "ignoring file without a unit name");
+            None
+        }
+    }
+}
+
+/// Creates a directory and those that contain it, if they are missing.
+fn create_directory(path: &Path, mode: u32) -> Result<(), FileError> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(mode)
+        .create(path)
+        .or_file_error("create directory", path)
+}
+
+/// Writes a file under a temporary name and renames it, so that readers never see half of it.
+fn replace_file(path: &Path, text: &str) -> Result<(), FileError> {
+    let temporary = path.with_file_name(TEMPORARY_NAME);
+    OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o644)
+        .open(&temporary)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .and_then(|()| fs::rename(&temporary, path))
+        .or_file_error("write", path)
+}
+
+/// Removes a file, if it exists.
+fn remove_file(path: &Path) -> Result<(), FileError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.or_file_error("remove", path),
+    }
+}
+
+/// Removes a directory, if it exists and has no files.
+fn remove_empty_directory(path: &Path) -> Result<(), FileError> {
+    use io::ErrorKind::{DirectoryNotEmpty, NotFound};
+    match fs::remove_dir(path) {
+        Err(error) if matches!(error.kind(), NotFound | DirectoryNotEmpty) => Ok(()),
+        removed => removed.or_file_error("remove directory", path),
+    }
+}
+
+/// Writes a file unless it has this content already. Returns whether it was written.
+fn write_if_changed(path: &Path, text: &str) -> Result<bool, FileError> {
+    if has_content(path, text).unwrap_or(false) {
+        return Ok(false);
+    }
+    replace_file(path, text)?;
+    Ok(true)
+}
+
+/// Whether a file has exactly this content.
+///
+/// The start of a fenced unit calls this, so it saves system calls: it reads one byte more than
+/// expected instead of asking for the size.
+fn has_content(path: &Path, text: &str) -> io::Result<bool> {
+    let mut buffer = vec![0; text.len() + 1];
+    let length = File::open(path)?.read(&mut buffer)?;
+    Ok(buffer[..length] == *text.as_bytes())
+}
+
+/// Escapes `%`, which begins a specifier in unit files.
+fn escape_specifiers(path: &Path) -> String {
+    path.display().to_string().replace('%', "%%")
+}

@@ -1,0 +1,175 @@
+//! Credentials in memory, for systemd to pass to the units that name them.
+//!
+//! Each unit has its own copies, because two units may use different versions at the same time. A
+//! drop-in names their paths. Otherwise systemd would search its own directories, and start the unit
+//! without a credential that is not there. Up to version 250, it does not even search them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use model::UnitSpec;
+use model::credentials::EnvironmentFile;
+use unitfile::UnitName;
+
+use super::error::OrFileError as _;
+use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
+
+/// The drop-in with the paths of the credentials.
+const DROP_IN: &str = "zz-fleet-credentials.conf";
+
+/// The drop-in with the environment files. It replaces the list of the unit file, so it comes before
+/// the drop-ins of the machine.
+const ENVIRONMENT_DROP_IN: &str = "00-fleet-environment.conf";
+
+/// Where systemd looks for a credential without a path, from version 251 on.
+const SYSTEMD_DIRECTORIES: [&str; 4] = [
+    "/etc/credstore",
+    "/run/credstore",
+    "/usr/local/lib/credstore",
+    "/usr/lib/credstore",
+];
+/// Where systemd keeps those that it has received at boot.
+const RECEIVED_CREDENTIALS: &str = "/run/credentials/@system";
+/// Beside the copies of the credentials: a list of those that systemd has received at boot, such as
+/// from a hypervisor. fleet.service writes it, because fleetd cannot read their directory.
+const SYSTEM_CREDENTIALS: &str = "system-credentials";
+
+/// The credentials of a unit by name.
+pub(crate) type Credentials = BTreeMap<String, Credential>;
+
+/// Where a credential comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Credential {
+    /// The cluster has this value.
+    Cluster(Vec<u8>),
+    /// The machine has it at this path, or systemd has received it under this name.
+    Machine(PathBuf),
+}
+
+impl UnitFiles {
+    /// Replaces the credentials of a unit. Returns whether systemd must reload its files.
+    pub(crate) fn write_credentials(
+        &self,
+        name: &UnitName,
+        credentials: &Credentials,
+    ) -> Result<bool, FileError> {
+        self.remove_credential_values(name)?;
+        if credentials.is_empty() {
+            return self.remove_drop_in(name, DROP_IN);
+        }
+        let directory = self.credential_directory(name);
+        create_directory(&directory, 0o700)?;
+        let mut drop_in = "# written by fleetd\n[Service]\n".to_owned();
+        for (credential, source) in credentials {
+            let path = match source {
+                Credential::Cluster(value) => {
+                    let path = directory.join(credential);
+                    write_secret(&path, value)?;
+                    path
+                }
+                Credential::Machine(path) => path.clone(),
+            };
+            // writing to a string cannot fail
+            let _ = writeln!(
+                drop_in,
+                "LoadCredential={credential}:{}",
+                escape_specifiers(&path)
+            );
+        }
+        create_directory(&self.drop_in_directory(name), 0o755)?;
+        write_if_changed(&self.drop_in_directory(name).join(DROP_IN), &drop_in)
+    }
+
+    /// Lets systemd read the credentials among a unit's environment files. Returns whether it must
+    /// reload its files.
+    pub(crate) fn write_environment_files(
+        &self,
+        spec: &UnitSpec,
+        credentials: &Credentials,
+    ) -> Result<bool, FileError> {
+        let name = &spec.names.record;
+        if spec.environment_files.is_empty() {
+            return self.remove_drop_in(name, ENVIRONMENT_DROP_IN);
+        }
+        let mut drop_in = "# written by fleetd\n[Service]\nEnvironmentFile=\n".to_owned();
+        for file in &spec.environment_files {
+            let value = match file {
+                EnvironmentFile::Other(value) => value.clone(),
+                EnvironmentFile::Credential(credential) => match credentials.get(credential) {
+                    Some(Credential::Machine(path)) => {
+                        escape_specifiers(&Path::new(RECEIVED_CREDENTIALS).join(path))
+                    }
+                    _ => escape_specifiers(&self.credential_directory(name).join(credential)),
+                },
+            };
+            drop_in.extend(["EnvironmentFile=", &value, "\n"]);
+        }
+        let directory = self.drop_in_directory(name);
+        create_directory(&directory, 0o755)?;
+        write_if_changed(&directory.join(ENVIRONMENT_DROP_IN), &drop_in)
+    }
+
+    /// Removes the credentials of a unit.
+    pub(super) fn remove_credentials(&self, name: &UnitName) -> Result<(), FileError> {
+        self.remove_credential_values(name)?;
+        self.remove_drop_in(name, ENVIRONMENT_DROP_IN)?;
+        self.remove_drop_in(name, DROP_IN).map(drop)
+    }
+
+    /// Whether a unit file names credentials that are not there, as after a reboot.
+    pub(super) fn lacks_credentials(&self, spec: &UnitSpec) -> bool {
+        let drop_in = || self.drop_in_directory(&spec.names.record).join(DROP_IN);
+        !spec.credentials.is_empty() && !drop_in().exists()
+    }
+
+    /// Returns where the machine has a credential of its own with this name, as `LoadCredential=`
+    /// expects it.
+    pub(crate) fn find_machine_credential(&self, credential: &str) -> Option<PathBuf> {
+        let list = self
+            .directories
+            .credentials
+            .with_file_name(SYSTEM_CREDENTIALS);
+        let system_credentials = fs::read_to_string(list).unwrap_or_default();
+        if system_credentials.lines().any(|name| name == credential) {
+            return Some(credential.into());
+        }
+        let mut paths = SYSTEMD_DIRECTORIES
+            .iter()
+            .map(|directory| Path::new(directory).join(credential));
+        paths.find(|path| path.is_file())
+    }
+
+    fn remove_credential_values(&self, name: &UnitName) -> Result<(), FileError> {
+        let directory = self.credential_directory(name);
+        // an earlier version of fleetd had its copies in /run/credstore, where a directory prevents
+        // the start of units with ImportCredential=
+        let runtime_directory = self.directories.credentials.ancestors().nth(2);
+        let earlier = runtime_directory.map(|it| it.join("credstore").join(name.as_str()));
+        for directory in [Some(directory), earlier].into_iter().flatten() {
+            match fs::remove_dir_all(&directory) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.or_file_error("remove directory", &directory)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn credential_directory(&self, name: &UnitName) -> PathBuf {
+        self.directories.credentials.join(name.as_str())
+    }
+}
+
+/// Writes a new file that only root can read.
+fn write_secret(path: &Path, value: &[u8]) -> Result<(), FileError> {
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o400)
+        .open(path)
+        .and_then(|mut file| file.write_all(value))
+        .or_file_error("write", path)
+}

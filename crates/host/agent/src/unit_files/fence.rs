@@ -1,0 +1,221 @@
+//! The files that bind fenced units to the machine's lease (`Fence=yes`).
+//!
+//! Each fenced unit has a drop-in, which makes it require `fleet-lease.target` and an environment file
+//! with its fencing token. Both exist only after this machine has claimed the unit. The drop-in is
+//! beside the unit file, and the token is gone after a reboot: until fleetd has claimed the unit
+//! again, nothing can start it. The units of the lease are described in `systemd::LEASE_TARGET`.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
+use systemd::{LEASE_END_SERVICE, LEASE_TARGET};
+use unitfile::{UnitFile, UnitName};
+
+use super::error::OrFileError as _;
+use super::{
+    FileError, UnitFiles, create_directory, escape_specifiers, remove_empty_directory, remove_file,
+    write_if_changed,
+};
+
+/// systemd reads drop-ins in the order of their names. This one is last, so its settings win.
+const DROP_IN: &str = "zz-fleet-fence.conf";
+/// The environment file with the fencing token. systemd ignores it as a drop-in because of its
+/// suffix.
+const TOKEN: &str = "fleet-fence.env";
+/// Beside the launch marks: systemd may have stopped the fenced units, and no agent has restarted
+/// them.
+const LEASE_EXPIRED: &str = ".fleet-lease-expired";
+
+const LEASE_TARGET_FILE: &str = "# written by fleetd; active while the lease of this machine is valid\n[Unit]\n\
+                                 Description=Lease of this machine in its fleet\n";
+
+const LEASE_END_FILE: &str = "# written by fleetd; started when the lease of this machine has ended\n[Unit]\n\
+                              Description=End of this machine's fleet lease\n[Service]\n";
+
+impl UnitFiles {
+    /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
+    pub(super) fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
+        let directory = self.lasting_drop_in_directory(name);
+        create_directory(&directory, 0o755)?;
+        write_if_changed(&directory.join(DROP_IN), &self.drop_in(name, file))
+    }
+
+    /// Brings the drop-ins in line with the units that are there. Returns whether systemd must reload
+    /// its files.
+    ///
+    /// 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases.
+    /// The files about addresses are gone after a reboot.
+    pub(crate) fn write_drop_ins(&self) -> Result<bool, FileError> {
+        let mut must_reload = false;
+        let mut fenced = Vec::new();
+        for (name, found) in self.scan()? {
+            if let Some(version) = found.file.version() {
+                let requirements = &version.spec.requirements;
+                must_reload |= requirements.fence && self.write_fence(&name, &version.file)?;
+                self.write_addresses(&name, requirements)?;
+                fenced.extend(requirements.fence.then_some(name));
+            }
+        }
+        for name in self.units_with_fence_drop_in()? {
+            // a claimed unit stays fenced, whatever has become of its file
+            if !fenced.contains(&name) && !self.has_token(&name) {
+                self.remove_fence(&name)?;
+                must_reload = true;
+            }
+        }
+        Ok(must_reload)
+    }
+
+    fn units_with_fence_drop_in(&self) -> Result<Vec<UnitName>, FileError> {
+        let directory = &self.lasting_drop_ins;
+        let entries = fs::read_dir(directory).or_file_error("read directory", directory)?;
+        let units = entries.flatten().filter_map(|entry| {
+            let name = UnitName::parse(entry.file_name().to_str()?.strip_suffix(".d")?).ok()?;
+            entry.path().join(DROP_IN).exists().then_some(name)
+        });
+        Ok(units.collect())
+    }
+
+    /// Gives a unit that this machine has claimed its fencing token. Returns whether systemd must
+    /// reload its files.
+    pub(crate) fn write_token(
+        &self,
+        name: &UnitName,
+        file: &UnitFile,
+        token: i64,
+    ) -> Result<bool, FileError> {
+        let directory = self.drop_in_directory(name);
+        create_directory(&directory, 0o755)?;
+        let environment = format!("FLEET_FENCING_TOKEN={token}\n");
+        write_if_changed(&directory.join(TOKEN), &environment)?;
+        self.write_fence(name, file)
+    }
+
+    /// Removes what binds a unit to the machine's lease.
+    pub(super) fn remove_fence(&self, name: &UnitName) -> Result<(), FileError> {
+        // an earlier version of fleetd had its drop-ins beside the token
+        for directory in [
+            self.drop_in_directory(name),
+            self.lasting_drop_in_directory(name),
+        ] {
+            remove_file(&directory.join(TOKEN))?;
+            remove_file(&directory.join(DROP_IN))?;
+            remove_empty_directory(&directory)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the unit has a fencing token: this machine has claimed it since it booted, and has
+    /// neither released it nor lost its lease for so long that another machine may have claimed it.
+    pub(crate) fn has_token(&self, name: &UnitName) -> bool {
+        self.drop_in_directory(name).join(TOKEN).exists()
+    }
+
+    /// Removes the fencing token, so that the unit cannot be started, not even with systemctl.
+    pub(crate) fn remove_token(&self, name: &UnitName) -> Result<(), FileError> {
+        remove_file(&self.drop_in_directory(name).join(TOKEN))
+    }
+
+    /// Writes the units of the lease. Returns whether systemd must reload its files.
+    pub(crate) fn write_lease_units(&self) -> Result<bool, FileError> {
+        let directory = &self.directories.runtime_units;
+        let script = directory.join("fleet-lease-end.sh");
+        write_if_changed(&script, include_str!("lease-end.sh"))?;
+        let (script, drop_ins) = (
+            escape_specifiers(&script),
+            escape_specifiers(&self.lasting_drop_ins),
+        );
+        let command = format!("ExecStart=/bin/sh {script} {drop_ins}\n");
+        let service = format!("{LEASE_END_FILE}{command}");
+        let target_changed = write_if_changed(&directory.join(LEASE_TARGET), LEASE_TARGET_FILE)?;
+        let service_changed = write_if_changed(&directory.join(LEASE_END_SERVICE), &service)?;
+        Ok(target_changed || service_changed)
+    }
+
+    /// Returns when a file was last added to or removed from the directory of the lease units.
+    pub(crate) fn lease_units_directory_changed_at(&self) -> Option<SystemTime> {
+        let metadata = fs::metadata(&self.directories.runtime_units).ok()?;
+        metadata.modified().ok()
+    }
+
+    /// Notes that systemd may have stopped the fenced units because the lease had expired.
+    pub(crate) fn mark_lease_expired(&self) -> Result<(), FileError> {
+        let path = self.lease_expired_mark();
+        fs::write(&path, "").or_file_error("write", &path)
+    }
+
+    /// Removes that note: the units were handled, or the lease had not expired.
+    pub(crate) fn remove_lease_expired_mark(&self) -> Result<(), FileError> {
+        remove_file(&self.lease_expired_mark())
+    }
+
+    pub(crate) fn is_marked_lease_expired(&self) -> bool {
+        self.lease_expired_mark().exists()
+    }
+
+    fn lease_expired_mark(&self) -> PathBuf {
+        self.directories.marks.join(LEASE_EXPIRED)
+    }
+
+    /// The stop timeout in the unit file determines how long other machines wait. The drop-in
+    /// repeats it, so that no other drop-in can extend it.
+    fn drop_in(&self, name: &UnitName, file: &UnitFile) -> String {
+        let token = escape_specifiers(&self.drop_in_directory(name).join(TOKEN));
+        let timeout = stop_timeout(file).unwrap_or(DEFAULT_STOP_TIMEOUT).as_secs();
+        let total = max_stop_time(name, file)
+            .unwrap_or(DEFAULT_STOP_TIMEOUT)
+            .as_secs();
+        let kill_mode = match file.values("Service", "KillMode").last() {
+            Some("mixed") => "mixed",
+            None if model::quadlet::QuadletName::of(file).is_some() => "mixed",
+            _ => "control-group",
+        };
+        format!(
+            "# written by fleetd because of Fence=yes: stops the unit when the machine's lease ends\n\
+             [Unit]\nRequisite={LEASE_TARGET}\nAfter={LEASE_TARGET}\n\
+             [Service]\nEnvironmentFile={token}\nTimeoutStopSec={timeout}\n\
+             TimeoutStopFailureMode=terminate\nKillMode={kill_mode}\nSendSIGKILL=yes\nFinalKillSignal=SIGKILL\n\
+             [X-Fleet-Fence]\nStopSec={total}\n"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::os::unix::fs::PermissionsExt;
+    use std::process::Command;
+
+    use super::*;
+
+    /// `-a.service` is a valid unit name, which a command could mistake for an option.
+    #[test]
+    fn lease_end_script_handles_unit_names_that_begin_with_a_dash() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        fs::write(path("fleet-lease-end.sh"), include_str!("lease-end.sh")).unwrap();
+        fs::create_dir(path("-a.service.d")).unwrap();
+        fs::write(path("-a.service.d/fleet-fence.env"), "").unwrap();
+        fs::write(path("-a.service.d/zz-fleet-fence.conf"), "StopSec=0\n").unwrap();
+        // the lease is not valid any more
+        let systemctl = "#!/bin/sh\n[ \"$1\" = --quiet ] && exit 3\necho \"$*\" >>\"$LOG\"\n";
+        fs::write(path("systemctl"), systemctl).unwrap();
+        fs::set_permissions(path("systemctl"), PermissionsExt::from_mode(0o755)).unwrap();
+        let search_path = format!("{}:/usr/bin:/bin", directory.path().display());
+        let mut script = Command::new("sh");
+        script.arg(path("fleet-lease-end.sh")).arg(directory.path());
+        script.env("PATH", search_path).env("LOG", path("log"));
+        let output = script.output().unwrap();
+        assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
+        let log = fs::read_to_string(path("log")).unwrap();
+        assert!(log.lines().count() >= 2, "{log}");
+        assert!(
+            log.lines().all(|line| line.ends_with("-- -a.service")),
+            "{log}"
+        );
+        assert!(!path("-a.service.d/fleet-fence.env").exists());
+    }
+}

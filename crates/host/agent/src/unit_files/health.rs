@@ -1,0 +1,64 @@
+//! The files of health checks: the latest verdict about a unit, which the next agent continues with, and
+//! the service that runs a command. A reboot removes them.
+
+use std::fs;
+use std::path::PathBuf;
+
+use model::Health;
+use unitfile::{Hash, UnitName};
+
+use super::error::OrFileError as _;
+use super::{FileError, UnitFiles, create_directory, remove_file};
+
+impl UnitFiles {
+    /// Notes the health of a unit.
+    pub(crate) fn mark_health(&self, name: &UnitName, health: &Health) -> Result<(), FileError> {
+        create_directory(&self.health_directory(), 0o700)?;
+        let path = self.health_directory().join(name.as_str());
+        let text = serde_json::to_vec(health).unwrap_or_default();
+        fs::write(&path, text).or_file_error("write", &path)
+    }
+
+    pub(super) fn marked_health(&self, name: &UnitName) -> Option<Health> {
+        let text = fs::read(self.health_directory().join(name.as_str())).ok()?;
+        serde_json::from_slice(&text).ok()
+    }
+
+    /// Removes the mark, and the service of a check that an earlier agent was running.
+    pub(super) fn remove_health_files(&self, name: &UnitName) -> Result<(), FileError> {
+        if let Some(service) = self.check_service_name(name) {
+            self.remove_check_service(&service)?;
+        }
+        remove_file(&self.health_directory().join(name.as_str()))
+    }
+
+    /// Returns the name of the service that runs the check of a unit; none if it is too long, or that of
+    /// a unit of the cluster. It keeps the instance and the end of the prefix, for `%i` and `%j`.
+    pub(crate) fn check_service_name(&self, unit: &UnitName) -> Option<UnitName> {
+        let name = UnitName::parse(&format!("fleet-health-{unit}")).ok();
+        name.filter(|name| !self.is_managed(name))
+    }
+
+    /// Returns a free path for the socket of a unit's check, which only root can reach. The name of the
+    /// unit may be too long for the address of a socket.
+    pub(crate) fn prepare_check_socket(&self, name: &UnitName) -> Result<PathBuf, FileError> {
+        create_directory(&self.health_directory(), 0o700)?;
+        let hash = Hash::of(name.as_str()).to_string();
+        let path = self.health_directory().join(hash);
+        remove_file(&path).map(|()| path)
+    }
+
+    /// Writes the file of the service that runs a check. systemd reads it at the start of the service.
+    pub(crate) fn write_check_service(&self, name: &UnitName, text: &str) -> Result<(), FileError> {
+        let path = self.directories.runtime_units.join(name.as_str());
+        fs::write(&path, text).or_file_error("write", &path)
+    }
+
+    pub(crate) fn remove_check_service(&self, name: &UnitName) -> Result<(), FileError> {
+        remove_file(&self.directories.runtime_units.join(name.as_str()))
+    }
+
+    fn health_directory(&self) -> PathBuf {
+        self.directories.marks.join(".fleet-health")
+    }
+}

@@ -1,0 +1,236 @@
+//! The files that travel with units (`Files=`), as the units find them.
+//!
+//! ```text
+//! /opt/fleet/web@1                       link to the tree of the unit's version
+//! /opt/fleet/.previous/web@1             link to its previous tree, for the way back
+//! /opt/fleet/.started/web@1              link to the tree that it was started with, after a reload
+//! /opt/fleet/.versions/DIGEST/           a tree: the files of one manifest, shared by all units
+//! /opt/fleet/.versions/DIGEST.manifest
+//! ```
+//!
+//! A tree is complete before a link leads to it, and one rename switches the link. A tree is deleted
+//! when it has no link and no [`Reservation`].
+
+mod tree;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use model::UnitSpec;
+use model::content::Digest;
+use tokio::time::Instant;
+use unitfile::{UnitName, UnitType};
+
+use super::error::OrFileError as _;
+use super::{Directories, FileError, create_directory, remove_file};
+pub(crate) use tree::Tree;
+
+const VERSIONS: &str = ".versions";
+const PREVIOUS: &str = ".previous";
+/// A process may have resolved the link at its start, and read that tree for as long as it runs.
+const STARTED: &str = ".started";
+/// The name under which a link is created before it is renamed.
+const NEW_LINK: &str = ".new";
+/// The extension of a tree that is being deleted.
+const DELETED: &str = "deleted";
+/// Among the marks of this boot: one for each tree whose files were verified.
+const VERIFIED: &str = ".fleet-verified";
+
+/// Keeps a tree from being deleted. Its lock is held while the tree is verified or unpacked, and has the
+/// time at which the latest successful verification began.
+pub(crate) type Reservation = Arc<tokio::sync::Mutex<Option<Instant>>>;
+
+type Reservations = BTreeMap<Digest, Weak<tokio::sync::Mutex<Option<Instant>>>>;
+
+/// The trees of a machine, and the links to them.
+#[derive(Debug)]
+pub(crate) struct Trees {
+    root: PathBuf,
+    marks: PathBuf,
+    /// Locked while links are changed or trees are chosen for deletion.
+    reservations: Mutex<Reservations>,
+    may_have_unused: AtomicBool,
+}
+
+impl Trees {
+    pub(super) fn new(directories: &Directories) -> Trees {
+        Trees {
+            root: directories.files.clone(),
+            marks: directories.marks.join(VERIFIED),
+            reservations: Mutex::default(),
+            may_have_unused: directories.files.join(VERSIONS).exists().into(),
+        }
+    }
+
+    pub(crate) fn tree(&self, manifest: Digest) -> Tree {
+        Tree::new(&self.root.join(VERSIONS), &self.marks, manifest)
+    }
+
+    /// Returns the tree that a unit has at present.
+    pub(crate) fn tree_of(&self, unit: &UnitName) -> Option<Tree> {
+        Some(self.tree(linked_manifest(&self.link_path(unit))?))
+    }
+
+    pub(crate) fn reserve(&self, manifest: Digest) -> Reservation {
+        let mut reservations = self.lock();
+        let known = reservations.entry(manifest).or_default();
+        let reservation = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&reservation);
+        reservation
+    }
+
+    /// Fails if the machine has something of its own where a unit expects its files.
+    pub(crate) fn check_place(&self, unit: &UnitName) -> Result<(), FileError> {
+        let path = self.link_path(unit);
+        if path.symlink_metadata().is_ok() && linked_manifest(&path).is_none() {
+            return Err(FileError::NotManaged(path));
+        }
+        Ok(())
+    }
+
+    /// Whether a unit has files, and they are not in place or were not verified since the machine booted.
+    pub(crate) fn is_lacking(&self, spec: &UnitSpec) -> bool {
+        spec.requirements.files.is_some_and(|manifest| {
+            linked_manifest(&self.link_path(&spec.names.record)) != Some(manifest)
+                || !self.tree(manifest).is_verified()
+        })
+    }
+
+    /// Gives a unit the tree of a manifest, in one step.
+    pub(super) fn link(
+        &self,
+        unit: &UnitName,
+        manifest: Digest,
+        keeps_running: bool,
+    ) -> Result<(), FileError> {
+        let _lock = self.lock();
+        let (path, tree) = (self.link_path(unit), self.tree(manifest));
+        if !tree.is_verified() {
+            return Err(FileError::NotFetched(tree.path));
+        }
+        self.check_place(unit)?;
+        let started = self.earlier_link_path(STARTED, unit);
+        if !keeps_running {
+            remove_file(&started)?;
+        }
+        match linked_manifest(&path) {
+            Some(present) if present == manifest => return Ok(()),
+            Some(present) => {
+                self.keep_earlier(PREVIOUS, unit, present)?;
+                if keeps_running && linked_manifest(&started).is_none() {
+                    self.keep_earlier(STARTED, unit, present)?;
+                }
+            }
+            None => {}
+        }
+        replace_link(&path, &format!("{VERSIONS}/{manifest}"))
+    }
+
+    fn keep_earlier(&self, kind: &str, unit: &UnitName, manifest: Digest) -> Result<(), FileError> {
+        create_directory(&self.root.join(kind), 0o755)?;
+        let target = format!("../{VERSIONS}/{manifest}");
+        replace_link(&self.earlier_link_path(kind, unit), &target)
+    }
+
+    /// Removes the links of a unit, if it has any.
+    pub(super) fn unlink(&self, unit: &UnitName) -> Result<(), FileError> {
+        // a timer or socket has the name of its service
+        if unit.unit_type() != UnitType::Service {
+            return Ok(());
+        }
+        let earlier = [PREVIOUS, STARTED].map(|kind| self.earlier_link_path(kind, unit));
+        for path in earlier.into_iter().chain([self.link_path(unit)]) {
+            if linked_manifest(&path).is_some() {
+                remove_file(&path)?;
+                self.note_unused();
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that a link or a reservation has gone.
+    pub(crate) fn note_unused(&self) {
+        self.may_have_unused.store(true, Relaxed);
+    }
+
+    /// Whether to call [`delete_unused`](Self::delete_unused) now. `is_safe` is asked only if there may
+    /// be something to delete.
+    pub(crate) fn take_deletion(&self, is_safe: impl FnOnce() -> bool) -> bool {
+        self.may_have_unused.load(Relaxed) && is_safe() && self.may_have_unused.swap(false, Relaxed)
+    }
+
+    /// Deletes the trees that have no link and no reservation.
+    pub(crate) fn delete_unused(&self) -> Result<(), FileError> {
+        let versions = self.root.join(VERSIONS);
+        self.retire_unused(&versions)?;
+        let mut retired = list(&versions)?;
+        retired.retain(|path| path.extension().is_some_and(|it| it == DELETED));
+        retired.iter().try_for_each(|path| tree::remove_any(path))
+    }
+
+    /// Renames the unused trees. Deleting them takes too long to hold the lock.
+    fn retire_unused(&self, versions: &Path) -> Result<(), FileError> {
+        let mut reservations = self.lock();
+        reservations.retain(|_, reservation| reservation.strong_count() > 0);
+        let mut used: BTreeSet<Digest> = reservations.keys().copied().collect();
+        for directory in [
+            &self.root,
+            &self.root.join(PREVIOUS),
+            &self.root.join(STARTED),
+        ] {
+            used.extend(list(directory)?.iter().filter_map(|it| linked_manifest(it)));
+        }
+        let present = list(versions)?;
+        let present = present.iter().filter_map(|path| manifest_named(path));
+        for manifest in present.filter(|manifest| !used.contains(manifest)) {
+            let tree = self.tree(manifest);
+            tree.retire(&tree.path.with_extension(DELETED))?;
+        }
+        Ok(())
+    }
+
+    fn link_path(&self, unit: &UnitName) -> PathBuf {
+        self.root.join(unit.stem())
+    }
+
+    fn earlier_link_path(&self, kind: &str, unit: &UnitName) -> PathBuf {
+        self.root.join(kind).join(unit.stem())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Reservations> {
+        let locked = self.reservations.lock();
+        locked.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the manifest of the tree that a link leads to; none for anything that fleetd has not created.
+fn linked_manifest(link: &Path) -> Option<Digest> {
+    let target = fs::read_link(link).ok()?;
+    manifest_named(&target).filter(|_| target.parent().is_some_and(|it| it.ends_with(VERSIONS)))
+}
+
+fn manifest_named(path: &Path) -> Option<Digest> {
+    path.file_name()?.to_str()?.parse().ok()
+}
+
+fn replace_link(path: &Path, target: &str) -> Result<(), FileError> {
+    let temporary = path.with_file_name(NEW_LINK);
+    remove_file(&temporary)?;
+    symlink(target, &temporary)
+        .and_then(|()| fs::rename(&temporary, path))
+        .or_file_error("write", path)
+}
+
+/// Returns the paths in a directory, which need not exist.
+fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let paths = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries.and_then(|it| it.map(|entry| Ok(entry?.path())).collect()),
+    };
+    paths.or_file_error("read directory", directory)
+}

@@ -1,0 +1,253 @@
+//! Unpacks and verifies the files of one manifest.
+//!
+//! Nothing here waits for the disk, which would take seconds for many small files. Instead, a tree counts
+//! as verified only until the machine reboots. After that, its files are read again, and those that a
+//! power failure has damaged are replaced. Within one boot, a file is read again if it was modified.
+
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, BufRead as _, BufReader};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::SystemTime;
+
+use model::content::{Content, Digest, Hasher};
+use model::files::{Entry, Manifest};
+use model::resources::format_size;
+use nix::sys::statvfs::statvfs;
+
+use crate::fetch::ContentSource;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{FileError, create_directory, remove_file};
+
+/// The space that stays free for running units and the store, or a twentieth of a smaller disk.
+const RESERVED_SPACE: u64 = 256 << 20;
+
+/// The directory with the files of a manifest. It need not exist.
+#[derive(Debug, Clone)]
+pub(crate) struct Tree {
+    manifest: Digest,
+    pub(in crate::unit_files) path: PathBuf,
+    /// Was written when all files were as the manifest lists them.
+    mark: PathBuf,
+}
+
+/// A tree with the time at which it was verified.
+struct Inspection<'a> {
+    root: &'a Path,
+    verified_at: Option<SystemTime>,
+}
+
+impl Tree {
+    pub(super) fn new(versions: &Path, marks: &Path, manifest: Digest) -> Tree {
+        let name = manifest.to_string();
+        Tree {
+            manifest,
+            path: versions.join(&name),
+            mark: marks.join(name),
+        }
+    }
+
+    /// Whether the tree has been complete since the machine booted.
+    pub(super) fn is_verified(&self) -> bool {
+        self.mark.exists() && self.path.exists()
+    }
+
+    /// Returns whether all files are as the manifest lists them.
+    pub(crate) fn verify(&self) -> bool {
+        let (Some(manifest), inspection) = (self.read_manifest(), self.inspect()) else {
+            return false;
+        };
+        let mut entries = manifest.entries().iter();
+        entries.all(|(path, entry)| inspection.has(path, entry))
+            && (self.is_verified() || self.write_mark().is_ok())
+    }
+
+    /// Creates the files that are missing or damaged. Those that `previous` has too become hard links.
+    pub(crate) fn unpack(
+        &self,
+        manifest: &Manifest,
+        previous: Option<&Tree>,
+        source: &dyn ContentSource,
+    ) -> Result<(), FileError> {
+        create_directory(&self.path, 0o755)?;
+        let present = self.inspect();
+        let previous = previous.and_then(|it| Some((it.read_manifest()?, it.inspect())));
+        let link_previous = |name: &String, entry: &Entry, path: &Path| {
+            previous.as_ref().is_some_and(|(manifest, tree)| {
+                manifest.entries().get(name) == Some(entry)
+                    && tree.has(name, entry)
+                    && fs::hard_link(tree.root.join(name), path).is_ok()
+            })
+        };
+        let mut copies = Vec::new();
+        for (name, entry) in manifest.entries() {
+            let path = self.path.join(name);
+            if path.symlink_metadata().is_ok() {
+                if present.has(name, entry) {
+                    continue;
+                }
+                remove_any(&path)?;
+            }
+            match *entry {
+                Entry::Directory => create_directory(&path, 0o755)?,
+                Entry::Link(ref target) => symlink(target, &path).or_file_error("write", &path)?,
+                Entry::File { .. } if link_previous(name, entry, &path) => {}
+                Entry::File {
+                    content,
+                    executable,
+                } => copies.push((name, content, executable)),
+            }
+        }
+        self.check_space(copies.iter().map(|(_, content, _)| content.size))?;
+        for (name, content, executable) in copies {
+            copy(source, content, executable, &self.path.join(name))?;
+        }
+        let list = self.manifest_path();
+        fs::write(&list, manifest.to_bytes()).or_file_error("write", &list)?;
+        restore_labels(&self.path);
+        self.write_mark()
+    }
+
+    /// Moves the files out of the way, so that the tree does not exist any more.
+    pub(super) fn retire(&self, destination: &Path) -> Result<(), FileError> {
+        remove_file(&self.mark)?;
+        remove_file(&self.manifest_path())?;
+        remove_any(destination)?;
+        fs::rename(&self.path, destination).or_file_error("remove directory", &self.path)
+    }
+
+    fn inspect(&self) -> Inspection<'_> {
+        Inspection {
+            root: &self.path,
+            verified_at: self.mark.metadata().and_then(|it| it.modified()).ok(),
+        }
+    }
+
+    fn manifest_path(&self) -> PathBuf {
+        self.path.with_extension("manifest")
+    }
+
+    fn read_manifest(&self) -> Option<Manifest> {
+        let bytes = fs::read(self.manifest_path()).ok();
+        Manifest::parse(&bytes.filter(|it| Digest::of(it) == self.manifest)?).ok()
+    }
+
+    fn write_mark(&self) -> Result<(), FileError> {
+        create_directory(self.mark.parent().unwrap_or(&self.mark), 0o755)?;
+        fs::write(&self.mark, "\n").or_file_error("write", &self.mark)
+    }
+
+    /// Fails if files of these sizes would fill the disk.
+    fn check_space(&self, sizes: impl Iterator<Item = u64>) -> Result<(), FileError> {
+        // some file systems do not know their size
+        let Some(disk) = statvfs(&self.path).ok().filter(|it| it.blocks() > 0) else {
+            return Ok(());
+        };
+        // the types are narrower on 32-bit machines
+        #[allow(clippy::useless_conversion)]
+        let [block, total, free] = [
+            u64::from(disk.fragment_size()).max(1),
+            u64::from(disk.blocks()),
+            u64::from(disk.blocks_available()),
+        ];
+        let reserved = RESERVED_SPACE.min(total.saturating_mul(block) / 20);
+        let available = free.saturating_mul(block).saturating_sub(reserved);
+        let needed: u64 = sizes.map(|size| size.next_multiple_of(block)).sum();
+        if needed <= available {
+            return Ok(());
+        }
+        let cause = format!(
+            "disk full ({} needed, {} available)",
+            format_size(needed),
+            format_size(available)
+        );
+        let directory = self.path.parent().unwrap_or(&self.path);
+        Err(io::Error::new(io::ErrorKind::StorageFull, cause)).or_file_error("write to", directory)
+    }
+}
+
+impl Inspection<'_> {
+    /// Whether a path is what the manifest lists.
+    fn has(&self, name: &str, entry: &Entry) -> bool {
+        let path = self.root.join(name);
+        let Ok(found) = path.symlink_metadata() else {
+            return false;
+        };
+        match entry {
+            Entry::Directory => found.is_dir(),
+            Entry::Link(target) => fs::read_link(&path).is_ok_and(|it| it == Path::new(target)),
+            Entry::File {
+                content,
+                executable,
+            } => {
+                let times = found.modified().ok().zip(self.verified_at);
+                found.is_file()
+                    && found.len() == content.size
+                    && found.permissions().mode() & 0o7777 == mode(*executable)
+                    && (times.is_some_and(|(modified, verified)| modified <= verified)
+                        || digest_of(&path).is_ok_and(|digest| digest == content.digest))
+            }
+        }
+    }
+}
+
+fn mode(executable: bool) -> u32 {
+    if executable { 0o555 } else { 0o444 }
+}
+
+fn digest_of(path: &Path) -> io::Result<Digest> {
+    let mut reader = BufReader::with_capacity(64 << 10, File::open(path)?);
+    let mut hasher = Hasher::default();
+    loop {
+        let part = reader.fill_buf()?;
+        let length = part.len();
+        if length == 0 {
+            return Ok(hasher.finish());
+        }
+        hasher.update(part);
+        reader.consume(length);
+    }
+}
+
+/// Writes a new file. Units cannot read it before it is complete.
+fn copy(
+    source: &dyn ContentSource,
+    content: Content,
+    executable: bool,
+    path: &Path,
+) -> Result<(), FileError> {
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create_new(true).mode(0o400).open(path);
+    let copied = file.and_then(|mut file| {
+        source.copy_to(content, &mut file)?;
+        file.set_permissions(Permissions::from_mode(mode(executable)))
+    });
+    if copied.is_err() {
+        remove_file(path)?;
+    }
+    copied.or_file_error("write", path)
+}
+
+/// Removes a file, a link, or a directory with all that it contains, if it exists.
+pub(super) fn remove_any(path: &Path) -> Result<(), FileError> {
+    if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        return remove_file(path);
+    }
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.or_file_error("remove directory", path),
+    }
+}
+
+/// Gives the files the labels that SELinux's policy has for their paths, such as `bin_t` below `bin/`.
+/// Otherwise they keep the label of `/opt`.
+fn restore_labels(tree: &Path) {
+    if !Path::new("/sys/fs/selinux/enforce").exists() {
+        return;
+    }
+    let result = Command::new("restorecon").arg("-R").arg(tree).status();
+    if !result.as_ref().is_ok_and(|status| status.success()) {
+        tracing::warn!(path = %tree.display(), ?result, "cannot restore SELinux labels");
+    }
+}

@@ -1,0 +1,68 @@
+//! Stops whose end is not reported, because the connection to systemd is lost or no agent runs.
+
+use std::time::Duration;
+
+use model::{DesiredState, UnitState};
+
+use crate::test_machine::{SLOW_STOP, TestMachine};
+
+#[tokio::test(start_paused = true)]
+async fn unit_launched_during_an_unreported_stop_is_restarted() {
+    let mut machine = TestMachine::start().await;
+    machine.launch(&[("slow.service", SLOW_STOP)]).await;
+    machine.wait_until_running("slow.service").await;
+    let before = machine.systemd.running();
+    machine.remove(&["slow.service"]).await;
+    machine
+        .wait_for_active_state("slow.service", "deactivating")
+        .await;
+    machine.systemd.set_unreachable(true);
+    machine.launch(&[("slow.service", SLOW_STOP)]).await;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    machine.systemd.set_unreachable(false);
+    machine.wait_until_up("slow.service").await;
+    assert_ne!(machine.systemd.running(), before);
+    machine.wait_until_running("slow.service").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreported_stop_is_published_after_a_reconnect() {
+    let mut machine = TestMachine::start().await;
+    machine.launch(&[("slow.service", SLOW_STOP)]).await;
+    machine.wait_until_running("slow.service").await;
+    machine.load(&[("slow.service", SLOW_STOP)]).await;
+    machine
+        .wait_for_active_state("slow.service", "deactivating")
+        .await;
+    machine.systemd.set_unreachable(true);
+    // its job is lost, and its status cannot be read
+    machine
+        .wait_for("slow.service", |state| {
+            state.problem.starts_with("stop failed")
+        })
+        .await;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    machine.systemd.set_unreachable(false);
+    let stopped = |state: &UnitState| {
+        state.active == "inactive" && state.current_state == DesiredState::Loaded
+    };
+    let state = machine.wait_for("slow.service", stopped).await;
+    assert_eq!(state.problem, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unit_that_stopped_while_the_agent_was_down_is_restarted_if_launched_again() {
+    let mut machine = TestMachine::start().await;
+    machine.launch(&[("slow.service", SLOW_STOP)]).await;
+    machine.wait_until_running("slow.service").await;
+    machine.load(&[("slow.service", SLOW_STOP)]).await;
+    machine
+        .wait_for_active_state("slow.service", "deactivating")
+        .await;
+    machine.kill_agent().await;
+    machine.launch(&[("slow.service", SLOW_STOP)]).await;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert!(machine.systemd.running().is_empty());
+    machine.restart_agent().await;
+    machine.wait_until_up("slow.service").await;
+}

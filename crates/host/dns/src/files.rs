@@ -1,0 +1,96 @@
+//! The files through which fleetd and the name servers communicate.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use model::names::Zone;
+
+/// A directory that a reboot empties, and that every user may read.
+#[derive(Debug, Clone)]
+pub struct NameFiles {
+    pub(crate) directory: PathBuf,
+}
+
+impl NameFiles {
+    /// The files in a directory, which need not exist yet.
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
+        let directory = directory.into();
+        NameFiles { directory }
+    }
+
+    /// The file that services have in place of `/etc/resolv.conf`. It is a copy of the machine's while
+    /// the resolver's socket is down. Their mounts refer to its inode, so it is never replaced.
+    pub fn resolv_conf(&self) -> PathBuf {
+        self.directory.join("resolv.conf")
+    }
+
+    /// What [`resolv_conf`](Self::resolv_conf) contains while the resolver's socket listens.
+    pub(crate) fn resolver_conf(&self) -> PathBuf {
+        self.directory.join("resolver.conf")
+    }
+
+    /// Identifies the machine's resolv.conf that the mounts of services cover.
+    pub(crate) fn mount_point(&self) -> PathBuf {
+        self.directory.join("mount-point")
+    }
+
+    /// systemd creates this file when a server starts, and with the resolver's socket.
+    pub(crate) fn demand(&self) -> PathBuf {
+        self.directory.join("in-use")
+    }
+
+    pub(crate) fn write_zone(&self, zone: &Zone) -> io::Result<()> {
+        replace(&self.zone(), &serde_json::to_vec(zone)?)
+    }
+
+    /// The zone is none until fleetd has read the records for the first user of the names.
+    pub(crate) fn zone_reader(&self) -> ParsedFile<Option<Zone>> {
+        ParsedFile::new(self.zone(), |bytes| serde_json::from_slice(bytes).ok())
+    }
+
+    fn zone(&self) -> PathBuf {
+        self.directory.join("zone.json")
+    }
+}
+
+/// Writes a file so that readers never see half of it.
+pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    fs::write(&temporary, content)?;
+    fs::rename(temporary, path)
+}
+
+/// The content of a file, which is parsed again when the file has changed. A missing file is empty.
+pub(crate) struct ParsedFile<T> {
+    path: PathBuf,
+    parse: fn(&[u8]) -> T,
+    known: Mutex<(Option<Stamp>, Arc<T>)>,
+}
+
+/// The inode, the size, and the time of the last change.
+type Stamp = (u64, u64, i64, i64);
+
+impl<T> ParsedFile<T> {
+    pub(crate) fn new(path: PathBuf, parse: fn(&[u8]) -> T) -> Self {
+        let known = Mutex::new((None, Arc::new(parse(&[]))));
+        ParsedFile { path, parse, known }
+    }
+
+    /// Returns the present content, at the cost of one system call if it is known.
+    pub(crate) fn get(&self) -> Arc<T> {
+        let metadata = fs::metadata(&self.path).ok();
+        let stamp = metadata.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()));
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.0 != stamp {
+            match fs::read(&self.path) {
+                // the next call tries again
+                Err(_) if stamp.is_some() => {}
+                read => *known = (stamp, Arc::new((self.parse)(&read.unwrap_or_default()))),
+            }
+        }
+        Arc::clone(&known.1)
+    }
+}

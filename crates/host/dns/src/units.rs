@@ -1,0 +1,227 @@
+//! Installs the sockets and services that serve the names. They last until the next boot.
+
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use model::names::{DOMAIN, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET};
+use systemd::Systemd;
+use unitfile::UnitName;
+
+use crate::files::replace;
+use crate::{NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, resolv_conf};
+
+const SERVER_SOCKET: &str = "fleet-names.socket";
+const SERVER_SERVICE: &str = "fleet-names.service";
+const RESOLVED: &str = "systemd-resolved.service";
+
+/// systemd-resolved routes domains by interface, and ignores an interface without an address.
+const LINK: &str = "fleet-dns";
+const LINK_ADDRESS: &str = "169.254.0.153/32";
+
+/// The units of one machine.
+#[derive(Debug, Clone)]
+pub struct NameUnits {
+    /// A directory in which systemd looks for units, and that a reboot empties.
+    pub directory: PathBuf,
+    /// The path of fleetd.
+    pub program: PathBuf,
+    /// The files that the servers read.
+    pub files: NameFiles,
+    /// Where other machines may ask (`dns_listen`).
+    pub addresses: Vec<SocketAddr>,
+}
+
+impl NameUnits {
+    /// Writes the units and opens the server's socket. Replaces the servers of another release.
+    ///
+    /// # Errors
+    /// A file cannot be written, or systemd refuses a request.
+    pub async fn install(&self, systemd: &impl Systemd) -> io::Result<()> {
+        fs::create_dir_all(&self.files.directory)?;
+        let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
+        let resolver_conf = resolv_conf::with_resolver(&machine_conf);
+        replace(&self.files.resolver_conf(), resolver_conf.as_bytes())?;
+        let replaced = self.write_units()?;
+        if !replaced.is_empty() {
+            systemd.reload().await.map_err(io::Error::other)?;
+        }
+        if replaced.contains(&SERVER_SOCKET) {
+            stop(systemd, &[SERVER_SOCKET, SERVER_SERVICE]).await?;
+        }
+        for name in replaced.iter().filter(|name| name.ends_with(".service")) {
+            systemd
+                .try_restart(&unit(name)?)
+                .await
+                .map_err(io::Error::other)?;
+        }
+        systemd
+            .start(&unit(SERVER_SOCKET)?)
+            .await
+            .map_err(io::Error::other)?;
+        // services have used it since the boot, and the removal of the package may have stopped it
+        if self.files.resolv_conf().exists() {
+            systemd
+                .start(&unit(RESOLVER_SOCKET)?)
+                .await
+                .map_err(io::Error::other)?;
+        }
+        if is_up(systemd, RESOLVED).await? {
+            let link = unit(RESOLVED_LINK_SERVICE)?;
+            systemd.start(&link).await.map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// Stops and removes what [`install`](Self::install) has created, if anything.
+    ///
+    /// # Errors
+    /// A file cannot be removed, or systemd refuses a request.
+    pub async fn uninstall(&self, systemd: &impl Systemd) -> io::Result<()> {
+        if !self.files.directory.exists() {
+            return Ok(());
+        }
+        let names = self.units().map(|(name, _)| name);
+        stop(systemd, &names).await?;
+        let paths = names.iter().map(|name| self.directory.join(name));
+        for path in paths.chain([self.link_wanted_by_resolved()]) {
+            unless(io::ErrorKind::NotFound, fs::remove_file(path))?;
+        }
+        fs::remove_dir_all(&self.files.directory)?;
+        systemd.reload().await.map_err(io::Error::other)
+    }
+
+    /// Returns the units that had another text before. systemd finds new ones without a reload.
+    fn write_units(&self) -> io::Result<Vec<&'static str>> {
+        let mut replaced = Vec::new();
+        for (name, text) in self.units() {
+            let (path, text) = (
+                self.directory.join(name),
+                format!("# written by fleetd\n{text}"),
+            );
+            let previous = fs::read_to_string(&path).ok();
+            if previous.as_ref() != Some(&text) {
+                replace(&path, text.as_bytes())?;
+                replaced.extend(previous.map(|_| name));
+            }
+        }
+        let link = self.link_wanted_by_resolved();
+        link.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let linked = symlink(self.directory.join(RESOLVED_LINK_SERVICE), link);
+        unless(io::ErrorKind::AlreadyExists, linked)?;
+        Ok(replaced)
+    }
+
+    /// For a systemd-resolved that is installed later.
+    fn link_wanted_by_resolved(&self) -> PathBuf {
+        self.directory
+            .join(format!("{RESOLVED}.wants/{RESOLVED_LINK_SERVICE}"))
+    }
+
+    /// Each socket comes before its service, which it would start again.
+    fn units(&self) -> [(&'static str, String); 5] {
+        let server = format!("Name server for {DOMAIN}");
+        let resolver = format!("Resolver of the services that use {DOMAIN}");
+        let addresses = [&[SERVER_ADDRESS], self.addresses.as_slice()].concat();
+        [
+            (SERVER_SOCKET, socket(&server, &addresses)),
+            (SERVER_SERVICE, self.service(&server, "serve-names")),
+            (
+                RESOLVER_SOCKET,
+                socket(&resolver, &[RESOLVER_ADDRESS]) + &self.resolv_conf_commands(),
+            ),
+            (RESOLVER_SERVICE, self.service(&resolver, "resolve-names")),
+            (RESOLVED_LINK_SERVICE, resolved_link()),
+        ]
+    }
+
+    /// Services ask the machine's name servers whenever the socket is down, for whatever reason.
+    fn resolv_conf_commands(&self) -> String {
+        let (own, machines) = (self.files.resolver_conf(), resolv_conf::PATH);
+        let target = self.files.resolv_conf();
+        let demand = self.files.demand();
+        let (own, target, demand) = (own.display(), target.display(), demand.display());
+        format!(
+            "ExecStartPost=sh -c ': >{demand}; cat {own} >{target}'\n\
+             ExecStopPost=-sh -c 'cat {machines} >{target}'\n"
+        )
+    }
+
+    /// The version makes an upgrade restart the service.
+    fn service(&self, description: &str, command: &str) -> String {
+        let program = self.program.display().to_string().replace('%', "%%");
+        let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
+        let demand = self.files.demand().display().to_string();
+        format!(
+            "# version {version}\n[Unit]\nDescription={description}\nStartLimitIntervalSec=0\n\
+             [Service]\nExecStartPre=-+touch {demand}\n\
+             ExecStart=@{program} fleet-names {command} {directory}\n\
+             WatchdogSec=15\nWatchdogSignal=SIGKILL\nTimeoutStopSec=5\n\
+             Nice=-10\nOOMScoreAdjust=-900\nLimitNOFILE=16384\n\
+             DynamicUser=yes\nCapabilityBoundingSet=\nPrivateDevices=yes\n\
+             RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6\nRestrictNamespaces=yes\n\
+             MemoryDenyWriteExecute=yes\nSystemCallFilter=@system-service\n"
+        )
+    }
+}
+
+/// `FreeBind=` allows an address that the machine gets later, such as that of a unit.
+fn socket(description: &str, addresses: &[SocketAddr]) -> String {
+    let header =
+        format!("[Unit]\nDescription={description}\n[Socket]\nFreeBind=yes\nReceiveBuffer=1M\n");
+    let listen =
+        |text, address| format!("{text}ListenDatagram={address}\nListenStream={address}\n");
+    addresses.iter().fold(header, listen)
+}
+
+/// A server in resolved.conf would get the queries for other domains, too.
+fn resolved_link() -> String {
+    format!(
+        "[Unit]\nDescription=Route of systemd-resolved to the names in {DOMAIN}\n\
+         After={RESOLVED} {SERVER_SOCKET}\n\
+         [Service]\nType=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=30\n\
+         ExecStart=-ip link add {LINK} type bridge\n\
+         ExecStart=-ip link set {LINK} addrgenmode none\n\
+         ExecStart=ip address replace {LINK_ADDRESS} scope site dev {LINK}\n\
+         ExecStart=ip link set {LINK} up\n\
+         ExecStart=resolvectl default-route {LINK} no\n\
+         ExecStart=resolvectl domain {LINK} ~{DOMAIN}\n\
+         ExecStart=-resolvectl llmnr {LINK} no\n\
+         ExecStart=-resolvectl dnssec {LINK} no\n\
+         ExecStart=-resolvectl dnsovertls {LINK} no\n\
+         ExecStart=resolvectl dns {LINK} {SERVER_ADDRESS}\n\
+         ExecStopPost=-ip link delete {LINK}\n"
+    )
+}
+
+async fn is_up(systemd: &impl Systemd, name: &str) -> io::Result<bool> {
+    let status = systemd
+        .status(&[unit(name)?])
+        .await
+        .map_err(io::Error::other)?;
+    Ok(status.values().any(systemd::Status::is_up))
+}
+
+async fn stop(systemd: &impl Systemd, names: &[&str]) -> io::Result<()> {
+    for name in names {
+        let job = systemd.stop(&unit(name)?).await.map_err(io::Error::other)?;
+        job.result().await;
+    }
+    Ok(())
+}
+
+fn unit(name: &str) -> io::Result<UnitName> {
+    UnitName::parse(name).map_err(io::Error::other)
+}
+
+fn unless(expected: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| {
+        if error.kind() == expected {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}

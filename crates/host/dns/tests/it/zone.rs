@@ -1,0 +1,129 @@
+//! Which names a cluster has.
+
+use model::Cluster;
+use model::names::{Zone, are_mentioned_in, explain};
+
+use crate::cluster::{id, run, state, three_machines};
+
+/// Returns the addresses and ports of a name, or `unknown`.
+fn records(cluster: &Cluster, name: &str) -> String {
+    let zone = Zone::of(cluster);
+    let Some(records) = zone.records(name) else {
+        return "unknown".to_owned();
+    };
+    let addresses = records.addresses.iter().map(ToString::to_string);
+    let targets = records
+        .targets
+        .iter()
+        .map(|it| format!("{}:{}", it.host, it.port));
+    Vec::from_iter(addresses.chain(targets)).join(" ")
+}
+
+#[test]
+fn services_instances_ports_and_machines_have_names() {
+    let mut cluster = three_machines();
+    run(
+        &mut cluster,
+        "web@1.service",
+        "m1",
+        "Port=http:808%i Port=metrics:9100",
+    );
+    run(&mut cluster, "web@2.service", "m3", "Port=http:808%i");
+    run(&mut cluster, "web@3.service", "m2", "Port=http:808%i");
+    state(&mut cluster, "web@3.service").active = "failed".to_owned();
+    run(
+        &mut cluster,
+        "db.service",
+        "m1",
+        "Address=10.0.0.50/24 Address=fd00::50/64 Port=5432",
+    );
+    run(
+        &mut cluster,
+        "logs.service",
+        "m1",
+        "Global=yes Port=syslog:514",
+    );
+    run(
+        &mut cluster,
+        "logs.service",
+        "m2",
+        "Global=yes Port=syslog:514",
+    );
+    run(&mut cluster, "backup.timer", "m1", "");
+    for (name, expected) in [
+        ("web", "10.0.0.1 fd00::3 1.web:8081 1.web:9100 2.web:8082"),
+        ("_http._tcp.web", "1.web:8081 2.web:8082"),
+        ("_metrics._tcp.1.web", "1.web:9100"),
+        ("_ftp._tcp.web", ""),
+        ("_tcp.web", ""),
+        ("2.web", "fd00::3 2.web:8082"),
+        ("3.web", ""),
+        ("4.web", "unknown"),
+        ("db", "10.0.0.50 fd00::50 db:5432"),
+        ("_syslog._udp.logs", "m1.member:514 m2.member:514"),
+        ("backup", "unknown"),
+        ("n1.member", "10.0.0.1"),
+        ("m2.member", "10.0.0.2"),
+        ("member", "10.0.0.1 10.0.0.2 fd00::3"),
+    ] {
+        assert_eq!(records(&cluster, name), expected, "{name}");
+    }
+}
+
+#[test]
+fn an_instance_that_stops_soon_is_listed_only_while_no_other_is_ready() {
+    let mut cluster = three_machines();
+    run(&mut cluster, "web@1.service", "m1", "Port=80");
+    run(&mut cluster, "web@2.service", "m2", "Port=80");
+    let endpoints = |cluster: &Cluster| {
+        cluster
+            .copies()
+            .iter()
+            .flat_map(|it| it.endpoints())
+            .count()
+    };
+    state(&mut cluster, "web@1.service").withdrawn = true;
+    assert_eq!(records(&cluster, "web"), "10.0.0.2 2.web:80");
+    assert_eq!(endpoints(&cluster), 1);
+    assert_eq!(explain(&cluster, "web").units[0].reason, "about to stop");
+
+    cluster.machines.get_mut(&id("m2")).unwrap().leaving = true;
+    assert_eq!(endpoints(&cluster), 2);
+    state(&mut cluster, "web@1.service").withdrawn = false;
+    assert_eq!(records(&cluster, "web"), "10.0.0.1 1.web:80");
+}
+
+#[test]
+fn units_with_the_same_label_never_share_a_name() {
+    let mut cluster = three_machines();
+    run(&mut cluster, "My_App@eu.west.service", "m1", "");
+    assert_eq!(records(&cluster, "eu-west.my-app"), "10.0.0.1");
+    run(&mut cluster, "my-app.service", "m2", "");
+    assert_eq!(records(&cluster, "my-app"), "10.0.0.2");
+    let long = format!("{}.service", "x".repeat(64));
+    run(&mut cluster, &long, "m1", "");
+    run(&mut cluster, "member.service", "m1", "Address=10.0.0.9/24");
+    assert_eq!(records(&cluster, "member"), "10.0.0.1 10.0.0.2 fd00::3");
+    for (unit, reason) in [
+        ("My_App@eu.west", "my-app has the same label"),
+        (&long, "at most 63 characters"),
+        ("member.service", "reserved for machines"),
+    ] {
+        let resolution = explain(&cluster, unit);
+        assert!(resolution.reason.contains(reason), "{resolution:?}");
+    }
+}
+
+#[test]
+fn only_names_that_need_resolving_count_as_mentioned() {
+    for (text, expected) in [
+        ("HOST=db.Fleet.Internal", true),
+        ("curl http://${NAME}.fleet.internal:80/", true),
+        ("ZONE=fleet.internal", true),
+        ("ssh n1.member.fleet.internal.", true),
+        ("server_name: member.fleet.internal", false),
+        ("db.myfleet.internal, fleet.internals", false),
+    ] {
+        assert_eq!(are_mentioned_in(text.as_bytes()), expected, "{text}");
+    }
+}

@@ -1,0 +1,101 @@
+//! How the latest run of a unit ended, as far as systemd remembers it.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use model::Ending;
+use model::run::{Run, RunResult};
+use unitfile::UnitName;
+
+use super::definition::ServiceType;
+use super::dependencies::STOPS_WITH;
+use super::manager::Manager;
+use super::unit::{Failure, State};
+
+/// Units that depend on each other are stopped within this time.
+const SAME_STOP: Duration = Duration::from_secs(5);
+
+impl Manager {
+    /// Returns the ending of an inactive unit without a job, and lets systemd forget the unit.
+    pub(super) fn take_ending(&mut self, name: &UnitName) -> Option<Ending> {
+        if self.state(name) != State::Dead || self.jobs.has(name) {
+            return None;
+        }
+        let definition = self.definition(name);
+        let unit = self.unit(name);
+        let was_referenced = std::mem::take(&mut unit.is_referenced);
+        let attempt = unit.attempt.as_ref();
+        if let Some(condition) = attempt.and_then(|it| it.unmet_condition.clone()) {
+            return Some(Ending::Skipped(condition));
+        }
+        // without a reference, systemd may have forgotten the run
+        let may_have_run = attempt.is_some() || !was_referenced;
+        if may_have_run && !definition.service.remain_after_exit {
+            if definition.service.service_type == ServiceType::Oneshot {
+                return Some(Ending::Finished);
+            }
+            if attempt.is_some_and(|it| it.has_exited) {
+                return Some(Ending::Exited);
+            }
+        }
+        if attempt.is_none() && !was_referenced && !definition.conditions.is_empty() {
+            // systemd may have forgotten that it has skipped the unit
+            return None;
+        }
+        Some(match self.stopped_dependency(name) {
+            Some(dependency) => Ending::DependencyStopped(dependency),
+            None if definition.stop_when_unneeded => Ending::Finished,
+            None => Ending::Stopped,
+        })
+    }
+
+    fn stopped_dependency(&self, name: &UnitName) -> Option<UnitName> {
+        let stopped_at = self.units.get(name)?.stopped_at;
+        let has_stopped = |other: &UnitName| {
+            let unit = self.units.get(other);
+            let time = unit.and_then(|unit| unit.stopped_at.max(unit.down_at));
+            self.jobs.stops(other) || time.is_some_and(|time| Some(time + SAME_STOP) >= stopped_at)
+        };
+        let dependencies = self.dependencies(name, &STOPS_WITH);
+        dependencies.into_iter().filter(has_stopped).min()
+    }
+
+    pub(super) fn latest_run(&self, name: &UnitName) -> Option<Run> {
+        let unit = self.units.get(name)?;
+        let attempt = unit.attempt.as_ref()?;
+        // a start that has not got beyond the conditions counts as a run, too
+        let ended = attempt
+            .ended
+            .or(unit.state.is_down().then_some(attempt.started));
+        let (ended, result, reason) = match (&attempt.unmet_condition, ended, unit.failure) {
+            (Some(condition), ..) => {
+                let reason = format!("{condition} is not met");
+                (Some(attempt.started), RunResult::Skipped, reason)
+            }
+            (None, None, _) => (None, RunResult::Running, String::new()),
+            (None, ended, None) => (ended, RunResult::Succeeded, String::new()),
+            (None, ended, Some(failure)) => (ended, RunResult::Failed, describe(failure)),
+        };
+        Some(Run {
+            started: unix_millis(attempt.started),
+            ended: ended.map(|ended| unix_millis(ended.max(attempt.started))),
+            result,
+            reason,
+            ..Run::default()
+        })
+    }
+}
+
+fn describe(failure: Failure) -> String {
+    match failure {
+        Failure::ExitStatus(status) => format!("exit status {status}"),
+        Failure::Signal(signal) => format!("signal {signal}"),
+        Failure::Resources => "resources".to_owned(),
+        Failure::Protocol => "protocol".to_owned(),
+        Failure::StartLimit => "start-limit-hit".to_owned(),
+    }
+}
+
+fn unix_millis(time: SystemTime) -> u64 {
+    let millis = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(millis.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,67 @@
+//! Adds mounts to services while they run.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+
+use model::ActiveState;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::{STATUS_TIMEOUT, Tools};
+
+impl Tools {
+    /// Whether a unit of the system is active, starting or stopping.
+    ///
+    /// # Errors
+    /// systemctl fails.
+    pub async fn is_up(&self, unit: &str) -> io::Result<bool> {
+        let state = self.property(unit, "ActiveState").await?;
+        Ok(ActiveState::parse(state.trim(), "").is_up())
+    }
+
+    /// Returns the units of the system that have `Wants=` with this unit.
+    ///
+    /// # Errors
+    /// systemctl fails.
+    pub async fn wanted_by(&self, unit: &str) -> io::Result<Vec<String>> {
+        let list = self.property(unit, "WantedBy").await?;
+        // systemctl quotes a name with backslashes as for a shell
+        let unquote = |word: &str| word.trim_matches('"').replace(r"\\", r"\");
+        Ok(list.split_whitespace().map(unquote).collect())
+    }
+
+    /// Does for a running service of the system what `BindReadOnlyPaths=` does at its start. It needs
+    /// systemd 248.
+    ///
+    /// # Errors
+    /// systemctl fails, for example because the service has no process.
+    pub async fn bind_read_only(&self, unit: &str, source: &Path, target: &Path) -> io::Result<()> {
+        let command = ["bind", "--read-only", "--", unit].map(OsStr::new);
+        let paths = [source.as_os_str(), target.as_os_str()];
+        self.systemctl(&[&command[..], &paths].concat())
+            .await
+            .map(drop)
+    }
+
+    async fn property(&self, unit: &str, name: &str) -> io::Result<String> {
+        self.systemctl(&["show", "--value", "--property", name, "--", unit].map(OsStr::new))
+            .await
+    }
+
+    async fn systemctl(&self, arguments: &[&OsStr]) -> io::Result<String> {
+        let mut command = Command::new(&self.systemctl);
+        command
+            .args(arguments)
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        let output = timeout(STATUS_TIMEOUT, command.output()).await??;
+        if !output.status.success() {
+            return Err(io::Error::other(
+                String::from_utf8_lossy(&output.stderr).trim(),
+            ));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}

@@ -1,0 +1,36 @@
+//! The health checks that a machine runs, and their pace.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::requirements::HealthCheck;
+
+use crate::time::Pauses;
+use crate::version::Version;
+
+/// A unit that is starting is checked more often, so that it is ready soon after it answers.
+const STARTING_PAUSES: Pauses = Pauses {
+    first: Duration::from_millis(50),
+    longest: Duration::from_secs(1),
+};
+
+/// The check of one run of a unit. It is repeated for as long as the machine lists it.
+///
+/// Results are reported as [`UnitEvent::Checked`](crate::UnitEvent::Checked). A success that follows a
+/// success changes nothing, and may be left out.
+#[derive(Debug, Clone, Copy)]
+pub struct Check<'a> {
+    /// The version of the unit.
+    pub version: &'a Arc<Version>,
+    /// The options of its check.
+    pub options: &'a HealthCheck,
+    /// The number of the run.
+    pub run: u64,
+    /// Until when the unit may take to pass its first check; none if it has a verdict.
+    pub ready_by: Option<Duration>,
+}
+
+/// Returns the time to the next check of a unit that is starting, after this many failures.
+pub fn starting_pause(options: &HealthCheck, failures: u32) -> Duration {
+    STARTING_PAUSES.after(failures).min(options.interval)
+}

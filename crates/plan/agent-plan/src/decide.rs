@@ -1,0 +1,317 @@
+//! Decides which of the steps that the units need are taken now, and why the others wait.
+
+mod draft;
+mod fetch;
+mod start;
+mod stop;
+mod unhealthy;
+mod withdraw;
+
+use std::cell::LazyCell;
+use std::time::Duration;
+
+use model::run::Stamp;
+use unitfile::UnitName;
+
+use crate::failure::Failure;
+use crate::intent::{Basis, Intent};
+use crate::need::{Change, Need, StopReason, need, triggered_units};
+use crate::plan::Action;
+use crate::running_jobs::running_jobs;
+use crate::state::State;
+use crate::unit::Unit;
+use crate::unit::attempt::Operation;
+use crate::unit::launch::Crash;
+use crate::wait::Wait;
+use draft::Draft;
+use start::{Gate, SocketService, Stopping};
+use withdraw::Servers;
+
+/// A unit with the step that it needs.
+struct Step<'a> {
+    name: &'a UnitName,
+    unit: &'a Unit,
+    need: Need,
+    is_triggered: bool,
+}
+
+pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
+    let mut draft = Draft::new(state, now);
+    for (name, note) in &state.notes {
+        draft.act(name, Action::Note(*note));
+    }
+    let triggered = triggered_units(&state.units);
+    let step = |(name, unit)| {
+        let is_triggered = triggered.contains(name);
+        let need = need(unit, is_triggered)?;
+        Some(Step {
+            name,
+            unit,
+            need,
+            is_triggered,
+        })
+    };
+    let steps: Vec<Step<'_>> = state.units.iter().filter_map(step).collect();
+    let mut due: Vec<&Step<'_>> = steps.iter().filter(|it| is_due(&mut draft, it)).collect();
+    fetch::fetch_versions(&mut draft, &steps, &due);
+    fetch::postpone_removals(&mut draft, &mut due);
+    let stopping = stop_units(&mut draft, &due);
+    withdraw::keep_withdrawn(&mut draft);
+    change_files(&mut draft, &steps, &due, &stopping);
+    start_units(&mut draft, &due);
+    keep_start_waits(&mut draft, &steps);
+    if state.basis.is_schedule() {
+        watch_failures(&mut draft);
+        unhealthy::restart_unhealthy(&mut draft);
+    }
+    if state.basis == Basis::Confirmed {
+        release_claims(&mut draft);
+    }
+    draft.plan.is_final = is_final(&mut draft);
+    draft
+}
+
+/// Whether the unit's latest attempt and the basis of its intent allow the step.
+fn is_due(
+    draft: &mut Draft<'_>,
+    Step {
+        name, unit, need, ..
+    }: &Step<'_>,
+) -> bool {
+    let (attempt, basis) = (&unit.attempt, draft.state.basis);
+    if attempt.operation.is_some() {
+        return attempt.operation == Some(Operation::ReadyToStart);
+    }
+    let is_last_attempt = attempt.failure.is_some() && !basis.is_schedule();
+    if is_last_attempt || !attempt.next_at().is_some_and(|time| draft.has_come(time)) {
+        if let Some(wait) = attempt.failure.as_ref().and_then(Failure::wait) {
+            draft.wait(name, wait.clone());
+        }
+        return false;
+    }
+    let is_allowed = match basis {
+        _ if matches!(need, Need::Stop(StopReason::LostClaim)) => true,
+        Basis::Confirmed | Basis::Leaving(_) => true,
+        Basis::Unconfirmed | Basis::Alone => !need.is_disruptive(unit),
+        Basis::Outdated => false,
+    };
+    if !is_allowed {
+        draft.wait(name, Wait::Confirmation);
+    }
+    is_allowed
+}
+
+/// Plans the stops. Returns the units that are up, although they must not be.
+fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
+    let units = &draft.state.units;
+    let jobs = LazyCell::new(|| running_jobs(units));
+    let servers = LazyCell::new(|| Servers::of(units));
+    let mut stopping = Stopping::default();
+    for Step {
+        name,
+        unit,
+        need,
+        is_triggered,
+    } in due
+    {
+        let Need::Stop(reason) = *need else {
+            continue;
+        };
+        if let Some(wait) = stop::stop_wait(draft, &jobs, &servers, name, unit, reason) {
+            draft.wait(name, wait);
+            continue;
+        }
+        let is_order = matches!(reason, StopReason::Stopped | StopReason::Restarted);
+        let may_return = is_order && *is_triggered;
+        draft.act(name, Action::Stop { may_return });
+        if reason != StopReason::Removed {
+            stopping.staying.insert(name);
+        }
+    }
+    for (name, unit) in units.iter().filter(|(_, unit)| unit.may_be_up()) {
+        if unit.order.intent == Intent::Remove {
+            stopping
+                .removed
+                .extend(unit.spec().map(|spec| (name, spec)));
+        } else if unit.phase.is_stopping() {
+            stopping.staying.insert(name);
+        }
+    }
+    stopping
+}
+
+/// Plans what is read and asked, and the next batch.
+///
+/// Units that became due together are in one batch, so that systemd finds the files of all and can
+/// order their starts. A unit therefore waits while one that is due for as long is being looked up.
+fn change_files(
+    draft: &mut Draft<'_>,
+    steps: &[Step<'_>],
+    due: &[&Step<'_>],
+    stopping: &Stopping<'_>,
+) {
+    let mut looked_up: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
+    looked_up.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
+    let (mut changes, mut removals) = (Vec::new(), Vec::new());
+    for Step {
+        name, unit, need, ..
+    } in due
+    {
+        match need {
+            Need::Prepare(hash) => {
+                draft.act(name, Action::Prepare(*hash));
+                looked_up.push(unit);
+            }
+            Need::RemoveFile if stop::keeps_file(draft, name) => {
+                draft.wait(name, Wait::OthersStopping)
+            }
+            Need::RemoveFile => removals.push(*name),
+            Need::Change(change) if !change.start => changes.push((*name, *unit, change, false)),
+            Need::Change(change) => match start::gate(draft, stopping, name) {
+                Gate::Open => changes.push((*name, *unit, change, true)),
+                Gate::Undecided => looked_up.push(unit),
+                Gate::Closed(wait) => {
+                    draft.wait(name, wait);
+                    changes.push((*name, *unit, change, false));
+                }
+            },
+            Need::Reload => draft.act(name, Action::ReloadUnit),
+            Need::Fetch(_) | Need::Stop(_) | Need::Start => {}
+        }
+    }
+    if draft.state.units.values().any(is_in_batch) {
+        return;
+    }
+    for name in &removals {
+        let is_referenced = name.is_template() && is_referenced(draft.state, name, &removals);
+        draft.act(name, Action::RemoveFile { is_referenced });
+    }
+    // a unit that waits or has failed before holds up no other
+    looked_up.retain(|unit| unit.wait.is_none() && unit.attempt.failure.is_none());
+    let horizon = looked_up.iter().map(|unit| unit.order.due_since).min();
+    for (name, unit, change, may_start) in changes {
+        if horizon.is_none_or(|horizon| unit.order.due_since < horizon) {
+            change_unit(draft, name, unit, change, may_start);
+        }
+    }
+}
+
+fn is_in_batch(unit: &Unit) -> bool {
+    matches!(unit.attempt.operation, Some(Operation::Change { .. }))
+}
+
+/// Whether a unit that stays on the machine refers to a template.
+fn is_referenced(state: &State, template: &UnitName, removals: &[&UnitName]) -> bool {
+    let stays = |name: &UnitName| !name.is_template() && removals.binary_search(&name).is_err();
+    let staying = state.units.iter().filter(|(name, _)| stays(name));
+    let mut specs = staying.filter_map(|(_, unit)| unit.spec());
+    specs.any(|spec| spec.refers_to_template(template))
+}
+
+fn change_unit(
+    draft: &mut Draft<'_>,
+    name: &UnitName,
+    unit: &Unit,
+    change: &Change,
+    may_start: bool,
+) {
+    let start = unit
+        .starting_version()
+        .zip(unit.order.intent.to_run(unit.orders.latest));
+    let start = start.filter(|_| may_start);
+    match &change.write {
+        Some(version) => draft.act(name, Action::WriteFile(version.clone())),
+        None if may_start => draft.act(name, Action::CheckFile),
+        None => {}
+    }
+    if let Some(must_reload) = change.in_place {
+        draft.act(name, Action::KeepRunning { must_reload });
+    }
+    if let Some((version, assignment)) = &start
+        && version.spec.requirements.fence
+    {
+        draft.act(name, Action::Claim((*version).clone(), assignment.clone()));
+    }
+    if unit.origin.is_outdated {
+        draft.act(name, Action::Reload);
+    }
+    if change.restart && (may_start || change.write.is_some() || unit.origin.is_outdated) {
+        draft.act(name, Action::Restart);
+    }
+    if let Some((version, assignment)) = start {
+        if version.spec.stamp == Some(Stamp::Harmful) {
+            draft.act(name, Action::RemoveStamp);
+        }
+        let runs_once = version.spec.runs_once() && !draft.interval_timers.contains_key(name);
+        let has_history = runs_once || version.spec.has_shared_stamp();
+        if has_history && draft.state.basis != Basis::Alone {
+            draft.act(name, Action::Resume(version.clone(), assignment));
+        }
+        draft.starts.insert(name.clone());
+    }
+}
+
+fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>]) {
+    let units = &draft.state.units;
+    let postponed = LazyCell::new(|| start::services_of_starting_sockets(units));
+    let is_ready =
+        |step: &&&Step<'_>| matches!(step.need, Need::Start) && !postponed.contains(step.name);
+    for step in due.iter().filter(is_ready) {
+        match start::socket_service(draft, step.name, step.unit) {
+            SocketService::Clear => draft.act(step.name, Action::Start),
+            SocketService::InTheWay(_) if draft.state.basis != Basis::Confirmed => {
+                draft.wait(step.name, Wait::Confirmation);
+            }
+            SocketService::InTheWay(service) => {
+                draft.act(service, Action::Stop { may_return: false });
+            }
+            SocketService::Changing => {}
+        }
+    }
+}
+
+/// Lets a unit that has waited count as waiting until systemd has accepted its start.
+fn keep_start_waits(draft: &mut Draft<'_>, steps: &[Step<'_>]) {
+    for Step { name, unit, .. } in steps.iter().filter(|step| step.need.is_start()) {
+        let previous = unit.wait.as_ref().filter(|wait| wait.delays_start());
+        let is_replaced = draft.plan.waits.get(*name).is_some_and(Wait::delays_start);
+        if let Some(wait) = previous.filter(|_| !is_replaced) {
+            draft.wait(name, wait.clone());
+        }
+    }
+}
+
+fn watch_failures(draft: &mut Draft<'_>) {
+    for (name, unit) in &draft.state.units {
+        if let (Crash::Noticed, Some(started)) = (&unit.launch.crash, unit.launch.at) {
+            draft.act(name, Action::ExplainCrash(started.unix));
+        }
+        if let Some(time) = unit.restart_backoff.restart_at() {
+            draft.has_come(time);
+        }
+    }
+}
+
+/// Releases the claims on units that are down and must not start here. After a rollback of the
+/// records, the next epoch decides that: a unit that starts here again needs its claim.
+fn release_claims(draft: &mut Draft<'_>) {
+    let is_in_use =
+        |unit: &Unit| unit.order.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
+    for name in &draft.state.claims {
+        if !draft.state.units.get(name).is_some_and(is_in_use) {
+            draft.act(name, Action::Release);
+        }
+    }
+}
+
+fn is_final(draft: &mut Draft<'_>) -> bool {
+    let (units, plan) = (&draft.state.units, &draft.plan);
+    let is_idle = units.values().all(|unit| unit.attempt.operation.is_none());
+    if is_idle && plan.actions.is_empty() && plan.wake_at.is_none() && draft.topics.is_empty() {
+        return true;
+    }
+    let removes = |(_, action): &(UnitName, Action)| matches!(action, Action::RemoveFile { .. });
+    let removes_files = plan.actions.iter().any(removes) || units.values().any(is_in_batch);
+    let departure = draft.state.departure;
+    departure.is_some_and(|it| draft.has_come(it.deadline)) && !removes_files
+}

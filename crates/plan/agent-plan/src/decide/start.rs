@@ -1,0 +1,180 @@
+//! Why a unit must not start yet.
+//!
+//! The schedule says where units must run, not whether the machines have caught up. What holds for a
+//! unit must also hold for those that systemd starts together with it, and for the unit that a timer,
+//! socket or path unit starts.
+
+use std::collections::BTreeSet;
+
+use model::{ActiveState, Requirements, UnitSpec, glob};
+use unitfile::{UnitName, UnitType};
+
+use super::draft::Draft;
+use super::fetch::dependency_wait;
+use crate::inquiry::{Answer, Question};
+use crate::intent::{Basis, Intent};
+use crate::unit::{Unit, Units};
+use crate::wait::Wait;
+
+/// Whether a unit may start.
+#[derive(Debug)]
+pub(super) enum Gate {
+    Open,
+    /// The records have not answered yet.
+    Undecided,
+    Closed(Wait),
+}
+
+/// The units that are up, although they must not be.
+#[derive(Debug, Default)]
+pub(super) struct Stopping<'a> {
+    /// They leave the machine.
+    pub(super) removed: Vec<(&'a UnitName, &'a UnitSpec)>,
+    /// They are being stopped, and stay on the machine.
+    pub(super) staying: BTreeSet<&'a UnitName>,
+}
+
+pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
+    let units = &draft.state.units;
+    if let Some(wait) = starting_spec(units, name).and_then(|spec| dependency_wait(units, spec)) {
+        return Gate::Closed(wait);
+    }
+    let mut gate = own_gate(draft, stopping, name);
+    let mut others = started_together(units, name);
+    let timer = draft.interval_timers.get(name).copied();
+    others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|it| !it.seen.is_up())));
+    // all questions are asked at once
+    for other in others {
+        gate = match (gate, own_gate(draft, stopping, other)) {
+            (Gate::Closed(wait), _) => Gate::Closed(wait),
+            (_, Gate::Closed(wait)) => Gate::Closed(Wait::Dependency(other.clone(), wait.into())),
+            (Gate::Open, Gate::Open) => Gate::Open,
+            _ => Gate::Undecided,
+        };
+    }
+    gate
+}
+
+fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
+    let spec = starting_spec(&draft.state.units, name);
+    if let Some(wait) = spec.and_then(|spec| local_wait(stopping, name, spec)) {
+        return Gate::Closed(wait);
+    }
+    if draft.state.basis == Basis::Alone || spec.is_some_and(may_overlap) {
+        return Gate::Open;
+    }
+    match draft.ask(name, Question::OtherCopy) {
+        Some((Answer::OtherCopy(None), _)) => Gate::Open,
+        Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
+        Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
+        Some((
+            Answer::Handover(_) | Answer::AwaitsFetch(_) | Answer::Desired(_) | Answer::Peers(_),
+            _,
+        ))
+        | None => Gate::Undecided,
+    }
+}
+
+fn local_wait(stopping: &Stopping<'_>, name: &UnitName, spec: &UnitSpec) -> Option<Wait> {
+    let conflict = stopping.removed.iter().find(|(other, other_spec)| {
+        conflicts_with(&spec.requirements, other) || conflicts_with(&other_spec.requirements, name)
+    });
+    if let Some((other, _)) = conflict {
+        return Some(Wait::Conflict((*other).clone()));
+    }
+    let dependency = spec
+        .starts
+        .iter()
+        .find(|it| stopping.staying.contains(it))?;
+    Some(Wait::DependencyStopping(dependency.clone()))
+}
+
+fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {
+    let mut patterns = requirements.conflicts.iter();
+    patterns.any(|pattern| glob::matches(pattern, unit.as_str()))
+}
+
+/// Whether a unit starts although another machine reports it as running. A fenced unit waits for its
+/// claim instead, but the claim of a job may be released before its run is recorded.
+fn may_overlap(spec: &UnitSpec) -> bool {
+    let it = &spec.requirements;
+    it.global || it.start_first || (it.fence && !spec.kind.is_job())
+}
+
+fn starting_spec<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitSpec> {
+    Some(&units.get(name)?.starting_version()?.spec)
+}
+
+/// Returns the units that are down and that systemd starts together with a unit.
+fn started_together<'a>(units: &'a Units, name: &UnitName) -> BTreeSet<&'a UnitName> {
+    let is_idle = |other: &&UnitName| {
+        let is_idle = |unit: &Unit| !unit.seen.is_up() && unit.order.intent != Intent::Remove;
+        *other != name && units.get(*other).is_some_and(is_idle)
+    };
+    let mut found = BTreeSet::new();
+    let mut open = Vec::from_iter(starting_spec(units, name));
+    // a timer must not start a job that is still finishing its run on another machine
+    let activated = open.first().and_then(|spec| spec.kind.activated_unit());
+    found.extend(activated.filter(is_idle));
+    open.extend(found.iter().filter_map(|name| starting_spec(units, name)));
+    while let Some(spec) = open.pop() {
+        for dependency in spec.starts.iter().filter(is_idle) {
+            if found.insert(dependency) {
+                open.extend(starting_spec(units, dependency));
+            }
+        }
+    }
+    found
+}
+
+/// Returns the services that are down, and whose socket is about to start. systemd orders the two
+/// starts only after it has accepted that of the socket.
+pub(super) fn services_of_starting_sockets(units: &Units) -> BTreeSet<&UnitName> {
+    let sockets = units.iter().filter(|(name, socket)| {
+        name.unit_type() == UnitType::Socket && socket.attempt.leads_to_start()
+    });
+    let services = sockets.filter_map(|(_, socket)| socket.spec()?.kind.activated_unit());
+    let is_down = |service: &&UnitName| {
+        let state = units.get(*service).and_then(|unit| unit.seen.state());
+        !matches!(state, Some(ActiveState::Active | ActiveState::Activating))
+    };
+    services.filter(is_down).collect()
+}
+
+/// What the service of a socket means for the start of the socket, which systemd refuses while the
+/// service runs.
+pub(super) enum SocketService<'a> {
+    /// The unit is no socket, or its service is not in the way.
+    Clear,
+    /// The service is changing, and its next status decides.
+    Changing,
+    /// The service must be stopped first. If it is launched, it starts again like any unit that is down.
+    InTheWay(&'a UnitName),
+}
+
+pub(super) fn socket_service<'a>(
+    draft: &Draft<'a>,
+    name: &UnitName,
+    socket: &Unit,
+) -> SocketService<'a> {
+    let service = socket.spec().and_then(|spec| spec.kind.activated_unit());
+    let service = service.filter(|_| name.unit_type() == UnitType::Socket && !socket.seen.is_up());
+    let Some((name, service)) = service.and_then(|name| draft.state.units.get_key_value(name))
+    else {
+        return SocketService::Clear;
+    };
+    // the start of the socket fails then, and says why
+    let must_stay = service.order.intent == Intent::Keep
+        || draft.state.basis == Basis::Alone
+        || service.attempt.failure.is_some();
+    let is_busy = service.attempt.operation.is_some() || draft.changes(name);
+    match service.seen.state() {
+        _ if service.seen.is_outdated || service.attempt.is_starting() => SocketService::Changing,
+        Some(ActiveState::Deactivating) => SocketService::Changing,
+        Some(ActiveState::Active | ActiveState::Activating) if is_busy => SocketService::Changing,
+        Some(ActiveState::Active | ActiveState::Activating) if !must_stay => {
+            SocketService::InTheWay(name)
+        }
+        _ => SocketService::Clear,
+    }
+}

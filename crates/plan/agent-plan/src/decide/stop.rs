@@ -1,0 +1,133 @@
+//! Why a unit must not be stopped or removed yet.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::DesiredState;
+use model::handover::HandoverState;
+use unitfile::UnitName;
+
+use super::draft::Draft;
+use super::withdraw::Servers;
+use crate::inquiry::{Answer, Question};
+use crate::intent::{Basis, Intent};
+use crate::need::StopReason;
+use crate::running_jobs::RunningJob;
+use crate::unit::Unit;
+use crate::wait::Wait;
+
+/// Time for the leader to assign the units of a machine that leaves to other machines.
+const REASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns why a stop is postponed.
+pub(super) fn stop_wait(
+    draft: &mut Draft<'_>,
+    jobs: &BTreeMap<&UnitName, RunningJob<'_>>,
+    servers: &Servers<'_>,
+    name: &UnitName,
+    unit: &Unit,
+    reason: StopReason,
+) -> Option<Wait> {
+    if reason == StopReason::LostClaim || unit.phase.is_stopping() {
+        return None;
+    }
+    // clients leave last, when nothing else holds the stop up
+    let is_last_wait = matches!(unit.wait, Some(Wait::Clients(_)));
+    if reason != StopReason::Stopped
+        && !is_last_wait
+        && let Some(wait) = work_wait(draft, jobs, name, unit, reason)
+    {
+        return Some(wait);
+    }
+    servers.withdraw(draft, name)
+}
+
+/// Returns why the unit's work on this machine is not over.
+fn work_wait(
+    draft: &mut Draft<'_>,
+    jobs: &BTreeMap<&UnitName, RunningJob<'_>>,
+    name: &UnitName,
+    unit: &Unit,
+    reason: StopReason,
+) -> Option<Wait> {
+    if reason == StopReason::Removed && awaits_handover(draft, name, unit) {
+        return Some(Wait::Handover);
+    }
+    // a restart ends a running job at once, as a stop does
+    let job = jobs.get(name).filter(|_| reason != StopReason::Restarted)?;
+    job_wait(draft, name, unit, *job)
+}
+
+/// Whether a unit keeps running until another machine has started it (`MoveOrder=start-first`).
+fn awaits_handover(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+    let starts_first = unit.spec().is_some_and(|it| it.requirements.start_first);
+    let departure = draft.state.departure;
+    if !starts_first
+        || !unit.phase.is_launched()
+        || departure.is_some_and(|it| draft.has_come(it.handovers_until))
+    {
+        return false;
+    }
+    match draft.ask(name, Question::Handover) {
+        Some((Answer::Handover(HandoverState::Complete), _)) => false,
+        // no other machine can run the unit
+        Some((Answer::Handover(HandoverState::NotReassigned), since)) if departure.is_some() => {
+            !draft.has_come(*since + REASSIGNMENT_TIMEOUT)
+        }
+        _ => true,
+    }
+}
+
+/// Lets a running job end by itself, unless an operator has stopped, unloaded or destroyed the unit.
+fn job_wait(
+    draft: &mut Draft<'_>,
+    name: &UnitName,
+    unit: &Unit,
+    job: RunningJob<'_>,
+) -> Option<Wait> {
+    let basis = draft.state.basis;
+    let limit = match basis {
+        Basis::Leaving(limits) => job.limit.min(limits.jobs),
+        _ if is_stopped_by_operator(draft, name, unit) => return None,
+        _ => job.limit,
+    };
+    let until = match unit.wait {
+        Some(Wait::JobRunning { until, .. }) => until,
+        _ => draft.now.saturating_add(limit),
+    };
+    let job = job.name.clone();
+    (!draft.has_come(until)).then_some(Wait::JobRunning { job, until })
+}
+
+pub(super) fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+    if unit.order.intent != Intent::Remove {
+        return unit.order.is_operator_stop;
+    }
+    let present = if unit.phase.is_launched() {
+        DesiredState::Launched
+    } else {
+        DesiredState::Loaded
+    };
+    let answer = draft.ask(name, Question::Desired);
+    matches!(answer, Some((Answer::Desired(desired), _)) if *desired < present)
+}
+
+/// Whether the file of a unit stays for other units that leave the machine. A unit that fails while it
+/// stops needs the template in its `OnFailure=`.
+///
+/// A machine that leaves keeps all files until its units are down: a reload would delay their stops.
+pub(super) fn keeps_file(draft: &mut Draft<'_>, name: &UnitName) -> bool {
+    let mut units = draft.state.units.iter();
+    match draft.state.departure {
+        Some(departure) => {
+            units.any(|(_, unit)| unit.may_be_up() && unit.attempt.failure.is_none())
+                && !draft.has_come(departure.deadline)
+        }
+        None => {
+            let is_leaving = |(name, unit): (&UnitName, &Unit)| {
+                unit.order.intent == Intent::Remove && unit.spec().is_some() && !name.is_template()
+            };
+            name.is_template() && units.any(is_leaving)
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Takes a unit out of names and endpoints before its planned stop, and delays the stop until its
+//! clients have noticed (`StopDelaySec=`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{UnitSpec, glob};
+use unitfile::UnitName;
+
+use super::draft::Draft;
+use crate::intent::{Basis, Intent};
+use crate::running_jobs::with_stop_dependencies;
+use crate::unit::{Unit, Units};
+use crate::wait::Wait;
+
+/// The units that take requests and have a delay, by each unit whose stop would disturb them.
+pub(super) struct Servers<'a>(BTreeMap<&'a UnitName, Vec<Server<'a>>>);
+
+#[derive(Clone, Copy)]
+struct Server<'a> {
+    name: &'a UnitName,
+    unit: &'a Unit,
+    delay: Duration,
+}
+
+impl<'a> Servers<'a> {
+    pub(super) fn of(units: &'a Units) -> Self {
+        let mut servers: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (name, unit) in units {
+            let Some(spec) = unit.spec() else { continue };
+            let delay = spec.stop_delay();
+            if delay.is_zero() || !unit.takes_requests() {
+                continue;
+            }
+            let mut needed = with_stop_dependencies(units, name);
+            // one that starts elsewhere first may need its companions there
+            if unit.order.intent == Intent::Remove && !spec.requirements.start_first {
+                needed.extend(leaving_companions(units, spec));
+            }
+            for other in needed {
+                let server = Server { name, unit, delay };
+                servers.entry(other).or_default().push(server);
+            }
+        }
+        Servers(servers)
+    }
+
+    /// Withdraws the units that the stop of `name` would disturb. Returns why the stop must wait.
+    pub(super) fn withdraw(&self, draft: &mut Draft<'_>, name: &UnitName) -> Option<Wait> {
+        let limit = match draft.state.basis {
+            Basis::Leaving(limits) => limits.handover,
+            _ => Duration::MAX,
+        };
+        let mut wait = None;
+        for server in self.0.get(name).into_iter().flatten() {
+            draft.withdrawn.insert(server.name.clone());
+            let since = server.unit.withdrawn_since.unwrap_or(draft.now);
+            if !draft.has_come(since.saturating_add(server.delay.min(limit))) {
+                wait = Some(Wait::Clients(server.name.clone()));
+            }
+        }
+        wait
+    }
+}
+
+/// Keeps units withdrawn from the request of a stop until systemd reports it.
+pub(super) fn keep_withdrawn(draft: &mut Draft<'_>) {
+    let units = &draft.state.units;
+    let is_stopping = |name: &UnitName| units.get(name).is_some_and(|it| it.phase.is_stopping());
+    for (name, unit) in units.iter().filter(|(_, it)| it.withdrawn_since.is_some()) {
+        let mut needed = with_stop_dependencies(units, name).into_iter();
+        if unit.takes_requests() && needed.any(is_stopping) {
+            draft.withdrawn.insert(name.clone());
+        }
+    }
+}
+
+/// Returns the units that leave the machine and that a unit may use to serve a request: those that it
+/// starts, and those that `MachineOf=` keeps with it.
+fn leaving_companions<'a>(units: &'a Units, spec: &UnitSpec) -> Vec<&'a UnitName> {
+    let follows = |follower: &UnitSpec, leader: &UnitSpec| {
+        let mut peers = follower.requirements.peers.iter();
+        peers.any(|peer| glob::matches(&peer.pattern(), leader.names.record.as_str()))
+    };
+    let is_companion = |other: &UnitSpec| {
+        spec.starts.contains(&other.names.systemd) || follows(spec, other) || follows(other, spec)
+    };
+    let leaving = units
+        .iter()
+        .filter(|(_, it)| it.order.intent == Intent::Remove);
+    let companions = leaving.filter(|(_, it)| it.spec().is_some_and(is_companion));
+    companions.map(|(name, _)| name).collect()
+}

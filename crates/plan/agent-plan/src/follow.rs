@@ -1,0 +1,346 @@
+//! Applies what follows from the intents and from the time, and needs no action.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::health::Peers;
+use model::{ActiveState, HealthStatus, Order, Verb};
+use unitfile::UnitName;
+
+use crate::inquiry::{Answer, Question};
+use crate::intent::{Basis, Intent, Intents, LeaveLimits};
+use crate::need::{Need, need, triggered_units};
+use crate::phase::Transition;
+use crate::plan::Note;
+use crate::running_jobs::running_jobs;
+use crate::state::{Departure, State};
+use crate::unit::attempt::Operation;
+use crate::unit::restart_backoff::RestartBackoff;
+use crate::unit::{Unit, Units};
+use crate::wait::Wait;
+
+pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
+    state.basis = intents.basis;
+    for (name, intent) in &intents.units {
+        if intent.hash().is_some() && !state.units.contains_key(name) {
+            state.units.insert(name.clone(), Unit::default());
+        }
+    }
+    let has_new_units = std::mem::take(&mut state.has_new_units);
+    let abandoned = abandoned_templates(&state.units, intents);
+    state.units.retain(|name, unit| {
+        if has_new_units {
+            unit.attempt.retry_if_unit_was_missing();
+        }
+        let mut note = |note| state.notes.push((name.clone(), note));
+        let intent = if abandoned.contains(name) {
+            Intent::Remove
+        } else {
+            intents.of(name)
+        };
+        let mut has_changed = follow_intent(unit, intent, intents.basis, now);
+        has_changed |= follow_start_request(unit, now, &mut note);
+        has_changed |= follow_stop(unit, intents.basis, &mut note);
+        let order = intent.hash().and(intents.orders.get(name).copied());
+        has_changed |= follow_order(unit, order, intents.basis, now, &mut note);
+        has_changed |= follow_reload(unit, &mut note);
+        if unit.has_failed() && unit.retry_until.take().is_some_and(|until| now < until) {
+            unit.start_again(now);
+            note(Note::NotLaunched);
+            has_changed = true;
+        }
+        if unit.restart_backoff.take_due(now) && unit.order.intent.is_run() {
+            unit.advance(Transition::RestartDue);
+            unit.order.due_since = now;
+        }
+        has_changed |= unit.notice_failure(now);
+        has_changed |= follow_health(unit, now, &mut note);
+        let is_needed = unit.file.version().is_some()
+            || unit.order.intent.hash().is_some()
+            || unit.attempt.operation.is_some();
+        if has_changed || !is_needed {
+            state.changed.insert(name.clone());
+        }
+        is_needed
+    });
+    start_dependents(state, now);
+    count_unhealthy(state, now);
+    if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
+        state.departure = Some(departure(&state.units, limits, now));
+    }
+}
+
+/// Returns the templates that neither the schedule nor a unit of the machine refers to. A template has no
+/// published state, so the leader does not know that it is here, and would never order its removal.
+fn abandoned_templates(units: &Units, intents: &Intents) -> BTreeSet<UnitName> {
+    let is_unscheduled = |name: &&UnitName| {
+        intents.basis == Basis::Confirmed && name.is_template() && intents.of(name) == Intent::Keep
+    };
+    let is_referenced = |template: &UnitName| {
+        let others = units.iter().filter(|(name, _)| *name != template);
+        let mut specs = others.filter_map(|(_, unit)| unit.spec());
+        specs.any(|spec| spec.refers_to_template(template))
+    };
+    let unscheduled = units.keys().filter(is_unscheduled);
+    unscheduled
+        .filter(|name| !is_referenced(name))
+        .cloned()
+        .collect()
+}
+
+/// Takes the present intent. Returns whether the unit's state has changed with it.
+fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -> bool {
+    let previous = std::mem::replace(&mut unit.order.intent, intent);
+    let mut has_changed = false;
+    if intent != previous {
+        let is_stop = |hash| previous.is_run() && previous.hash() == Some(hash);
+        unit.order.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
+        unit.order.due_since = now;
+        let is_start_over = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
+        // only uncertain files are reported differently with and without an assignment
+        has_changed =
+            unit.wait.take_if(is_start_over).is_some() || unit.file.present_hash().is_none();
+    }
+    unit.next_version
+        .take_if(|it| Some(it.hash) != intent.hash());
+    let must_stop = unit.origin.has_lost_claim && unit.may_be_up();
+    let attempt = &mut unit.attempt;
+    let is_obsolete = attempt.intent != intent;
+    if is_obsolete || basis == Basis::Outdated {
+        attempt
+            .operation
+            .take_if(|it| *it == Operation::ReadyToStart);
+    }
+    // a fetch may take long, and must not delay a stop or another version
+    let is_fetch = |it: &mut Operation| matches!(it, Operation::Fetch(_));
+    attempt
+        .operation
+        .take_if(|it| (is_obsolete || must_stop) && is_fetch(it));
+    // another intent is another chance
+    has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
+}
+
+/// Makes another start due if the unit is down and a client has asked for it. Returns whether there
+/// was a new request.
+fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    let Intent::Run { start_request, .. } = unit.order.intent else {
+        return false;
+    };
+    let handled = unit.order.start_request;
+    // the note belongs to the unit's files, and is removed with them
+    if unit.file.version().is_none()
+        || handled.is_some_and(|it| start_request <= it || unit.attempt.is_changing())
+    {
+        return false;
+    }
+    unit.order.start_request = Some(start_request);
+    let is_down = (!unit.may_be_up() || unit.is_restarting()) && unit.phase.is_launched();
+    // without a note, the request is older than what this agent knows
+    if is_down && handled.is_some() {
+        unit.restart_backoff = RestartBackoff::default();
+        unit.start_again(now);
+        note(Note::NotLaunched);
+    }
+    if start_request > 0 {
+        note(Note::StartRequest(start_request));
+    }
+    true
+}
+
+/// Takes the latest order, and ends it if it needs no action. Returns whether an order has ended.
+fn follow_order(
+    unit: &mut Unit,
+    order: Option<Order>,
+    basis: Basis,
+    now: Duration,
+    note: &mut impl FnMut(Note),
+) -> bool {
+    let is_new = std::mem::replace(&mut unit.orders.latest, order) != order;
+    let intent = unit.order.intent;
+    // the note belongs to the unit's files, and is removed with them
+    if unit.file.version().is_none() {
+        return is_new;
+    }
+    if intent.hash().is_some() && basis.is_schedule() {
+        unit.orders.adopt();
+    }
+    if let Some(order) = unit.orders.open() {
+        // as another intent, it is another chance
+        unit.attempt.failure.take_if(|_| is_new);
+        let is_down = !unit.may_be_up();
+        match order.verb {
+            _ if unit.attempt.is_changing() => {}
+            Verb::Restart if !intent.is_run() => unit.orders.finish(order, ""),
+            Verb::Restart if is_down => {
+                unit.restart_backoff = RestartBackoff::default();
+                unit.start_again(now);
+                note(Note::NotLaunched);
+                unit.orders.finish(order, "");
+            }
+            Verb::Stop if is_down || intent.is_run() => unit.orders.finish(order, ""),
+            Verb::Reload if is_down || unit.is_restarting() => {
+                unit.orders
+                    .finish(order, "reload failed: the unit is not running");
+            }
+            Verb::Restart | Verb::Stop | Verb::Reload => {}
+        }
+    }
+    let serial = unit.orders.take_note();
+    serial.map(|serial| note(Note::Order(serial))).is_some()
+}
+
+/// Notes when a unit no longer runs with earlier files. Returns whether it has gone down with them.
+fn follow_reload(unit: &mut Unit, note: &mut impl FnMut(Note)) -> bool {
+    let is_down = !unit.may_be_up();
+    let has_ended = unit.reload.read_version.take_if(|_| is_down).is_some();
+    if unit.reload.is_marked && unit.reload.read_version.is_none() && !unit.attempt.is_changing() {
+        unit.reload.is_marked = false;
+        note(Note::UpToDate);
+    }
+    has_ended
+}
+
+/// Ends a stop that has no operation: its result was lost, or an earlier agent has requested it.
+/// Returns whether there was one.
+fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bool {
+    if !unit.phase.is_stopping() || unit.attempt.is_changing() {
+        return false;
+    }
+    if !unit.may_be_up() {
+        unit.advance(Transition::Stopped);
+        unit.attempt.failure = None;
+        note(Note::NotLaunched);
+    } else if basis == Basis::Confirmed && unit.order.intent.is_run() && unit.has_intended_file() {
+        // otherwise the unit would be stopped if the records lost it
+        unit.advance(Transition::StopObsolete);
+        if !unit.phase.is_stopping() {
+            note(Note::Launched);
+        }
+    }
+    !unit.phase.is_stopping()
+}
+
+/// Returns whether the health to publish has changed.
+fn follow_health(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    if unit.health_check().is_none() {
+        return false;
+    }
+    if unit.health.take_unnoted() {
+        note(Note::Health);
+    }
+    let may_restart = need(unit, false).is_none() && !unit.phase.is_stopping();
+    unit.health.follow(may_restart, now)
+}
+
+/// Counts for `RescheduleAfter=` that a unit is unhealthy, unless it fails together with its peers: the
+/// next machine would not be any better. The peers of a unit without other instances are the units
+/// beside it.
+fn count_unhealthy(state: &mut State, now: Duration) {
+    let neighbors = |name: &UnitName| {
+        let mut peers = Peers::default();
+        for (_, unit) in state.units.iter().filter(|(other, _)| *other != name) {
+            let is_checked = unit.health_check().is_some() && unit.seen.is_up();
+            peers.count += usize::from(is_checked);
+            peers.failing += usize::from(is_checked && unit.health.status() != HealthStatus::Ready);
+        }
+        peers
+    };
+    let fails_alone =
+        |name: &UnitName| match state.inquiries.answer(&(name.clone(), Question::Peers)) {
+            Some((Answer::Peers(peers), _)) if peers.count > 0 => !peers.fail_together(),
+            Some((Answer::Peers(_), _)) => !neighbors(name).fail_together(),
+            _ => false,
+        };
+    let unhealthy = state
+        .units
+        .iter()
+        .filter(|(_, it)| it.health.restart_due().is_some());
+    let verdicts = Vec::from_iter(unhealthy.map(|(name, _)| (name.clone(), fails_alone(name))));
+    for (name, fails_alone) in verdicts {
+        let Some(unit) = state.units.get_mut(&name) else {
+            continue;
+        };
+        unit.health.set_fails_alone(fails_alone);
+        let limit = unit.spec().and_then(|it| it.requirements.reschedule_after);
+        if limit.is_some_and(|limit| unit.health.count_strike(limit, now)) {
+            state.changed.insert(name);
+        }
+    }
+}
+
+/// Makes a start due for units that were stopped together with another one that is back. systemd
+/// starts them only if it restarts the other unit itself.
+fn start_dependents(state: &mut State, now: Duration) {
+    let triggered = triggered_units(&state.units);
+    let mut awaited = BTreeSet::new();
+    let mut due = Vec::new();
+    for (name, unit) in &state.units {
+        if let Some(dependency) = unit.awaited_dependency() {
+            awaited.insert(dependency);
+            if unit.order.intent.is_run()
+                && unit.is_settled()
+                && is_back(state, &triggered, dependency, unit, now)
+            {
+                due.push(name.clone());
+            }
+        }
+    }
+    state.dependencies.retain(|name, _| awaited.contains(name));
+    for name in due {
+        if let Some(unit) = state.units.get_mut(&name) {
+            unit.start_again(now);
+            state.changed.insert(name);
+        }
+    }
+}
+
+/// Whether a dependency has been started again, or is about to be.
+fn is_back(
+    state: &State,
+    triggered: &BTreeSet<&UnitName>,
+    name: &UnitName,
+    dependent: &Unit,
+    now: Duration,
+) -> bool {
+    let unit = state.units.get(name);
+    let step = unit.and_then(|unit| Some((unit, need(unit, triggered.contains(name))?)));
+    if let Some((unit, step)) = &step {
+        let is_due = unit.attempt.operation.is_none()
+            && unit.attempt.next_at().is_some_and(|time| time <= now)
+            && state.basis == Basis::Confirmed;
+        match step {
+            // as in `systemctl restart`: in their order, and also if the dependency fails soon after
+            Need::Change(change) if change.start && is_due => return true,
+            // the stop, or its next attempt, would stop the dependent again
+            Need::Stop(_) | Need::Prepare(_) if unit.phase.is_stopping() || unit.wait.is_none() => {
+                return false;
+            }
+            _ => {}
+        }
+    }
+    let status = state.dependencies.get(name).filter(|it| !it.starting);
+    match status.map(model::Status::active_state) {
+        Some(ActiveState::Active) => {
+            unit.is_none_or(|unit| unit.attempt.operation != Some(Operation::Stop))
+        }
+        Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
+        // a unit that is only part of another one (`PartOf=`) does not need it
+        Some(ActiveState::Failed) => {
+            let needs_it = dependent.spec().is_some_and(|it| it.starts.contains(name));
+            unit.is_some_and(Unit::has_failed) && !needs_it
+        }
+        _ => false,
+    }
+}
+
+fn departure(units: &Units, limits: LeaveLimits, now: Duration) -> Departure {
+    let waits = running_jobs(units).into_values().map(|job| job.limit);
+    let longest_wait = waits.max().unwrap_or_default().min(limits.jobs);
+    let limit = limits
+        .stop
+        .max(longest_wait.saturating_add(limits.handover));
+    Departure {
+        handovers_until: now.saturating_add(limits.handover),
+        deadline: now.saturating_add(limit),
+    }
+}

@@ -1,0 +1,318 @@
+//! The planner of one machine, and what it tells about the units.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{ActiveState, HealthStatus, Status, UnitSpec, UnitState};
+use unitfile::{UnitName, UnitType};
+
+use crate::begin::{begin, note_withdrawn};
+use crate::check::Check;
+use crate::decide::decide;
+use crate::follow::follow;
+use crate::intent::{Basis, Intent, Intents};
+use crate::observation::Observation;
+use crate::observe::observe;
+use crate::phase::Phase;
+use crate::plan::Plan;
+use crate::state::State;
+use crate::time::Time;
+use crate::unit::Unit;
+use crate::unit::launch::Crash;
+use crate::version::{FileState, Version};
+
+/// What a machine knows about its units. The same calls always lead to the same plans.
+#[derive(Debug, Default)]
+pub struct Machine {
+    state: State,
+}
+
+/// A unit that needs its addresses (`Address=`) at present.
+#[derive(Debug, Clone, Copy)]
+pub struct AddressUser<'a> {
+    /// The unit.
+    pub spec: &'a UnitSpec,
+    /// Whether it is starting while its previous machine is expected to keep the addresses.
+    pub is_before_handover: bool,
+}
+
+impl Machine {
+    /// Takes something that has happened, or that was read.
+    pub fn observe(&mut self, observation: Observation, now: Time) {
+        observe(&mut self.state, observation, now);
+    }
+
+    /// Returns what to do next. The caller carries out all actions and reports their results: no later
+    /// plan repeats them before.
+    pub fn plan(&mut self, intents: &Intents, now: Time) -> Plan {
+        follow(&mut self.state, intents, now.monotonic);
+        let draft = decide(&self.state, now.monotonic);
+        let (plan, topics, starts) = (draft.plan, draft.topics, draft.starts);
+        let withdrawn = draft.withdrawn;
+        self.state.inquiries.retain(&topics);
+        note_withdrawn(&mut self.state, &withdrawn, now);
+        begin(&mut self.state, &plan, &starts, now);
+        plan
+    }
+
+    /// Returns the intents of a machine that has booted alone, from the versions of its last schedule.
+    ///
+    /// Global and sticky units can run nowhere else. All others may run on another machine by now, and
+    /// wait for the cluster. So do fenced units, which need a claim.
+    pub fn intents_alone(&self, saved: &[Arc<Version>]) -> Intents {
+        let intent = |version: &Arc<Version>| {
+            let name = &version.spec.names.record;
+            let unit = self.state.units.get(name);
+            let present = unit.and_then(|unit| unit.file.present_hash());
+            let (hash, start_request) = (present.unwrap_or(version.hash), 0);
+            let intent = if name.is_template() {
+                Intent::Load(hash)
+            } else if version.spec.runs_only_on_its_machine() {
+                Intent::Run {
+                    hash,
+                    start_request,
+                }
+            } else {
+                return None;
+            };
+            let was_started = unit.is_some_and(|unit| unit.phase.is_launched());
+            (!was_started).then(|| (name.clone(), intent))
+        };
+        Intents {
+            units: saved.iter().filter_map(intent).collect(),
+            orders: BTreeMap::new(),
+            basis: Basis::Alone,
+        }
+    }
+
+    /// Returns when a machine that leaves stops waiting for its units.
+    pub fn leave_deadline(&self) -> Option<Duration> {
+        self.state.departure.map(|departure| departure.deadline)
+    }
+
+    /// Returns the units whose state may have changed since the previous call.
+    pub fn take_changed(&mut self) -> BTreeSet<UnitName> {
+        let mut changed = std::mem::take(&mut self.state.changed);
+        if !changed.is_empty() {
+            let follows_job = |timer: &Unit| {
+                timer.seen.has_elapsed() && timer.timer_job().is_some_and(|it| changed.contains(it))
+            };
+            let timers = self.state.units.iter().filter(|(_, it)| follows_job(it));
+            let timers = Vec::from_iter(timers.map(|(name, _)| name.clone()));
+            changed.extend(timers);
+        }
+        changed
+    }
+
+    /// Returns the state to publish; none if there is nothing to report.
+    pub fn report(&self, name: &UnitName) -> Option<UnitState> {
+        let unit = self.state.units.get(name)?;
+        let mut state = unit.report()?;
+        state.will_not_elapse = self.will_not_elapse(unit);
+        // there is nothing to say about a template, unless its file cannot be written
+        (!name.is_template() || !state.problem.is_empty()).then_some(state)
+    }
+
+    /// Whether a timer has no next time, and gets none from a run of its job (`OnUnitInactiveSec=`).
+    fn will_not_elapse(&self, timer: &Unit) -> bool {
+        let is_about_to_run = |job: &Unit| {
+            job.may_be_up() || (job.order.intent.is_run() && job.phase != Phase::Launched)
+        };
+        timer.seen.has_elapsed()
+            && timer.is_settled()
+            && timer
+                .timer_job()
+                .is_some_and(|job| !self.is(job, is_about_to_run))
+    }
+
+    /// Returns the health checks to run.
+    pub fn checks(&self) -> impl Iterator<Item = Check<'_>> {
+        self.state.units.values().filter_map(|unit| {
+            let (run, ready_by) = unit.health.run()?;
+            Some(Check {
+                version: unit.file.version()?,
+                options: unit.health_check()?,
+                run,
+                ready_by: unit.health.awaits_verdict().then_some(ready_by),
+            })
+        })
+    }
+
+    /// Whether the unit has crashed, and its next state has the reason.
+    pub fn is_explaining_crash(&self, name: &UnitName) -> bool {
+        self.is(name, |unit| {
+            matches!(unit.launch.crash, Crash::Noticed | Crash::Searching)
+        })
+    }
+
+    /// Whether anything of a unit is left on the machine, or is about to come.
+    pub fn has(&self, name: &UnitName) -> bool {
+        self.state.units.contains_key(name)
+    }
+
+    /// Whether the unit is active, starting or stopping, or may be.
+    pub fn may_be_up(&self, name: &UnitName) -> bool {
+        self.is(name, Unit::may_be_up)
+    }
+
+    /// Whether fleetd has started the unit, and does not know that it was stopped since.
+    pub fn is_launched(&self, name: &UnitName) -> bool {
+        self.is(name, |unit| unit.phase.is_launched())
+    }
+
+    /// Returns the version that a unit has, or most likely has.
+    pub fn version(&self, name: &UnitName) -> Option<&Arc<Version>> {
+        self.state.units.get(name)?.file.version()
+    }
+
+    /// Returns the version that a unit is about to get.
+    pub fn next_version(&self, name: &UnitName) -> Option<&Arc<Version>> {
+        self.state.units.get(name)?.next_version.as_ref()
+    }
+
+    /// Whether the machine knows the versions of all its units. Until then, it may need whatever it
+    /// has fetched earlier.
+    pub fn knows_all_versions(&self) -> bool {
+        let is_known = |unit: &Unit| {
+            unit.order.intent.hash().is_none()
+                || unit.has_intended_file()
+                || unit.next_version.is_some()
+        };
+        self.state.basis == Basis::Confirmed && self.state.units.values().all(is_known)
+    }
+
+    /// Returns the units that have files, with their versions.
+    pub fn versions(&self) -> impl Iterator<Item = (&UnitName, &Arc<Version>)> {
+        let units = self.state.units.iter();
+        units.filter_map(|(name, unit)| Some((name, unit.file.version()?)))
+    }
+
+    /// Returns the units that keep running although the schedule does not mention them.
+    pub fn orphans(&self) -> impl Iterator<Item = &UnitName> {
+        let is_orphan = |unit: &Unit| {
+            unit.order.intent == Intent::Keep
+                && !unit.phase.is_stopping()
+                && !unit.attempt.is_changing()
+        };
+        let units = self.state.units.iter();
+        units.filter_map(move |(name, unit)| is_orphan(unit).then_some(name))
+    }
+
+    /// Returns the units that are down, and that no other unit of the machine starts again.
+    pub fn stopped_units(&self) -> impl Iterator<Item = &UnitName> {
+        let units = &self.state.units;
+        let triggers = units.values().filter(|unit| unit.may_be_up());
+        let triggered: BTreeSet<&UnitName> = triggers
+            .filter_map(|unit| unit.spec()?.kind.activated_unit())
+            .collect();
+        units.iter().filter_map(move |(name, unit)| {
+            let is_down = !unit.may_be_up() && !unit.phase.is_stopping();
+            (is_down && !name.is_template() && !triggered.contains(name)).then_some(name)
+        })
+    }
+
+    /// Returns the units that need their addresses: from before their start until they are down. One
+    /// that has started on another machine (`MoveOrder=start-first`) gives them up before it stops.
+    pub fn address_users(&self) -> impl Iterator<Item = AddressUser<'_>> {
+        self.state.units.iter().filter_map(|(name, unit)| {
+            let spec = unit
+                .spec()
+                .filter(|it| !it.requirements.addresses.is_empty())?;
+            let (start_first, is_starting) =
+                (spec.requirements.start_first, unit.phase == Phase::Starting);
+            let is_handed_over = start_first && unit.phase.is_stopping();
+            let is_unready =
+                unit.health_check().is_some() && unit.health.status() == HealthStatus::Starting;
+            let needs_them = (unit.may_be_up() || is_starting) && !is_handed_over;
+            (needs_them && !name.is_template()).then_some(AddressUser {
+                spec,
+                is_before_handover: start_first && (is_starting || is_unready),
+            })
+        })
+    }
+
+    /// Returns the units that must start if the machine boots alone, and their templates. A unit has
+    /// no version while its files are not in place.
+    pub fn units_to_start_alone(&self) -> BTreeMap<UnitName, Option<Arc<Version>>> {
+        let present = |unit: &Unit| match &unit.file {
+            FileState::Present(version) => Some(Arc::clone(version)),
+            FileState::Absent | FileState::Uncertain(_) => None,
+        };
+        let mut found = BTreeMap::new();
+        for (name, unit) in self
+            .state
+            .units
+            .iter()
+            .filter(|(_, it)| it.order.intent.is_run())
+        {
+            let version = present(unit);
+            if version
+                .as_ref()
+                .is_some_and(|it| !it.spec.runs_only_on_its_machine())
+            {
+                continue;
+            }
+            for reference in version
+                .iter()
+                .flat_map(|it| &it.spec.requirements.templates)
+            {
+                let template = self.state.units.get_key_value(&reference.template);
+                found.extend(template.map(|(name, unit)| (name.clone(), present(unit))));
+            }
+            found.insert(name.clone(), version);
+        }
+        found
+    }
+
+    /// Returns the units for whose return others wait. Report their status after each change in systemd.
+    pub fn awaited_dependencies(&self) -> BTreeSet<UnitName> {
+        let units = self.state.units.values();
+        units
+            .filter_map(Unit::awaited_dependency)
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the [`Reading`](crate::Reading) of this new status needs the ending of the run.
+    pub fn needs_ending(&self, name: &UnitName, status: &Status) -> bool {
+        let has_ended = !status.starting && status.active_state() == ActiveState::Inactive;
+        has_ended
+            && self.is(name, |unit| {
+                unit.should_run() && unit.launch.ending.is_none()
+            })
+    }
+
+    /// Whether the [`Reading`](crate::Reading) of a unit that has changed needs the time at which its
+    /// state began: systemd may have restarted a unit that is active as before.
+    pub fn needs_state_time(&self, name: &UnitName, status: &Status) -> bool {
+        let active = ActiveState::Active;
+        status.active_state() == active && self.is(name, |unit| unit.seen.state() == Some(active))
+    }
+
+    /// Whether to report how often systemd has restarted a unit whose status was just read.
+    pub fn needs_restarts(&self, name: &UnitName) -> bool {
+        let is_up = |unit: &Unit| unit.seen.state().is_some_and(ActiveState::is_up);
+        name.unit_type() == UnitType::Service
+            && self.is(name, |unit| unit.phase == Phase::Launched && is_up(unit))
+    }
+
+    /// Whether to report that a unit whose status was just read has
+    /// [crashed while starting](crate::UnitEvent::CrashedWhileStarting).
+    pub fn needs_start_result(&self, name: &UnitName) -> bool {
+        name.unit_type() == UnitType::Service
+            && self.is(name, |unit| {
+                unit.should_run()
+                    && unit.launch.crash == Crash::None
+                    && unit
+                        .seen
+                        .status
+                        .as_ref()
+                        .is_some_and(Status::is_in_start_post)
+            })
+    }
+
+    fn is(&self, name: &UnitName, predicate: impl Fn(&Unit) -> bool) -> bool {
+        self.state.units.get(name).is_some_and(predicate)
+    }
+}

@@ -1,0 +1,176 @@
+//! The step that brings a unit closer to its intent, whether or not it may be taken now.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::{UpdateAction, Verb};
+use unitfile::{Hash, UnitName};
+
+use crate::intent::Intent;
+use crate::unit::attempt::Operation;
+use crate::unit::{Unit, Units};
+use crate::version::{FileState, Version};
+
+/// The next step of a unit.
+#[derive(Debug)]
+pub(crate) enum Need {
+    Prepare(Hash),
+    Fetch(Arc<Version>),
+    Stop(StopReason),
+    RemoveFile,
+    Change(Change),
+    Start,
+    Reload,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StopReason {
+    /// An operator has stopped the unit, which keeps its version.
+    Stopped,
+    /// An operator restarts the unit.
+    Restarted,
+    /// The unit gets another version.
+    Replaced,
+    /// The unit leaves the machine.
+    Removed,
+    /// The fenced unit belongs to another machine.
+    LostClaim,
+}
+
+/// What a batch does for a unit.
+#[derive(Debug, Default)]
+pub(crate) struct Change {
+    pub(crate) write: Option<Arc<Version>>,
+    pub(crate) restart: bool,
+    pub(crate) start: bool,
+    /// Set if the unit keeps running with its new version: whether it must reload then.
+    pub(crate) in_place: Option<bool>,
+}
+
+impl Need {
+    /// Whether the step ends or replaces something that is there.
+    pub(crate) fn is_disruptive(&self, unit: &Unit) -> bool {
+        match self {
+            Need::Stop(_) | Need::RemoveFile | Need::Reload => true,
+            Need::Change(change) if change.write.is_some() => {
+                unit.file.present_hash().is_some() || (change.restart && unit.may_be_up())
+            }
+            Need::Prepare(_) | Need::Fetch(_) | Need::Change(_) | Need::Start => false,
+        }
+    }
+
+    /// Whether the step is a start, or its last preparation.
+    pub(crate) fn is_start(&self) -> bool {
+        matches!(self, Need::Start | Need::Change(Change { start: true, .. }))
+    }
+}
+
+/// Returns the next step of a unit; none if it is as intended. `is_triggered`: it is among the
+/// [`triggered_units`].
+pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
+    match unit.order.intent {
+        _ if unit.attempt.operation == Some(Operation::ReadyToStart) => Some(Need::Start),
+        _ if unit.origin.has_lost_claim && unit.may_be_up() => {
+            Some(Need::Stop(StopReason::LostClaim))
+        }
+        Intent::Load(_) if unit.orders.ask_for(Verb::Stop) && unit.may_be_up() => {
+            Some(Need::Stop(StopReason::Stopped))
+        }
+        Intent::Run { .. } | Intent::Load(_) if unit.has_intended_file() => with_its_version(unit),
+        Intent::Run { hash, .. } | Intent::Load(hash) => {
+            Some(new_version(unit, hash, is_triggered))
+        }
+        Intent::Remove => removal(unit),
+        // a stop that was requested before the records lost the unit is completed
+        Intent::Keep if unit.phase.is_stopping() => removal(unit),
+        Intent::Keep => with_its_version(unit),
+    }
+}
+
+fn with_its_version(unit: &Unit) -> Option<Need> {
+    let is_launched = unit.phase.is_launched();
+    // a loaded unit that a socket or timer has started is left alone
+    if is_launched && matches!(unit.order.intent, Intent::Load(_)) {
+        return Some(Need::Stop(StopReason::Stopped));
+    }
+    if unit.order.intent.is_run() && unit.orders.ask_for(Verb::Restart) && unit.may_be_up() {
+        return Some(Need::Stop(StopReason::Restarted));
+    }
+    let start = unit.order.intent.is_run() && !is_launched;
+    // systemd would let a start wait for `RestartSec=`
+    let restart = unit.origin.is_outdated || (start && unit.is_restarting());
+    if !start && !restart {
+        return unit.needs_reload().then_some(Need::Reload);
+    }
+    Some(Need::Change(Change {
+        restart,
+        start,
+        ..Change::default()
+    }))
+}
+
+fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
+    let Some(version) = &unit.next_version else {
+        return Need::Prepare(hash);
+    };
+    if unit.needs_fetch() {
+        let must_stop = !unit.order.intent.is_run() && unit.phase.is_launched();
+        return if must_stop && unit.may_be_up() {
+            Need::Stop(StopReason::Stopped)
+        } else {
+            Need::Fetch(Arc::clone(version))
+        };
+    }
+    let action = unit.update_action(version);
+    if action != UpdateAction::Restart {
+        let must_reload = action == UpdateAction::Reload || unit.reload.read_version.is_some();
+        return Need::Change(Change {
+            write: Some(Arc::clone(version)),
+            in_place: Some(must_reload),
+            ..Change::default()
+        });
+    }
+    let has_other_version = unit.file.version().is_some_and(|it| it.hash != hash);
+    if has_other_version && unit.may_be_up() && !is_triggered {
+        return Need::Stop(StopReason::Replaced);
+    }
+    let start = unit.order.intent.is_run();
+    // Without a start, systemd would keep the failure of the replaced version, such as a withdrawn
+    // migration. A restart resets a unit that is down.
+    let has_obsolete_failure = has_other_version && !start && unit.has_failed();
+    Need::Change(Change {
+        write: Some(Arc::clone(version)),
+        restart: is_triggered || has_obsolete_failure || (start && unit.is_restarting()),
+        start,
+        in_place: None,
+    })
+}
+
+fn removal(unit: &Unit) -> Option<Need> {
+    match unit.file {
+        FileState::Absent => None,
+        _ if unit.may_be_up() => Some(Need::Stop(StopReason::Removed)),
+        _ => Some(Need::RemoveFile),
+    }
+}
+
+/// Returns the units that a socket or path unit starts again as soon as they are down. A stop before
+/// the file of one is replaced would only start the old version again, so systemd restarts it afterwards.
+///
+/// Jobs end by themselves instead, and a unit with a claim must be down before it changes.
+pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
+    let activated = units.values().filter_map(|trigger| {
+        // one that has failed starts again when its service has the new version
+        let listens = trigger.seen.is_up() || trigger.has_failed();
+        trigger
+            .triggered_unit()
+            .filter(|_| listens && trigger.has_intended_file())
+    });
+    let may_keep_running = |name: &&UnitName| {
+        units.get(*name).and_then(Unit::spec).is_some_and(|spec| {
+            let has_claim = spec.requirements.fence || !spec.requirements.addresses.is_empty();
+            !spec.kind.is_job() && !has_claim
+        })
+    };
+    activated.filter(may_keep_running).collect()
+}

@@ -1,0 +1,354 @@
+//! Takes an observation into the state.
+
+use std::time::Duration;
+
+use model::{ActiveState, Ending, Status, Verb};
+use unitfile::UnitName;
+
+use crate::failure::{Failure, FailureKind};
+use crate::intent::Intent;
+use crate::observation::{
+    FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent,
+};
+use crate::phase::Transition;
+use crate::plan::Note;
+use crate::state::State;
+use crate::time::Time;
+use crate::unit::activation::Activation;
+use crate::unit::attempt::Operation;
+use crate::unit::health::HealthState;
+use crate::unit::launch::{Crash, Launch};
+use crate::unit::orders::Orders;
+use crate::unit::restart_backoff::RestartBackoff;
+use crate::unit::{Origin, Unit};
+use crate::version::{FileState, Version};
+
+/// For how long after the update of its service a socket or path unit may still fail because of the
+/// previous version.
+const TRIGGER_RETRY_TIME: Duration = Duration::from_secs(10);
+
+pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
+    match observation {
+        Observation::Found(name, found) => drop(state.units.insert(name, adopt(found, now))),
+        Observation::Unit(name, event) => observe_unit(state, &name, event, now),
+        Observation::Answered(name, question, answer) => {
+            let topic = (name, question);
+            state.inquiries.answered(&topic, answer, now.monotonic);
+        }
+        Observation::Dependency(name, status) => drop(state.dependencies.insert(name, status)),
+        Observation::Reloaded => state.has_new_units = true,
+        Observation::LeaseExpired => lease_expired(state),
+        Observation::Claims(claims) => state.claims = claims,
+    }
+}
+
+fn adopt(found: Found, now: Time) -> Unit {
+    let mut unit = Unit {
+        file: found.file,
+        phase: found.phase,
+        orders: Orders::found(found.order),
+        health: HealthState::inherit(found.health),
+        // the journal knows when the unit was started
+        launch: Launch::at(Time {
+            unix: Duration::ZERO,
+            ..now
+        }),
+        ..Unit::default()
+    };
+    unit.launch.ending = found.ending;
+    unit.origin.is_outdated = found.is_outdated;
+    unit.order.start_request = found.start_request;
+    unit
+}
+
+fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time) {
+    update_other_units(state, name, &event);
+    let has_trigger = is_replacement(state, name, &event) && renew_triggers(state, name, now);
+    let Some(unit) = state.units.get_mut(name) else {
+        return;
+    };
+    let is_reading = matches!(event, UnitEvent::Read(_));
+    let mut result = Ok(());
+    match event {
+        UnitEvent::Read(reading) => read(unit, reading, now),
+        UnitEvent::Restarts(count) => unit.launch.restarts = count,
+        UnitEvent::Prepared(file) => {
+            result = file.map(|file| {
+                if let Some(Operation::Prepare(hash)) = unit.attempt.operation {
+                    unit.next_version = Some(Version::new(name, hash, file));
+                    unit.is_fetched = false;
+                }
+                unit.attempt.succeed();
+            });
+        }
+        UnitEvent::Fetching(hash, progress) => unit.fetch_progress = Some((hash, progress)),
+        UnitEvent::Fetched(hash, fetched) => {
+            unit.fetch_progress = None;
+            // otherwise the intent has changed meanwhile
+            if unit.attempt.operation == Some(Operation::Fetch(hash)) {
+                unit.is_fetched = fetched.is_ok();
+                result = fetched.map(|()| unit.attempt.succeed());
+            }
+        }
+        UnitEvent::Stopped(status) => result = stop_ended(unit, status, now),
+        UnitEvent::Changed(change, outcome) => {
+            result = changed(unit, change, outcome, now);
+            if has_trigger && matches!(unit.order.intent, Intent::Load(_)) {
+                unit.watch_activation(now);
+            }
+        }
+        UnitEvent::StartQueued(queued) => {
+            let is_revoked = unit.attempt.operation == Some(Operation::Start { is_revoked: true });
+            result = queued.map(|()| start_queued(unit));
+            if is_revoked {
+                stopped_with_lease(unit);
+                state.notes.push((name.clone(), Note::NotLaunched));
+            }
+        }
+        UnitEvent::StartEnded(result) => start_ended(unit, result),
+        UnitEvent::ReloadEnded(result) => unit.end_reload(result),
+        UnitEvent::CrashedWhileStarting => {
+            if unit.launch.at.is_some() && unit.launch.crash == Crash::None {
+                unit.launch.crash = Crash::Noticed;
+            }
+        }
+        UnitEvent::Checked { run, result } => {
+            if let Some(check) = unit.file.health_check() {
+                unit.health.checked(check, run, result, now);
+            }
+        }
+        UnitEvent::RestartQueued => {
+            unit.seen.is_outdated = true;
+            unit.attempt.succeed();
+        }
+        UnitEvent::CrashExplained(reason) => {
+            // otherwise the unit was started again meanwhile
+            if unit.launch.crash == Crash::Searching {
+                unit.explain_crash(reason);
+            }
+        }
+        UnitEvent::ClaimLost => {
+            unit.origin.has_lost_claim = true;
+            unit.attempt.failure = None;
+        }
+    }
+    if let Err(failure) = result {
+        unit.wait = None;
+        unit.is_fetched &= failure.kind != FailureKind::NotFetched;
+        unit.attempt.fail(failure, now.monotonic);
+    }
+    unit.notice_failure(now.monotonic);
+    unit.follow_run(now);
+    // in the middle of an operation, this status would look like the outcome of the latest start
+    if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
+        state.changed.insert(name.clone());
+    }
+}
+
+/// Applies what an event of one unit means for others.
+fn update_other_units(state: &mut State, name: &UnitName, event: &UnitEvent) {
+    match event {
+        UnitEvent::Read(Reading { status, .. }) | UnitEvent::Stopped(Ok(status)) => {
+            if let Some(known) = state.dependencies.get_mut(name) {
+                known.clone_from(status);
+            }
+        }
+        UnitEvent::Changed(FileChange::Written { .. }, _) => state.has_new_units = true,
+        UnitEvent::Changed(FileChange::Removed, _) => {
+            let job = state.units.get(name).and_then(Unit::timer_job).cloned();
+            if let Some(job) = job.and_then(|job| state.units.get_mut(&job)) {
+                job.origin.had_timer = job.seen.is_up();
+            }
+        }
+        _ => {}
+    }
+    // only a status that was read after the ending tells whether the dependency is back
+    if let UnitEvent::Read(reading) = event
+        && let Some(Ending::DependencyStopped(dependency)) = &reading.ending
+    {
+        state.dependencies.remove(dependency);
+    }
+}
+
+/// Whether an event says that a service has got another version, with which it starts next.
+fn is_replacement(state: &State, name: &UnitName, event: &UnitEvent) -> bool {
+    let is_replaced = |unit: &Unit| {
+        unit.reload.follows_write.is_none() && unit.spec().is_some_and(|it| !it.kind.is_job())
+    };
+    matches!(
+        event,
+        UnitEvent::Changed(FileChange::Written { .. }, Outcome::Done)
+    ) && state.units.get(name).is_some_and(is_replaced)
+}
+
+/// Gives the socket and path units of a service another start: systemd lets them fail when the service
+/// keeps crashing. Returns whether there are any.
+fn renew_triggers(state: &mut State, service: &UnitName, now: Time) -> bool {
+    let units = state.units.values_mut();
+    let triggers = units.filter(|unit| unit.triggered_unit() == Some(service));
+    let until = Some(now.monotonic + TRIGGER_RETRY_TIME);
+    triggers.map(|trigger| trigger.retry_until = until).count() > 0
+}
+
+fn read(unit: &mut Unit, reading: Reading, now: Time) {
+    let Reading {
+        status,
+        since,
+        ending,
+    } = reading;
+    if status.is_up() {
+        // the next run of a job that has succeeded follows no failure
+        if unit.launch.ending.take() == Some(Ending::Finished) {
+            (unit.launch.restarts, unit.restart_backoff) = (0, RestartBackoff::default());
+        }
+    } else {
+        unit.launch.ending = ending.or(unit.launch.ending.take());
+        (unit.origin.had_timer, unit.origin.has_lost_claim) = (false, false);
+    }
+    let active = status.active_state() == ActiveState::Active;
+    if active {
+        // it has recovered, for example because of `Restart=`
+        unit.launch.problem = None;
+        unit.restart_backoff.recovered(now.monotonic);
+    }
+    unit.advance(Transition::Observed { active });
+    unit.seen.update(status, since, now.unix);
+    unit.follow_activation(now);
+}
+
+fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Result<(), Failure> {
+    let order = unit.orders.open().filter(|it| it.verb != Verb::Reload);
+    let restart = order.filter(|it| it.verb == Verb::Restart);
+    match (result, restart) {
+        (Ok(status), _) => {
+            stopped(unit, status.into(), now);
+            if let Some(order) = order {
+                unit.orders.finish(order, "");
+                unit.launch.forget_crash();
+            }
+        }
+        // a restart is tried once: the units that depend on this one stay down while it is being stopped
+        (Err(failure), Some(order)) if unit.order.intent.is_run() && unit.has_intended_file() => {
+            unit.orders.finish(order, &failure.problem);
+            unit.attempt.succeed();
+        }
+        (Err(failure), _) => return Err(failure),
+    }
+    Ok(())
+}
+
+fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
+    unit.advance(Transition::Stopped);
+    unit.restart_backoff = RestartBackoff::default();
+    unit.health.forget_restarts();
+    unit.origin = Origin::default();
+    (unit.reload.read_version, unit.launch.activation) = (None, Activation::Unwatched);
+    read(unit, reading, now);
+    unit.launch.problem = None;
+    unit.order.due_since = now.monotonic;
+    unit.attempt.succeed();
+}
+
+fn changed(
+    unit: &mut Unit,
+    change: FileChange,
+    outcome: Outcome,
+    now: Time,
+) -> Result<(), Failure> {
+    let Some(Operation::Change { write, then_start }) = unit.attempt.operation.clone() else {
+        return Ok(());
+    };
+    let in_place = unit.reload.follows_write.take();
+    match (change, write) {
+        (FileChange::Removed, _) => {
+            *unit = Unit {
+                order: std::mem::take(&mut unit.order),
+                ..Unit::default()
+            };
+            unit.order.start_request = None;
+        }
+        (FileChange::Written { install_problem }, Some(version)) => {
+            let previous = unit
+                .reload
+                .read_version
+                .or(unit.file.version().map(|it| it.hash));
+            unit.reload.read_version = previous.filter(|_| in_place == Some(true));
+            if unit.health_check() != version.spec.requirements.health_check.as_deref() {
+                unit.health.check_again();
+            }
+            unit.file = FileState::Present(version);
+            (unit.next_version, unit.install_problem) = (None, install_problem);
+            unit.restart_backoff = RestartBackoff::default();
+            unit.health.forget_restarts();
+            if in_place.is_some() {
+                unit.watch_running(now);
+            } else {
+                unit.advance(Transition::FileWritten);
+                unit.launch.forget_crash();
+            }
+        }
+        (FileChange::Uncertain, write) => {
+            let version = unit.file.version().cloned().or(write);
+            unit.file = version.map_or(FileState::Absent, FileState::Uncertain);
+        }
+        (FileChange::Unchanged | FileChange::Written { .. }, _) => {}
+    }
+    match outcome {
+        Outcome::Failed(failure) => return Err(failure),
+        Outcome::FinishedEarlier => {
+            unit.advance(Transition::StartQueued);
+            unit.advance(Transition::StartEnded);
+            (unit.launch.ending, unit.wait) = (Some(Ending::Finished), None);
+            unit.attempt.succeed();
+        }
+        Outcome::Done if then_start && unit.file.present_hash().is_some() => {
+            unit.attempt.operation = Some(Operation::ReadyToStart);
+            unit.origin.has_lost_claim = false;
+        }
+        Outcome::Done => unit.attempt.succeed(),
+    }
+    unit.launch.problem = None;
+    Ok(())
+}
+
+fn start_queued(unit: &mut Unit) {
+    unit.advance(Transition::StartQueued);
+    unit.seen.is_outdated = true;
+    unit.restart_backoff.started();
+    unit.wait = None;
+    unit.attempt.succeed();
+}
+
+fn start_ended(unit: &mut Unit, result: StartResult) {
+    match result {
+        // the unit was stopped or got another file since: the result is about its end
+        StartResult::Failed(_) if !unit.phase.is_launched() => {}
+        StartResult::Failed(reason) => {
+            let problem = format!("start failed: {reason}");
+            unit.launch.crash = Crash::StartFailed(problem.clone());
+            unit.launch.problem = Some(problem);
+        }
+        StartResult::Succeeded => unit.launch.problem = None,
+        StartResult::Inconclusive => {}
+    }
+    unit.advance(Transition::StartEnded);
+}
+
+/// Makes the fenced units count as not started, so that they start again if they still belong to this
+/// machine.
+fn lease_expired(state: &mut State) {
+    for (name, unit) in state.units.iter_mut().filter(|(_, unit)| unit.is_fenced()) {
+        if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
+            *is_revoked = true;
+        } else if unit.phase.is_launched() {
+            stopped_with_lease(unit);
+            state.notes.push((name.clone(), Note::NotLaunched));
+            state.changed.insert(name.clone());
+        }
+    }
+}
+
+fn stopped_with_lease(unit: &mut Unit) {
+    unit.advance(Transition::LeaseExpired);
+    unit.seen.is_outdated = false;
+}

@@ -1,0 +1,92 @@
+//! Notices the crash of a service that its socket or path unit starts, soon after a new version.
+//!
+//! fleetd does not start such a service, so no start tells the outcome. While a client waits, systemd
+//! also starts it again at once, and the status may never show the failure: only the time of its
+//! state does.
+
+use std::time::Duration;
+
+use model::ActiveState;
+use model::activity::CLEAN_EXIT;
+
+use super::Unit;
+use super::launch::Crash;
+use crate::time::Time;
+
+/// What is known about the present run of such a service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Activation {
+    /// Crashes are of no interest, or fleetd has started the unit itself.
+    #[default]
+    Unwatched,
+    /// The service is down, or is being restarted with its new version.
+    Awaited,
+    /// The service was active at this Unix time.
+    ActiveAt(Duration),
+}
+
+impl Unit {
+    /// Begins to watch a service whose restart with a new version is queued.
+    pub(crate) fn watch_activation(&mut self, now: Time) {
+        self.launch.watch_again(now);
+        self.launch.activation = Activation::Awaited;
+        self.seen.is_outdated = true;
+    }
+
+    /// Takes the latest status of the unit.
+    pub(crate) fn follow_activation(&mut self, now: Time) {
+        let launch = &mut self.launch;
+        if launch.activation == Activation::Unwatched
+            || launch.crash != Crash::None
+            || !launch.is_recent(now.monotonic)
+            || self.attempt.is_changing()
+            || self.phase.is_stopping()
+        {
+            return;
+        }
+        let (Some(state), has_start_job) = (self.seen.state(), self.seen.is_starting()) else {
+            return;
+        };
+        let has_crashed = match (state, launch.activation) {
+            (ActiveState::Inactive, _) => {
+                launch.activation = Activation::Awaited;
+                false
+            }
+            (ActiveState::Failed | ActiveState::Restarting, Activation::ActiveAt(_)) => true,
+            (ActiveState::Active | ActiveState::Activating, Activation::ActiveAt(time)) => {
+                self.seen.since > Some(time)
+            }
+            // the previous version may fail while it stops
+            _ if has_start_job => false,
+            (ActiveState::Failed | ActiveState::Restarting, _) => true,
+            (ActiveState::Active, _) => {
+                launch.activation = Activation::ActiveAt(now.unix);
+                launch.at = launch.at.map(|at| Time {
+                    unix: now.unix,
+                    ..at
+                });
+                false
+            }
+            (ActiveState::Activating | ActiveState::Deactivating, _) => false,
+        };
+        if has_crashed {
+            launch.crash = Crash::Noticed;
+        }
+    }
+
+    /// Takes the reason why the unit has ended. A service that is started on demand may exit.
+    pub(crate) fn explain_crash(&mut self, reason: String) {
+        let launch = &mut self.launch;
+        if launch.activation != Activation::Unwatched && reason == CLEAN_EXIT {
+            (launch.crash, launch.activation) = (Crash::None, Activation::Awaited);
+        } else {
+            launch.crash = Crash::Explained(reason);
+        }
+    }
+
+    /// Whether the service has ended, and it is not known yet whether it has crashed.
+    pub(super) fn is_activation_in_doubt(&self) -> bool {
+        self.launch.activation != Activation::Unwatched
+            && matches!(self.launch.crash, Crash::Noticed | Crash::Searching)
+    }
+}

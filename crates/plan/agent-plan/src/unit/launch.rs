@@ -1,0 +1,85 @@
+//! What has become of the latest start of a unit.
+//!
+//! Rollouts depend on the first crash after it, even if systemd restarts the unit at once: a new
+//! version that keeps crashing is up most of the time.
+
+use std::time::Duration;
+
+use model::Ending;
+use model::rollout::MAX_SETTLE_TIME;
+
+use super::activation::Activation;
+use crate::time::Time;
+
+/// The latest start of a unit.
+#[derive(Debug, Default)]
+pub(crate) struct Launch {
+    /// When this agent started the unit, or found it; none while its crashes are of no interest.
+    pub(crate) at: Option<Time>,
+    /// Why the start failed, although systemd had accepted it.
+    pub(crate) problem: Option<String>,
+    pub(crate) crash: Crash,
+    /// How often systemd has restarted the unit since.
+    pub(crate) restarts: u32,
+    /// How many of these restarts came before a reload, or a version that needed no restart.
+    pub(crate) earlier_restarts: u32,
+    pub(crate) activation: Activation,
+    /// How the run ended; none while the unit is up, and if that is not known.
+    pub(crate) ending: Option<Ending>,
+}
+
+/// The first crash after a start.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum Crash {
+    #[default]
+    None,
+    /// The next plan asks for the reason.
+    Noticed,
+    /// The journal is being searched.
+    Searching,
+    Explained(String),
+    /// The start itself has failed, for this reason.
+    StartFailed(String),
+}
+
+impl Launch {
+    pub(crate) fn at(time: Time) -> Launch {
+        Launch {
+            at: Some(time),
+            ..Launch::default()
+        }
+    }
+
+    /// Whether systemd has restarted the unit soon after its start.
+    pub(crate) fn was_restarted_early(&self, now: Duration) -> bool {
+        self.restarts > self.earlier_restarts && self.is_recent(now)
+    }
+
+    /// Whether a crash would say something about the latest start.
+    pub(crate) fn is_recent(&self, now: Duration) -> bool {
+        self.at
+            .is_some_and(|at| now < at.monotonic + MAX_SETTLE_TIME)
+    }
+
+    /// Forgets all crashes so far, and notices the next one.
+    pub(crate) fn watch_again(&mut self, now: Time) {
+        self.forget_crash();
+        (self.at, self.earlier_restarts) = (Some(now), self.restarts);
+    }
+
+    /// Forgets the crash: it says nothing about the next start.
+    pub(crate) fn forget_crash(&mut self) {
+        (self.at, self.problem, self.crash) = (None, None, Crash::None);
+        self.activation = Activation::Unwatched;
+    }
+}
+
+impl Crash {
+    /// The reason; empty if there was no crash, or it is not explained yet.
+    pub(crate) fn reason(&self) -> &str {
+        match self {
+            Crash::Explained(reason) | Crash::StartFailed(reason) => reason,
+            Crash::None | Crash::Noticed | Crash::Searching => "",
+        }
+    }
+}

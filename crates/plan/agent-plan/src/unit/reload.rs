@@ -1,0 +1,87 @@
+//! Changes while a unit keeps running: a version that needs no restart, and `ExecReload=`.
+
+use model::{ActiveState, HealthStatus, Order, UpdateAction, Verb};
+use unitfile::Hash;
+
+use super::Unit;
+use super::activation::Activation;
+use super::launch::Crash;
+use crate::time::Time;
+use crate::version::Version;
+
+/// How far the processes of a unit are behind its files.
+#[derive(Debug, Default)]
+pub(crate) struct Reload {
+    /// Set while a batch replaces the version of the running unit: whether a reload follows.
+    pub(crate) follows_write: Option<bool>,
+    /// The version that the processes have read, while the files of another one are in place.
+    pub(crate) read_version: Option<Hash>,
+    /// The version and the order for which `ExecReload=` runs at present. That is no operation of the
+    /// unit: a command that hangs must not hold up a stop.
+    in_progress: Option<(Option<Hash>, Option<Order>)>,
+    /// Whether the next agent would restart the unit, because it has not read its files.
+    pub(crate) is_marked: bool,
+}
+
+impl Unit {
+    /// Returns what the unit needs to get another version.
+    pub(crate) fn update_action(&self, next: &Version) -> UpdateAction {
+        let stays_up = self.order.intent.is_run() || !self.phase.is_launched();
+        // an unhealthy unit would keep its verdict, and fail the version that is to repair it
+        let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
+        match self.file.version() {
+            // the processes of an edited file may have been started from any text
+            Some(it) if it.hash == next.hash || it.is_edited() => UpdateAction::Restart,
+            Some(it) if stays_up && is_sound && !self.origin.is_outdated => {
+                UpdateAction::between(&it.file, &next.file)
+            }
+            _ => UpdateAction::Restart,
+        }
+    }
+
+    /// Whether `ExecReload=` is due, for new files or for an order.
+    pub(crate) fn needs_reload(&self) -> bool {
+        let is_due = self.reload.read_version.is_some() || self.orders.ask_for(Verb::Reload);
+        is_due && self.reload.in_progress.is_none() && self.is_active()
+    }
+
+    /// Whether the unit is active, and neither its start nor its stop is in progress.
+    fn is_active(&self) -> bool {
+        self.seen.state() == Some(ActiveState::Active)
+            && !self.seen.is_starting()
+            && !self.phase.is_stopping()
+    }
+
+    pub(crate) fn begin_reload(&mut self, now: Time) {
+        let order = self.orders.open().filter(|it| it.verb == Verb::Reload);
+        self.reload.in_progress = Some((self.file.present_hash(), order));
+        self.watch_running(now);
+    }
+
+    /// Watches a unit that keeps running as if it had started now.
+    pub(crate) fn watch_running(&mut self, now: Time) {
+        self.launch.watch_again(now);
+        if !self.phase.is_launched() {
+            self.launch.activation = Activation::ActiveAt(now.unix);
+        }
+    }
+
+    pub(crate) fn end_reload(&mut self, result: Result<(), String>) {
+        let Some((version, order)) = self.reload.in_progress.take() else {
+            return;
+        };
+        self.health.check_again();
+        let failure = result.err().map(|it| format!("reload failed: {it}"));
+        if let Some(order) = order {
+            let failure = failure.as_deref().unwrap_or_default();
+            self.orders.finish(order, failure);
+        }
+        // otherwise yet another version has come meanwhile
+        if version == self.file.present_hash()
+            && self.reload.read_version.take().is_some()
+            && let Some(failure) = failure
+        {
+            self.launch.crash = Crash::Explained(failure);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The state of a unit as its machine publishes it.
+
+use model::{ActiveState, Activity, DesiredState, Health, Status, UnitState};
+use unitfile::Hash;
+
+use super::Unit;
+use super::launch::Crash;
+use crate::failure::{Failure, FailureKind};
+use crate::phase::Phase;
+use crate::version::FileState;
+use crate::wait::Wait;
+
+impl Unit {
+    /// Returns the state to publish; none while there is nothing to report.
+    pub(crate) fn report(&self) -> Option<UnitState> {
+        let mut state = self.observed_state()?;
+        state.withdrawn = self.withdrawn_since.is_some() && state.activity() == Activity::Running;
+        Some(state)
+    }
+
+    /// Whether the unit is ready, even if it is withdrawn.
+    pub(crate) fn takes_requests(&self) -> bool {
+        let state = self.observed_state();
+        state.is_some_and(|state| state.activity() == Activity::Running)
+    }
+
+    fn observed_state(&self) -> Option<UnitState> {
+        let ([load, active, sub], hash, current_state) = match self.effective_file() {
+            Some(hash) => {
+                let Status {
+                    load, active, sub, ..
+                } = self.seen.status.as_ref()?;
+                let state = if self.phase.is_launched() {
+                    DesiredState::Launched
+                } else {
+                    DesiredState::Loaded
+                };
+                ([load.as_str(), active, sub], hash, state)
+            }
+            None => {
+                if self.attempt.failure.is_none() && !self.is_arriving() {
+                    return None;
+                }
+                let hash = self.order.intent.hash()?;
+                (
+                    ["not-found", "inactive", "dead"],
+                    hash,
+                    DesiredState::Inactive,
+                )
+            }
+        };
+        let other_wait = self.wait.as_ref().filter(|wait| !wait.delays_start());
+        let other_wait = other_wait.filter(|wait| self.start_wait() != Some(wait));
+        let failed_intent = self.attempt.failure.as_ref().map(|_| self.attempt.intent);
+        Some(UnitState {
+            load: load.to_owned(),
+            active: active.to_owned(),
+            sub: sub.to_owned(),
+            hash,
+            current_state,
+            starting: self.is_starting(),
+            withdrawn: false,
+            problem: self.problem().unwrap_or_default(),
+            failures: self.restart_backoff.failures().max(self.health.strikes()),
+            unwritable: self.attempt.failed_with(&FailureKind::Unwritable),
+            fetch_failed: self.attempt.failed_with(&FailureKind::NotFetched),
+            rejected_hash: failed_intent
+                .and_then(|it| it.hash())
+                .filter(|it| *it != hash),
+            crash: self.launch.crash.reason().to_owned(),
+            start_failed: matches!(self.launch.crash, Crash::StartFailed(_)),
+            since: self.seen.since.map_or(0, |time| time.as_secs()),
+            ending: self.launch.ending.clone(),
+            restarts: self.launch.restarts,
+            start_request: self.order.start_request.unwrap_or_default(),
+            wait: other_wait
+                .map(|wait| self.describe(wait))
+                .unwrap_or_default(),
+            order: self.orders.result(),
+            health: self.reported_health(),
+            will_not_elapse: false,
+        })
+    }
+
+    fn reported_health(&self) -> Option<Health> {
+        let is_stopping = self.seen.state() == Some(ActiveState::Deactivating);
+        let is_up = self.seen.is_starting() || (self.seen.is_up() && !is_stopping);
+        (is_up && self.health_check().is_some()).then(|| self.health.report())
+    }
+
+    /// Returns the version that the status is about; none if the unit has none yet.
+    ///
+    /// Uncertain files count if the unit runs, so that no other machine starts it, and if they are not
+    /// to be replaced, so that the leader orders their removal.
+    fn effective_file(&self) -> Option<Hash> {
+        match &self.file {
+            FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),
+            FileState::Uncertain(version) => {
+                let counts = self.seen.is_up() || self.order.intent.hash().is_none();
+                counts.then_some(version.hash)
+            }
+            FileState::Absent => None,
+        }
+    }
+
+    /// Returns why the start is postponed, once nothing else is missing for it. A fetch counts if
+    /// the unit has no other version.
+    fn start_wait(&self) -> Option<&Wait> {
+        if self.is_arriving() && self.effective_file().is_none() {
+            return Some(&Wait::Fetching);
+        }
+        let planned = self.wait.as_ref().filter(|wait| wait.delays_start());
+        let found = self.attempt.failure.as_ref().and_then(Failure::wait);
+        planned.filter(|_| self.has_intended_file()).or(found)
+    }
+
+    /// Whether the outcome of a start is still unknown. A reader who sees false sees the outcome,
+    /// with its problem.
+    fn is_starting(&self) -> bool {
+        self.start_wait().is_some()
+            || self.phase == Phase::Starting
+            || self.is_activation_in_doubt()
+            || (self.seen.is_starting() && self.seen.state() != Some(ActiveState::Active))
+    }
+
+    fn describe(&self, wait: &Wait) -> String {
+        match (wait, &self.fetch_progress) {
+            (Wait::Fetching, Some((hash, progress))) if self.order.intent.hash() == Some(*hash) => {
+                progress.clone()
+            }
+            _ => wait.to_string(),
+        }
+    }
+
+    fn problem(&self) -> Option<String> {
+        let failure = self.attempt.failure.as_ref().map(|it| &it.problem);
+        let problem = failure
+            .or(self.restart_backoff.problem())
+            .or(self.launch.problem.as_ref())
+            .or(self.install_problem.as_ref());
+        let wait = self.start_wait().map(|wait| self.describe(wait));
+        wait.or_else(|| problem.cloned())
+    }
+}

@@ -1,0 +1,58 @@
+//! The status that systemd last reported for a unit.
+
+use std::time::Duration;
+
+use model::{ActiveState, Status};
+
+/// The status of a unit, as far as it is known.
+#[derive(Debug, Default)]
+pub(crate) struct Seen {
+    pub(crate) status: Option<Status>,
+    /// The Unix time since which the unit has this active state.
+    pub(crate) since: Option<Duration>,
+    /// Whether the status is older than the latest start.
+    pub(crate) is_outdated: bool,
+}
+
+impl Seen {
+    /// Takes a new status. `since` is when systemd says that its state began.
+    pub(crate) fn update(&mut self, status: Status, since: Option<Duration>, unix_now: Duration) {
+        // the agent has seen the beginning a little later, which is not worth another write
+        let is_news = |time: &Duration| {
+            let known = self.since;
+            known.is_none_or(|known| *time > known + Duration::from_secs(1))
+        };
+        let known = since.filter(is_news).or(self.since);
+        self.since = match self.state() {
+            Some(previous) if previous == status.active_state() => known,
+            None if known.is_some() || !status.is_up() => known,
+            _ => Some(unix_now),
+        };
+        self.status = Some(status);
+        self.is_outdated = false;
+    }
+
+    pub(crate) fn state(&self) -> Option<ActiveState> {
+        self.status.as_ref().map(Status::active_state)
+    }
+
+    /// Returns the state, unless a start may have changed it since.
+    pub(crate) fn current_state(&self) -> Option<ActiveState> {
+        self.state().filter(|_| !self.is_outdated)
+    }
+
+    /// Whether systemd has a start in its queue or in progress.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_outdated || self.status.as_ref().is_some_and(|status| status.starting)
+    }
+
+    /// Whether the unit is a timer that has no next time at present.
+    pub(crate) fn has_elapsed(&self) -> bool {
+        !self.is_outdated && self.status.as_ref().is_some_and(Status::has_elapsed)
+    }
+
+    /// Whether the unit is known to be active, starting or stopping.
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_outdated || self.status.as_ref().is_some_and(Status::is_up)
+    }
+}

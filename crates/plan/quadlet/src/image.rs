@@ -1,0 +1,164 @@
+//! The image of a Quadlet, and `ImageVersion=`, which pins it to a digest.
+
+use model::requirements::{IMAGE_VERSION, QUADLET, SECTION};
+use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
+
+use crate::{Quadlet, QuadletKind, QuadletName};
+
+/// The credential with the logins of registries, in the format of containers-auth.json(5).
+pub const REGISTRY_LOGIN: &str = "registry-auth.json";
+
+/// The options of `podman pull` that a Quadlet may set: in `PodmanArgs=`, or by these keys of `[Image]`.
+const PULL_OPTIONS: [(&str, &str); 8] = [
+    ("--arch", "Arch"),
+    ("--authfile", "AuthFile"),
+    ("--cert-dir", "CertDir"),
+    ("--creds", "Creds"),
+    ("--os", "OS"),
+    ("--platform", "Platform"),
+    ("--tls-verify", "TLSVerify"),
+    ("--variant", "Variant"),
+];
+
+/// The beginnings of images that are in no registry.
+const LOCAL: [&str; 7] = [
+    "localhost/",
+    "containers-storage:",
+    "dir:",
+    "docker-archive:",
+    "docker-daemon:",
+    "oci:",
+    "oci-archive:",
+];
+
+/// An image that a machine pulls from a registry.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Image {
+    /// The name with a tag or a digest.
+    pub reference: String,
+    /// Options of `podman pull`.
+    pub options: Vec<String>,
+    /// The values of the service's `Environment=`, which may name a proxy.
+    pub environment: Vec<String>,
+}
+
+impl Quadlet {
+    /// The image as its author has named it, here or in an `.image` file. `None` unless it comes from a
+    /// registry.
+    fn image_name(&self) -> Option<String> {
+        let has_image = matches!(self.kind(), QuadletKind::Container | QuadletKind::Image);
+        // an archive gets the name `ImageTag=`
+        let is_local = self.value("Pull") == Some("never") || self.value("ImageTag").is_some();
+        let name = self.value("Image").filter(|_| has_image && !is_local)?;
+        let name = match self.image_quadlet() {
+            Some(quadlet) if quadlet.kind == QuadletKind::Build => return None,
+            Some(quadlet) => {
+                self.uses()
+                    .into_iter()
+                    .find(|it| it.name == quadlet)?
+                    .podman_name
+            }
+            None => name.strip_prefix("docker://").unwrap_or(name).to_owned(),
+        };
+        let is_in_registry = !LOCAL.iter().any(|local| name.starts_with(local));
+        (is_in_registry && !name.starts_with('-')).then_some(name)
+    }
+
+    /// The `.image` or `.build` file that provides a container's image.
+    pub fn image_quadlet(&self) -> Option<QuadletName> {
+        let name = self
+            .value("Image")
+            .filter(|_| self.kind() != QuadletKind::Image)?;
+        QuadletName::parse(name)
+    }
+
+    /// The image, if it has a tag that stands for different images over time, and is the same for all
+    /// instances.
+    pub fn moving_image(&self) -> Option<String> {
+        self.image_name()
+            .filter(|name| !name.contains(['@', '%', '$']))
+    }
+
+    /// The image with the digest that belongs to this version of the unit.
+    pub fn pinned_image(&self) -> Option<&str> {
+        let pin = self.file.values(SECTION, IMAGE_VERSION).last()?;
+        is_digest_reference(pin).then_some(pin)
+    }
+
+    /// What a machine pulls for a unit with this file. `None` if only the start of the unit can tell,
+    /// or another unit pulls it.
+    pub fn image(&self, unit: &UnitName) -> Option<Image> {
+        let name = self
+            .image_name()
+            .filter(|_| self.image_quadlet().is_none())?;
+        let reference = self.pinned_image().map_or(name, str::to_owned);
+        let expand = |text: &str| expand_specifiers(text, unit);
+        let environment = self.file.values("Service", "Environment");
+        let image = Image {
+            reference: expand(&reference),
+            options: self.pull_options().iter().map(|it| expand(it)).collect(),
+            environment: environment.map(expand).collect(),
+        };
+        (!image.reference.contains(['%', '$'])).then_some(image)
+    }
+
+    /// What a machine pulls to find the digest; see [`moving_image`](Self::moving_image).
+    pub fn tagged_image(&self, unit: &UnitName) -> Option<Image> {
+        Some(Image {
+            reference: self.moving_image()?,
+            ..self.image(unit)?
+        })
+    }
+
+    fn pull_options(&self) -> Vec<String> {
+        let mut options = Vec::new();
+        let mut arguments = self.words("PodmanArgs").into_iter();
+        while let Some(argument) = arguments.next() {
+            let name = argument.split('=').next().unwrap_or_default();
+            if !PULL_OPTIONS.iter().any(|(option, _)| *option == name) {
+                continue;
+            }
+            if argument.contains('=') || name == "--tls-verify" {
+                options.push(argument);
+            } else {
+                options.extend(arguments.next().map(|value| format!("{argument}={value}")));
+            }
+        }
+        for (option, key) in PULL_OPTIONS {
+            options.extend(self.value(key).map(|value| format!("{option}={value}")));
+        }
+        // systemd would expand these; root's files are where a user's podman had them
+        options
+            .iter()
+            .map(|it| it.replace("%h", "/root").replace("%t", "/run"))
+            .collect()
+    }
+}
+
+/// Whether a text is an image with its digest: `REPOSITORY@sha256:DIGITS`.
+pub fn is_digest_reference(text: &str) -> bool {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._-:/[]".contains(c);
+    text.split_once("@sha256:").is_some_and(|(name, digest)| {
+        name.starts_with(|c: char| is_in_name(c) && c != '-')
+            && name.chars().all(is_in_name)
+            && digest.len() == 64
+            && digest.chars().all(|c| c.is_ascii_hexdigit())
+    })
+}
+
+/// The stored text of a Quadlet with the digest of its image. The option has a fixed place, so that the
+/// hash does not depend on when it was added.
+pub fn with_pinned_image(file: &UnitFile, reference: &str) -> UnitFile {
+    let mut options = file.without(SECTION, IMAGE_VERSION).options().to_vec();
+    let mark = options
+        .iter()
+        .rposition(|it| it.section == SECTION && it.name == QUADLET);
+    let pin = UnitOption {
+        section: SECTION.to_owned(),
+        name: IMAGE_VERSION.to_owned(),
+        value: reference.to_owned(),
+    };
+    options.insert(mark.map_or(options.len(), |index| index + 1), pin);
+    // a file that cannot be printed is refused when it is submitted
+    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
+}

@@ -1,0 +1,35 @@
+//! Podman's Quadlets: what their files mean for a cluster; see podman-systemd.unit(5).
+//!
+//! ```text
+//! web.container ─▶ fleetctl ─▶ web.service in the records ─▶ fleetd ─▶ podman's generator ─▶ systemd
+//!                  (`implied`)                               (`input`)                      (`installed`)
+//! ```
+//!
+//! | file | content |
+//! |---|---|
+//! | `source` | the options of a Quadlet, and the other Quadlets that it names |
+//! | `mounts` | its volumes and bind mounts, and which of them hold data |
+//! | `image` | its image, and the digest that pins it |
+//! | `uses` | what a stored Quadlet remembers about those that it names |
+//! | `implied` | the options that fleetctl adds to a source |
+//! | `input` | the files that a machine gives podman's generator |
+//! | `installed` | the unit file that the machine writes |
+//!
+//! The crate has no clock, no randomness and no I/O.
+
+mod image;
+mod implied;
+mod input;
+mod installed;
+mod mounts;
+mod source;
+mod uses;
+
+pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
+pub use implied::{Implied, as_source};
+pub use input::GeneratorInput;
+pub use installed::Installed;
+pub use model::quadlet::{PodmanVersion, QuadletKind, QuadletName};
+pub use mounts::{DATA_DIRECTORY, Mount, MountSource};
+pub use source::{DEPENDENCIES, Quadlet};
+pub use uses::Used;

@@ -1,0 +1,244 @@
+//! Which records and rollouts bring units to a version.
+
+use std::sync::Arc;
+
+use model::deployment::{DeployedUnit, Failure, Write};
+use model::rollout::{TargetId, TargetState, TargetUpdate, joins_rollout, needs_rollout};
+use model::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
+use unitfile::{Hash, UnitFile, UnitName};
+
+use super::run::Run;
+
+/// How many records one step writes. The leader schedules between two steps.
+const MAX_WRITES: usize = 2_000;
+
+/// Whether units get their new versions, or their previous ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    Back,
+}
+
+/// What an existing unit is to become.
+pub(super) struct Goal<'a> {
+    pub(super) unit: &'a Unit,
+    pub(super) planned: &'a DeployedUnit,
+    pub(super) hash: Hash,
+    pub(super) desired: DesiredState,
+    pub(super) set: Option<Arc<str>>,
+}
+
+impl<'a> Run<'a, '_> {
+    /// Requests what the units of a service lack. Returns whether the records have it all; a rollout
+    /// may still be running then.
+    ///
+    /// # Errors
+    /// If the rollout is too large.
+    pub(super) fn converge(
+        &mut self,
+        service: &UnitName,
+        goals: &[Goal<'a>],
+        direction: Direction,
+    ) -> Result<bool, Failure> {
+        let id = match direction {
+            Direction::Forward => Arc::clone(&self.deployment.id),
+            Direction::Back => self.deployment.withdrawal_id(),
+        };
+        let stored = self.cluster.rollouts.get(service);
+        let requested = stored.filter(|rollout| rollout.id == id);
+        let new = match requested {
+            Some(_) => None,
+            None => self.new_rollout(id, goals, stored),
+        };
+        let mut is_complete = new.is_none();
+        if let Some(rollout) = &new {
+            let too_large = |error| failure(service, format!("cannot be updated: {error}"));
+            rollout.check_size().map_err(too_large)?;
+            self.write(|| Write::Rollout {
+                service: service.clone(),
+                revision: stored.map_or(0, |stored| stored.revision),
+                rollout: rollout.clone(),
+            });
+        }
+        for goal in goals {
+            let rollout = requested.or(new.as_ref());
+            let is_target = rollout.is_some_and(|rollout| has_target(rollout, &goal.unit.name));
+            is_complete &= self.update(goal.unit, self.record_of(goal, direction, is_target));
+        }
+        Ok(is_complete)
+    }
+
+    /// The rollout that the running units of a service need; none if all can be written at once.
+    fn new_rollout(
+        &self,
+        id: Arc<str>,
+        goals: &[Goal<'a>],
+        previous: Option<&Rollout>,
+    ) -> Option<Rollout> {
+        let cluster = self.cluster;
+        let differs = |goal: &&Goal<'_>| {
+            let next = previous.and_then(|rollout| rollout.next_version(&goal.unit.name));
+            goal.hash != goal.unit.hash || next.is_some_and(|next| next != goal.hash)
+        };
+        let changed = goals.iter().filter(differs);
+        let changed = changed.filter_map(|goal| Some((goal, self.file(goal.hash)?)));
+        let (needing, others): (Vec<_>, Vec<_>) = changed.partition(|(goal, file)| {
+            needs_rollout(cluster, goal.unit, file, goal.desired, previous)
+        });
+        if needing.is_empty() {
+            return None;
+        }
+        let others = others.into_iter();
+        let joining = others.filter(|(goal, file)| joins_rollout(goal.unit, file, goal.desired));
+        let author = Arc::clone(&self.deployment.author);
+        let mut rollout = Rollout::new(id, author, self.deployment.time);
+        for (goal, file) in needing.into_iter().chain(joining) {
+            rollout.add_update(cluster, goal.unit, (goal.hash, Some(file)), previous);
+        }
+        if let Some(previous) = previous {
+            rollout.continue_from(previous);
+        }
+        // a surplus instance does not get the version of the replaced deployment
+        for (id, target) in &mut rollout.targets {
+            let planned = self.layout.content.unit(id.unit.as_str());
+            if planned.is_some_and(|planned| !planned.is_present()) {
+                (target.to, target.state) = (target.from, TargetState::Waiting);
+            }
+        }
+        Some(rollout)
+    }
+
+    /// The record for a goal. The target of a rollout gets its version from the rollout.
+    fn record_of(&self, goal: &Goal<'_>, direction: Direction, is_target: bool) -> UnitRecord {
+        let mut record = UnitRecord::from(goal.unit);
+        record.desired = goal.desired;
+        record.set.clone_from(&goal.set);
+        let is_outdated = record.hash != goal.hash && !is_target;
+        match direction {
+            Direction::Forward => {
+                record.start_request = record.start_request.max(goal.planned.start_request);
+                if is_outdated {
+                    record.replace_version(self.version(goal.hash));
+                }
+            }
+            Direction::Back if is_outdated => record.restore_version(goal.hash),
+            Direction::Back => record.forget_version(goal.planned.hash),
+        }
+        record
+    }
+
+    /// Creates a unit. One that takes the place of another starts on the machine of that.
+    pub(super) fn create(&mut self, unit: &DeployedUnit, desired: DesiredState) {
+        if self.writes.len() >= MAX_WRITES {
+            return;
+        }
+        let mut record = UnitRecord::new(unit.hash, desired);
+        record.set = Some(Arc::clone(self.set));
+        record.replace_version(self.version(unit.hash));
+        self.writes.push(Write::Unit {
+            name: unit.name.clone(),
+            from: None,
+            to: Some(record),
+            machine: self.machine_of_predecessor(unit).cloned(),
+        });
+    }
+
+    fn machine_of_predecessor(&self, unit: &DeployedUnit) -> Option<&'a MachineId> {
+        let predecessors = self.predecessors(unit.group?);
+        let is_like =
+            |it: &&&DeployedUnit| it.name.instance().is_some() == unit.name.instance().is_some();
+        let first = &predecessors.iter().find(is_like)?.name;
+        let predecessor = match unit.name.instance() {
+            Some(instance) => format!("{}@{instance}.{}", first.prefix(), first.suffix()),
+            None => first.to_string(),
+        };
+        let is_global = Requirements::from_unit_file(&unit.name, self.file(unit.hash)?).global;
+        let machine = self.cluster.targets.get(predecessor.as_str());
+        machine.filter(|_| !is_global && unit.state != DesiredState::Inactive)
+    }
+
+    /// Gives a unit a desired state. Returns whether it has that already.
+    pub(super) fn set_desired(&mut self, unit: &Unit, desired: DesiredState) -> bool {
+        let record = UnitRecord::from(unit);
+        self.update(unit, UnitRecord { desired, ..record })
+    }
+
+    /// Gives a unit a record. Returns whether it has that already.
+    fn update(&mut self, unit: &Unit, record: UnitRecord) -> bool {
+        let is_current = record == UnitRecord::from(unit);
+        if !is_current {
+            self.write_unit(unit, Some(record));
+        }
+        is_current
+    }
+
+    /// Destroys a unit of the set. Returns whether it is gone from the records and the machines, or
+    /// no longer belongs to this set.
+    pub(super) fn destroy(&mut self, name: &UnitName) -> bool {
+        match self.cluster.units.get(name) {
+            Some(unit) if self.owns(unit) => {
+                self.write_unit(unit, None);
+                false
+            }
+            Some(_) => true,
+            None => self.observer.is_removed(name),
+        }
+    }
+
+    pub(super) fn owns(&self, unit: &Unit) -> bool {
+        unit.set.as_ref() == Some(self.set)
+    }
+
+    fn write_unit(&mut self, unit: &Unit, to: Option<UnitRecord>) {
+        self.write(|| Write::Unit {
+            name: unit.name.clone(),
+            from: Some(UnitRecord::from(unit)),
+            to,
+            machine: None,
+        });
+    }
+
+    /// Adds a write, unless the step is full.
+    pub(super) fn write(&mut self, write: impl FnOnce() -> Write) {
+        if self.writes.len() < MAX_WRITES {
+            self.writes.push(write());
+        }
+    }
+
+    pub(super) fn file(&self, hash: Hash) -> Option<&'a UnitFile> {
+        self.cluster.files.get(&hash).map(|record| &*record.file)
+    }
+
+    fn version(&self, hash: Hash) -> Version {
+        Version {
+            hash,
+            time: self.deployment.time,
+            author: Arc::clone(&self.deployment.author),
+            unknown_fields: model::UnknownFields::default(),
+        }
+    }
+}
+
+/// Whether a rollout changes a unit, or has changed it.
+pub(super) fn has_target(rollout: &Rollout, unit: &UnitName) -> bool {
+    first_target(rollout, unit).is_some()
+}
+
+/// The update of a unit, or that on the first machine of a global one.
+pub(super) fn first_target<'r>(rollout: &'r Rollout, unit: &UnitName) -> Option<&'r TargetUpdate> {
+    let first = TargetId {
+        unit: unit.clone(),
+        machine: None,
+    };
+    let (id, update) = rollout.targets.range(first..).next()?;
+    (id.unit == *unit).then_some(update)
+}
+
+/// A failure that is not that of one machine.
+pub(super) fn failure(unit: &UnitName, reason: impl Into<String>) -> Failure {
+    Failure {
+        unit: unit.clone(),
+        machine: None,
+        reason: reason.into(),
+    }
+}

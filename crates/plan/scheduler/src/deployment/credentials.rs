@@ -1,0 +1,102 @@
+//! Withdraws the new value of a credential whose rollout has failed.
+//!
+//! `fleetctl credential set` makes a value the latest one, and then gives it to the units that use it.
+//! If it stayed the latest one after a failure, the next version of each unit would get it again. A
+//! deployment needs none of this: its values become the latest ones at its end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::zip;
+
+use model::credentials::{used_credentials, without_credential_versions};
+use model::deployment::{CredentialWithdrawal, WithdrawnValue, Write};
+use model::rollout::{RolloutPhase, RolloutStep};
+use model::{Cluster, DesiredState, Kind, Rollout, Unit, UnitRecord};
+use unitfile::Hash;
+
+/// What to write before a step that withdraws a rollout; none if it withdraws no credential.
+pub fn withdrawn_credentials(
+    cluster: &Cluster,
+    step: &RolloutStep,
+) -> Option<CredentialWithdrawal> {
+    let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
+    let is_failure = rollout.failure.is_some() && stored.phase != RolloutPhase::Restoring;
+    let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
+    if !is_failure || deployments.any(|it| rollout.id.starts_with(&*it.id)) {
+        return None;
+    }
+    let targets = rollout.targets.values();
+    let changes: BTreeSet<(Hash, Hash)> = targets.map(|it| (it.from, it.to)).collect();
+    let values = changes.into_iter().flat_map(|it| new_values(cluster, it));
+    let values: BTreeSet<WithdrawnValue> = values.collect();
+    if values.is_empty() {
+        return None;
+    }
+    let mut is_withdrawn: BTreeMap<(Hash, Hash), bool> = BTreeMap::new();
+    let restore = |unit: &Unit| {
+        let previous = unit.versions.as_ref()?.earlier.first()?.hash;
+        let change = (previous, unit.hash);
+        let is_withdrawn = is_withdrawn.entry(change).or_insert_with(|| {
+            let new = new_values(cluster, change);
+            !new.is_empty() && new.iter().all(|value| values.contains(value))
+        });
+        is_withdrawn.then(|| restore_idle(cluster, unit, previous))?
+    };
+    let writes = cluster.units.values().filter_map(restore).collect();
+    Some(CredentialWithdrawal {
+        values: values.into_iter().collect(),
+        writes,
+    })
+}
+
+/// The values in which two versions differ; none if they differ in anything else.
+fn new_values(cluster: &Cluster, (from, to): (Hash, Hash)) -> Vec<WithdrawnValue> {
+    let (Some(from), Some(to)) = (cluster.files.get(&from), cluster.files.get(&to)) else {
+        return Vec::new();
+    };
+    let pairs = zip(used_credentials(&from.file), used_credentials(&to.file));
+    let differing = pairs.filter(|(previous, new)| previous.version != new.version);
+    let mut values: Vec<WithdrawnValue> = differing
+        .filter_map(|(previous, new)| {
+            Some(WithdrawnValue {
+                name: new.name,
+                version: new.version?,
+                previous: previous.version?,
+            })
+        })
+        .collect();
+    let plain = without_credential_versions;
+    if !values.is_empty() && plain(&from.file).hash() != plain(&to.file).hash() {
+        values.clear();
+    }
+    values
+}
+
+/// Gives the previous version back to a unit that would use the value later, such as the job of a
+/// timer. A running service has a rollout of its own, and stands or falls by itself.
+fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write> {
+    let rollout = cluster.rollouts.get(&Rollout::service(&unit.name));
+    let is_job = Kind::of(&unit.name, &cluster.files.get(&previous)?.file)
+        == Kind::Job { remains: false }
+        && !unit.is_global(false);
+    let mut states = cluster.unit_states.get(&unit.name).into_iter().flatten();
+    let is_running = states.any(|(_, state)| state.occupies_machine());
+    let is_idle = !is_running && (is_job || unit.desired != DesiredState::Launched);
+    // such as a template, which goes with its instances
+    let has_rollout = |it: &Rollout| {
+        let mut targets = it.targets.iter();
+        targets.any(|(id, target)| id.unit == unit.name && target.to == unit.hash)
+    };
+    if !is_idle || rollout.is_some_and(has_rollout) {
+        return None;
+    }
+    let mut record = UnitRecord::from(unit);
+    record.restore_version(previous);
+    // a launched job would run again
+    record.desired = record.desired.min(DesiredState::Loaded);
+    Some(Write::Unit {
+        name: unit.name.clone(),
+        from: Some(UnitRecord::from(unit)),
+        to: Some(record),
+        machine: None,
+    })
+}

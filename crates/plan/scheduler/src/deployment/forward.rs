@@ -1,0 +1,292 @@
+//! When a group begins, and when it has succeeded.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::deployment::{Action, DeployedUnit, Failure, GroupState};
+use model::requirements::UpdatePolicy;
+use model::rollout::{TargetState, TargetUpdate};
+use model::{DesiredState, Kind, MachineId, Rollout};
+use unitfile::{UnitName, UnitType};
+
+use super::converge::{Direction, Goal, failure, first_target};
+use super::observe::Verdict;
+use super::run::Run;
+
+/// How many pruned services a deployment stops for second attempts. The record of the set names them.
+const MAX_DISPLACED: usize = 200;
+
+/// The failure of a group.
+pub(super) struct Setback {
+    pub(super) group: usize,
+    pub(super) failures: Vec<Failure>,
+    /// Whether the group returns to its previous version.
+    pub(super) withdraws: bool,
+}
+
+/// What is known about the units of a group that has begun.
+#[derive(Default)]
+struct Findings {
+    is_unsettled: bool,
+    failures: Vec<Failure>,
+    /// Whether a failure is due to the new version.
+    is_version_broken: bool,
+}
+
+impl Findings {
+    fn add(&mut self, failure: Failure, is_of_version: bool) {
+        self.failures.push(failure);
+        self.is_version_broken |= is_of_version;
+    }
+}
+
+impl<'a> Run<'a, '_> {
+    /// Takes each group as far as it can go now. Returns those that have failed.
+    pub(super) fn advance_groups(&mut self) -> Vec<Setback> {
+        let groups = 0..self.deployment.groups.len();
+        groups.filter_map(|it| self.advance(it).err()).collect()
+    }
+
+    fn advance(&mut self, group: usize) -> Result<(), Setback> {
+        loop {
+            let state = self.deployment.groups[group];
+            let next = match state {
+                GroupState::Waiting => self.wait(group),
+                GroupState::TakingOver
+                    if self.hand_over_instances(group)? && self.take_over(group) =>
+                {
+                    GroupState::Starting
+                }
+                GroupState::Starting if self.start(group)? => GroupState::Checking,
+                GroupState::Checking => self.check(group)?,
+                _ => state,
+            };
+            self.deployment.groups[group] = next;
+            // the next plan knows the predecessors of a second attempt
+            if next == state || (state, next) == (GroupState::Checking, GroupState::TakingOver) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn wait(&self, group: usize) -> GroupState {
+        let after = self.layout.content.groups[group].after.iter();
+        let mut earlier = after.map(|earlier| self.deployment.groups[*earlier]);
+        if earlier.clone().any(GroupState::is_unsuccessful) {
+            GroupState::Skipped
+        } else if earlier.all(|state| state == GroupState::Succeeded) {
+            GroupState::TakingOver
+        } else {
+            GroupState::Waiting
+        }
+    }
+
+    /// Stops the predecessors of a group and, before a second attempt, its own units. Returns whether
+    /// none of them runs.
+    fn take_over(&mut self, group: usize) -> bool {
+        let mut units = self.predecessors(group).to_vec();
+        if self.is_second_attempt(group) {
+            units.extend(self.layout.units(group));
+        }
+        let mut is_complete = true;
+        for unit in units {
+            is_complete &= self.stop(unit);
+        }
+        is_complete
+    }
+
+    /// Makes a unit give up its place. Returns whether it has.
+    pub(super) fn stop(&mut self, unit: &DeployedUnit) -> bool {
+        let record = self.cluster.units.get(&unit.name);
+        let Some(record) = record.filter(|record| self.owns(record)) else {
+            return true;
+        };
+        // A stopped unit keeps its machine, and returns there. The service of a socket is loaded
+        // while it runs.
+        let was_loaded = unit
+            .before
+            .as_ref()
+            .is_some_and(|it| it.state == DesiredState::Loaded);
+        let unloads = unit.unloads || (was_loaded && !unit.is_present());
+        let stopped = if unloads {
+            DesiredState::Inactive
+        } else {
+            record.desired.min(DesiredState::Loaded)
+        };
+        let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
+        self.set_desired(record, stopped) && !(must_stop && self.observer.may_run(&unit.name))
+    }
+
+    /// Writes the records and rollouts of a group. Returns whether nothing was left to write.
+    fn start(&mut self, group: usize) -> Result<bool, Setback> {
+        let setback = |failure| Setback {
+            group,
+            failures: vec![failure],
+            withdraws: true,
+        };
+        let mut is_complete = true;
+        for (service, units) in self.layout.services(group) {
+            let mut goals = Vec::new();
+            for planned in units {
+                if self.file(planned.hash).is_none() {
+                    let reason = "the new unit file is missing in the cluster's store";
+                    return Err(setback(failure(&planned.name, reason)));
+                }
+                let Some(unit) = self.cluster.units.get(&planned.name) else {
+                    self.create(planned, planned.state);
+                    is_complete = false;
+                    continue;
+                };
+                let own_set = (!planned.outside).then(|| Arc::clone(self.set));
+                goals.push(Goal {
+                    unit,
+                    planned,
+                    hash: planned.hash,
+                    desired: planned.desired(),
+                    set: own_set.or_else(|| unit.set.clone()),
+                });
+            }
+            let converged = self.converge(service, &goals, Direction::Forward);
+            is_complete &= converged.map_err(setback)?;
+        }
+        Ok(is_complete)
+    }
+
+    /// Returns the next state of a group whose records are written.
+    fn check(&mut self, group: usize) -> Result<GroupState, Setback> {
+        let mut findings = Findings::default();
+        for (service, units) in self.layout.services(group) {
+            self.check_service(service, units, &mut findings);
+        }
+        if findings.is_version_broken && self.displace(group) {
+            return Ok(GroupState::TakingOver);
+        }
+        let must_return = self.deployment.atomic
+            || !self.predecessors(group).is_empty()
+            || (findings.is_version_broken && self.layout.units(group).any(has_way_back));
+        let withdraws = must_return && !findings.failures.is_empty();
+        if findings.is_unsettled && !withdraws {
+            return Ok(GroupState::Checking);
+        }
+        if findings.failures.is_empty() {
+            return Ok(GroupState::Succeeded);
+        }
+        Err(Setback {
+            group,
+            failures: findings.failures,
+            withdraws,
+        })
+    }
+
+    fn check_service(
+        &mut self,
+        service: &UnitName,
+        units: impl Iterator<Item = &'a DeployedUnit>,
+        findings: &mut Findings,
+    ) {
+        let rollout = self.cluster.rollouts.get(service);
+        let own = rollout.filter(|rollout| rollout.id == self.deployment.id);
+        if let Some(failure) = own.and_then(|rollout| rollout.failure.clone()) {
+            return findings.add(failure, true);
+        }
+        for planned in units {
+            let name = &planned.name;
+            let Some(unit) = self.cluster.units.get(name) else {
+                findings.add(failure(name, "another client has destroyed it"), false);
+                continue;
+            };
+            if rollout.is_some_and(|rollout| rollout.next_version(name).is_some()) {
+                findings.is_unsettled = true;
+            } else if unit.hash != planned.hash {
+                // another rollout may have continued this deployment's
+                match rollout.and_then(|rollout| failure_with(rollout, planned)) {
+                    Some(failure) => findings.add(failure, true),
+                    None => findings.add(failure(name, "another client has replaced it"), false),
+                }
+            } else if unit.desired != planned.desired() {
+                let reason = format!(
+                    "another client has set its desired state to {}",
+                    unit.desired
+                );
+                findings.add(failure(name, reason), false);
+            } else if planned.action != Action::Adopt {
+                // A rollout has judged its targets, apart from those that no machine could run. Those
+                // say nothing about the version.
+                let target = own.and_then(|rollout| first_target(rollout, name));
+                let is_left =
+                    |it: &TargetUpdate| it.state == TargetState::Pending && !unit.is_global(false);
+                if target.is_some_and(|target| !is_left(target)) {
+                    continue;
+                }
+                // as with `fleetctl start`, only a service must prove that it keeps running
+                let file = self
+                    .file(unit.hash)
+                    .filter(|_| name.unit_type() == UnitType::Service);
+                let policy = file.map(|file| UpdatePolicy::from_unit_file(name, file));
+                let settle_time = policy.map_or(Duration::ZERO, |policy| policy.settle_time);
+                match self.observer.judge(unit, settle_time) {
+                    Verdict::Healthy => {}
+                    Verdict::Unsettled => findings.is_unsettled = true,
+                    Verdict::Failed(failure) => findings.add(failure, true),
+                    Verdict::Pending(failure) => {
+                        findings.add(failure, target.is_none() && has_way_back(planned));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Grants a new service a second attempt if pruned services run on its machines: one of them may
+    /// hold its port or its lock. They are stopped for that attempt.
+    pub(super) fn displace(&mut self, group: usize) -> bool {
+        let is_job = |unit: &DeployedUnit| {
+            let file = self.file(unit.hash);
+            file.is_none_or(|file| Kind::of(&unit.name, file).is_job())
+        };
+        let units = || self.layout.units(group);
+        let is_new_service = units().all(|unit| !has_way_back(unit) && !is_job(unit));
+        if !is_new_service || self.is_second_attempt(group) {
+            return false;
+        }
+        let states = units().flat_map(|unit| self.observer.states(&unit.name));
+        let machines: BTreeSet<&MachineId> = states.map(|(machine, _)| machine).collect();
+        let is_neighbor = |unit: &&DeployedUnit| {
+            let mut states = self.observer.states(&unit.name);
+            states.any(|(machine, state)| {
+                // a replaced deployment may have stopped it for this service
+                machines.contains(machine) && (state.occupies_machine() || unit.inherited)
+            })
+        };
+        let services: BTreeSet<UnitName> = self
+            .layout
+            .removals()
+            .filter(|unit| unit.action == Action::Remove && !is_job(unit))
+            .filter(|unit| self.deployment.group_of(unit).is_none())
+            .filter(is_neighbor)
+            .map(|unit| Rollout::service(&unit.name))
+            .collect();
+        let displaced = &mut self.deployment.displaced;
+        if services.is_empty() || displaced.len() + services.len() > MAX_DISPLACED {
+            return false;
+        }
+        displaced.extend(services.into_iter().map(|service| (service, group)));
+        true
+    }
+
+    pub(super) fn is_second_attempt(&self, group: usize) -> bool {
+        self.deployment.displaced.values().any(|it| *it == group)
+    }
+}
+
+/// Whether a unit had another version that worked.
+fn has_way_back(unit: &DeployedUnit) -> bool {
+    let before = unit.before.as_ref();
+    before.is_some_and(|it| it.hash != unit.hash && it.state != DesiredState::Inactive && !it.down)
+}
+
+/// The failure of a rollout that was to give a unit its new version.
+fn failure_with(rollout: &Rollout, unit: &DeployedUnit) -> Option<Failure> {
+    let is_of_version = first_target(rollout, &unit.name).is_some_and(|it| it.to == unit.hash);
+    rollout.failure.clone().filter(|_| is_of_version)
+}

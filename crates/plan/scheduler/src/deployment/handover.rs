@@ -1,0 +1,106 @@
+//! A renamed template takes over instance by instance, so that the others keep serving.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::deployment::DeployedUnit;
+use model::requirements::UpdatePolicy;
+use model::{DesiredState, Requirements, Rollout};
+
+use super::forward::Setback;
+use super::observe::Verdict;
+use super::run::Run;
+
+/// A new instance, and the pruned one whose place it takes.
+struct Pair<'a> {
+    old: &'a DeployedUnit,
+    new: &'a DeployedUnit,
+    policy: UpdatePolicy,
+}
+
+impl<'a> Run<'a, '_> {
+    /// Replaces instances at the pace of a rollout. Returns whether all that have a counterpart are
+    /// healthy.
+    pub(super) fn hand_over_instances(&mut self, group: usize) -> Result<bool, Setback> {
+        let pairs = self.pairs(group).unwrap_or_default();
+        let at_a_time = pairs.first().map_or(1, |it| it.policy.parallelism as usize);
+        for batch in pairs.chunks(at_a_time) {
+            let mut is_complete = true;
+            for pair in batch {
+                match self.hand_over(pair) {
+                    Verdict::Healthy => {}
+                    Verdict::Unsettled => is_complete = false,
+                    Verdict::Failed(_) if self.displace(group) => return Ok(false),
+                    Verdict::Failed(failure) | Verdict::Pending(failure) => {
+                        return Err(Setback {
+                            group,
+                            failures: vec![failure],
+                            withdraws: true,
+                        });
+                    }
+                }
+            }
+            if !is_complete {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn hand_over(&mut self, Pair { old, new, policy }: &Pair<'a>) -> Verdict {
+        if !self.stop(old) {
+            return Verdict::Unsettled;
+        }
+        match self.cluster.units.get(&new.name) {
+            None => self.create(new, DesiredState::Launched),
+            Some(unit) if self.set_desired(unit, DesiredState::Launched) => {
+                return self.observer.judge(unit, policy.settle_time);
+            }
+            Some(_) => {}
+        }
+        Verdict::Unsettled
+    }
+
+    /// Pairs the instances of one new and one pruned template by their instance names. `None` if a new
+    /// instance may need more than the place of its counterpart: then all old ones stop first.
+    fn pairs(&self, group: usize) -> Option<Vec<Pair<'a>>> {
+        let predecessors = self.predecessors(group);
+        let service = Rollout::service(&predecessors.first()?.name);
+        let is_plain = |old: &&DeployedUnit| !old.unloads && Rollout::service(&old.name) == service;
+        if self.layout.services(group).count() != 1
+            || !predecessors.iter().all(is_plain)
+            || self.is_second_attempt(group)
+        {
+            return None;
+        }
+        let was_launched = |old: &&&DeployedUnit| {
+            old.before
+                .as_ref()
+                .is_some_and(|it| it.state == DesiredState::Launched)
+        };
+        let running = predecessors.iter().filter(was_launched);
+        let running =
+            BTreeMap::from_iter(running.filter_map(|it| Some((it.name.instance()?, *it))));
+        let mut pairs = Vec::new();
+        for new in self.layout.units(group) {
+            let old = new.name.instance().and_then(|it| running.get(it));
+            let Some(&old) = old.filter(|_| new.state == DesiredState::Launched) else {
+                continue;
+            };
+            let stored = self.cluster.units.get(&new.name);
+            let is_new = new.before.is_none() && stored.is_none_or(|it| it.hash == new.hash);
+            let file = self.file(new.hash)?;
+            let has = self.cluster.units.get(&old.name)?.requirements.as_deref()?;
+            if !is_new || !takes_same_place(has, &Requirements::from_unit_file(&new.name, file)) {
+                return None;
+            }
+            let policy = UpdatePolicy::from_unit_file(&new.name, file);
+            pairs.push(Pair { old, new, policy });
+        }
+        Some(pairs)
+    }
+}
+
+fn takes_same_place(old: &Requirements, new: &Requirements) -> bool {
+    let ports = |it: &Requirements| BTreeSet::from_iter(it.ports.iter().map(|port| port.number));
+    ports(old) == ports(new) && old.addresses == new.addresses && old.global == new.global
+}

@@ -1,0 +1,124 @@
+//! The content of a deployment, indexed for planning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::deployment::{Content, DeployedUnit, Deployment};
+use model::requirements::ties;
+use model::{Cluster, DesiredState, Rollout, glob};
+use unitfile::UnitName;
+
+/// The changed units of each service in a group, as indices of the content's units.
+type Services = BTreeMap<UnitName, Vec<usize>>;
+
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) content: Content,
+    groups: Vec<Services>,
+    removals: Vec<usize>,
+    prepared: BTreeSet<usize>,
+}
+
+impl Layout {
+    /// Returns `None` if the records have lost a part of the content.
+    pub(super) fn new(cluster: &Cluster, deployment: &Deployment) -> Option<Layout> {
+        let content = cluster.deployment_content(deployment)?;
+        let mut groups = vec![Services::new(); content.groups.len()];
+        let mut removals = Vec::new();
+        for (index, unit) in content.units.iter().enumerate() {
+            if unit.action.is_removal() {
+                removals.push(index);
+            } else if let Some(group) = unit.group {
+                let service = groups[group].entry(Rollout::service(&unit.name));
+                service.or_default().push(index);
+            }
+        }
+        Some(Layout {
+            prepared: prepared_units(cluster, &content),
+            content,
+            groups,
+            removals,
+        })
+    }
+
+    /// The services of a group, with their changed units.
+    pub(super) fn services(
+        &self,
+        group: usize,
+    ) -> impl Iterator<Item = (&UnitName, impl Iterator<Item = &DeployedUnit>)> {
+        let services = self.groups[group].iter();
+        services.map(|(service, units)| (service, self.select(units)))
+    }
+
+    /// The changed units of a group.
+    pub(super) fn units(&self, group: usize) -> impl Iterator<Item = &DeployedUnit> {
+        self.select(self.groups[group].values().flatten())
+    }
+
+    /// The units that the deployment destroys if it succeeds.
+    pub(super) fn removals(&self) -> impl Iterator<Item = &DeployedUnit> {
+        self.select(&self.removals)
+    }
+
+    /// The new units that are loaded before any group begins.
+    pub(super) fn prepared(&self) -> impl Iterator<Item = &DeployedUnit> {
+        self.select(&self.prepared)
+    }
+
+    fn select<'a>(
+        &'a self,
+        indices: impl IntoIterator<Item = &'a usize>,
+    ) -> impl Iterator<Item = &'a DeployedUnit> {
+        indices.into_iter().map(|index| &self.content.units[*index])
+    }
+}
+
+/// The new units that others may need on their machines before their turn: those that systemd starts,
+/// such as the service of a timer, and those that an earlier unit is tied to. A migration with
+/// `MachineOf=web.service` has no machine until `web.service` has one.
+fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
+    let units = || content.units.iter().enumerate();
+    let changed = || units().filter(|(_, unit)| unit.action.is_change());
+    let new = changed().filter(|(_, unit)| unit.before.is_none());
+    let (launched, others): (Vec<_>, Vec<_>) =
+        new.partition(|(_, unit)| unit.state == DesiredState::Launched);
+    let mut prepared: BTreeSet<usize> = others.into_iter().map(|(index, _)| index).collect();
+    let launched: BTreeMap<&str, usize> = launched
+        .into_iter()
+        .map(|(index, unit)| (unit.name.as_str(), index))
+        .collect();
+    let pruned = content.units.iter().filter(|unit| !unit.is_present());
+    let taking_over: BTreeSet<usize> = pruned.filter_map(|unit| unit.group).collect();
+    let may_be_later = |anchor: &DeployedUnit, follower: &DeployedUnit| {
+        let stage = content.stage_of(anchor);
+        let waits = stage > 1 || anchor.group.is_some_and(|it| taking_over.contains(&it));
+        waits && anchor.group != follower.group && stage >= content.stage_of(follower)
+    };
+
+    let mut matches: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    let mut followers: Vec<usize> = changed().map(|(index, _)| index).collect();
+    while let Some(index) = followers.pop() {
+        let follower = &content.units[index];
+        let file = cluster.files.get(&follower.hash);
+        let file = file.filter(|_| !follower.name.is_template());
+        for tie in file
+            .into_iter()
+            .flat_map(|it| ties(&follower.name, &it.file))
+        {
+            let anchors = matches.entry(tie.name.clone()).or_insert_with(|| {
+                if !tie.is_pattern() {
+                    return Vec::from_iter(launched.get(tie.name.as_str()).copied());
+                }
+                let matching = launched.iter().filter(|it| glob::matches(&tie.name, it.0));
+                matching.map(|(_, anchor)| *anchor).collect()
+            });
+            for &anchor in anchors.iter() {
+                let is_needed =
+                    prepared.contains(&index) || may_be_later(&content.units[anchor], follower);
+                if is_needed && prepared.insert(anchor) {
+                    followers.push(anchor);
+                }
+            }
+        }
+    }
+    prepared
+}

@@ -1,0 +1,85 @@
+//! The end of a deployment: units are removed, and credentials set or deleted.
+
+use std::collections::BTreeSet;
+
+use model::credentials::used_credentials;
+use model::deployment::{CredentialAction, DeployedCredential, DeployedUnit};
+use model::{DesiredState, Kind, Unit};
+use unitfile::{Hash, UnitName, UnitType};
+
+use super::run::Run;
+
+/// The names of credentials, each with the version that a unit file asks for.
+type Uses = BTreeSet<(String, Option<String>)>;
+
+impl Run<'_, '_> {
+    /// Destroys the units that the set no longer has. Returns whether they have stopped.
+    pub(super) fn prune(&mut self) -> bool {
+        let removals = self.layout.removals();
+        let removals: Vec<_> = removals.filter(|it| self.deployment.removes(it)).collect();
+        if !self.end_jobs(&removals) {
+            return false;
+        }
+        let mut is_complete = true;
+        for unit in removals {
+            is_complete &= self.destroy(&unit.name);
+        }
+        is_complete
+    }
+
+    /// Stops the timers among these units. Returns whether no job among them runs any more. Until
+    /// then all of them stay: a backup needs its database.
+    fn end_jobs(&mut self, removals: &[&DeployedUnit]) -> bool {
+        let records = removals.iter();
+        let records = records.filter_map(|unit| self.cluster.units.get(&unit.name));
+        let units: Vec<&Unit> = records.filter(|unit| self.owns(unit)).collect();
+        let mut is_complete = true;
+        let mut of_timers: BTreeSet<UnitName> = BTreeSet::new();
+        for timer in units
+            .iter()
+            .filter(|it| it.name.unit_type() == UnitType::Timer)
+        {
+            let kind = self.file(timer.hash).map(|it| Kind::of(&timer.name, it));
+            of_timers.extend(kind.as_ref().and_then(Kind::activated_unit).cloned());
+            is_complete &= self.set_desired(timer, timer.desired.min(DesiredState::Loaded))
+                && !self.observer.may_run(&timer.name);
+        }
+        for unit in units {
+            let by_timer = of_timers.contains(&unit.name);
+            is_complete &= !self.observer.awaits_job(unit, by_timer);
+        }
+        is_complete
+    }
+
+    /// The credentials to set or to delete. A value that no unit has kept does not become the latest
+    /// one, or the next unit to be submitted would get it.
+    pub(super) fn final_credentials(&self) -> Vec<DeployedCredential> {
+        let content = &self.layout.content;
+        let has_failed = !self.deployment.failures.is_empty();
+        let mut changed = content.credentials.clone();
+        changed.retain(|credential| credential.action != CredentialAction::Unchanged);
+        if changed.is_empty() || (has_failed && self.deployment.atomic) {
+            return Vec::new();
+        }
+        let planned = content.units.iter().filter(|unit| unit.is_present());
+        let planned = self.uses(planned.map(|unit| unit.hash));
+        let present = self.uses(self.cluster.units.values().map(|unit| unit.hash));
+        changed.retain(|credential| {
+            let name = &credential.name;
+            if credential.action == CredentialAction::Delete {
+                let next = present.range((name.clone(), None)..).next();
+                return !has_failed && next.is_none_or(|(used, _)| used != name);
+            }
+            let version = (name.clone(), Some(credential.version.clone()));
+            present.contains(&version) || !planned.contains(&version)
+        });
+        changed
+    }
+
+    fn uses(&self, files: impl Iterator<Item = Hash>) -> Uses {
+        let files: BTreeSet<Hash> = files.collect();
+        let files = files.into_iter().filter_map(|hash| self.file(hash));
+        let used = files.flat_map(used_credentials);
+        used.map(|it| (it.name, it.version)).collect()
+    }
+}

@@ -1,0 +1,260 @@
+//! What a failure withdraws, and how it returns.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::deployment::{Action, Before, DeployedUnit, Failure, GroupState, Write};
+use model::rollout::RolloutPhase;
+use model::{Activity, DesiredState, Kind, Rollout, Unit};
+use unitfile::UnitName;
+
+use super::converge::{Direction, Goal, has_target};
+use super::forward::Setback;
+use super::observe::Verdict;
+use super::run::Run;
+
+impl<'a> Run<'a, '_> {
+    /// Records the failure of a group, and begins to withdraw it with those that are tied to it.
+    pub(super) fn set_back(&mut self, setback: Setback) {
+        for failure in setback.failures {
+            self.record_failure(failure);
+        }
+        let state = &mut self.deployment.groups[setback.group];
+        if !state.is_unsuccessful() {
+            *state = GroupState::Failed;
+            if setback.withdraws {
+                self.withdraw(self.layout.content.groups[setback.group].tie);
+            }
+        }
+    }
+
+    fn withdraw(&mut self, tie: usize) {
+        let groups = self.layout.content.groups.iter();
+        let states = groups.zip(&mut self.deployment.groups);
+        for (_, state) in states.filter(|(group, _)| group.tie == tie) {
+            *state = match *state {
+                GroupState::Waiting | GroupState::Skipped => GroupState::Skipped,
+                GroupState::Withdrawn => GroupState::Withdrawn,
+                _ => GroupState::Withdrawing,
+            };
+        }
+    }
+
+    /// Fails the deployment for units that it does not change, but that have failed meanwhile: they
+    /// restart with the units that they depend on. Returns false if that withdraws groups.
+    pub(super) fn check_unchanged_units(&mut self) -> bool {
+        let units = || self.layout.content.units.iter();
+        let has_updated = units().any(|unit| unit.action.is_change() && unit.before.is_some());
+        if !has_updated || !self.deployment.failures.is_empty() {
+            return true;
+        }
+        // those that were down at the beginning have a `before`
+        let unchanged = units().filter(|it| it.action == Action::Unchanged && it.before.is_none());
+        let failures: Vec<Failure> = unchanged.filter_map(|it| self.failure_of(it)).collect();
+        let withdraws = self.deployment.atomic && !failures.is_empty();
+        failures.into_iter().for_each(|it| self.record_failure(it));
+        if withdraws {
+            self.withdraw(0);
+        }
+        !withdraws
+    }
+
+    fn failure_of(&self, unit: &DeployedUnit) -> Option<Failure> {
+        let mut states = self.observer.states(&unit.name);
+        let (machine, _) = states.find(|(_, state)| {
+            state.activity() == Activity::Failed && state.is_down_unexpectedly()
+        })?;
+        Some(Failure {
+            unit: unit.name.clone(),
+            machine: Some(machine.clone()),
+            reason: "it is unchanged, and has failed during the deployment".to_owned(),
+        })
+    }
+
+    /// Gives withdrawn groups their previous versions, the latest stage first, and removes what
+    /// skipped groups have in advance. Returns whether nothing is left to do.
+    pub(super) fn restore_groups(&mut self) -> bool {
+        let groups = &self.layout.content.groups;
+        let mut last_stages: BTreeMap<usize, u32> = BTreeMap::new();
+        for (group, state) in groups.iter().zip(&self.deployment.groups) {
+            if *state == GroupState::Withdrawing {
+                let last = last_stages.entry(group.tie).or_default();
+                *last = group.stage.max(*last);
+            }
+        }
+        let mut is_complete = true;
+        for (index, group) in groups.iter().enumerate() {
+            match self.deployment.groups[index] {
+                GroupState::Skipped => {
+                    is_complete &= self.stop_rollouts(index) && self.restore(index);
+                }
+                GroupState::Withdrawing => {
+                    let is_next = last_stages.get(&group.tie) == Some(&group.stage);
+                    if self.stop_rollouts(index) && is_next && self.restore(index) {
+                        self.deployment.groups[index] = GroupState::Withdrawn;
+                    }
+                }
+                _ => {}
+            }
+        }
+        is_complete
+    }
+
+    /// Whether this deployment or a replaced one may have changed a unit of a group.
+    fn has_touched(&self, group: usize, unit: &DeployedUnit) -> bool {
+        self.deployment.groups[group] != GroupState::Skipped
+            || unit.inherited
+            || unit.before.is_none()
+    }
+
+    /// Makes the rollouts of new versions return. Returns whether no rollout changes the group.
+    fn stop_rollouts(&mut self, group: usize) -> bool {
+        let mut is_complete = true;
+        for (service, units) in self.layout.services(group) {
+            let rollout = self.cluster.rollouts.get(service);
+            let Some(rollout) = rollout.filter(|rollout| rollout.is_active_update()) else {
+                continue;
+            };
+            let mut updated = units.filter(|unit| {
+                let next = rollout.next_version(&unit.name);
+                // a new unit is destroyed at once
+                next.is_some() && unit.before.is_some() && self.has_touched(group, unit)
+            });
+            let Some(unit) = updated.next() else {
+                continue;
+            };
+            is_complete = false;
+            let is_new_version = |unit: &DeployedUnit| {
+                unit.inherited || rollout.next_version(&unit.name) == Some(unit.hash)
+            };
+            if rollout.phase != RolloutPhase::Restoring
+                && rollout.id != self.deployment.withdrawal_id()
+                && (is_new_version(unit) || updated.any(is_new_version))
+            {
+                self.withdraw_rollout(service, rollout);
+            }
+        }
+        is_complete
+    }
+
+    fn withdraw_rollout(&mut self, service: &UnitName, rollout: &Rollout) {
+        let failure = self.deployment.failures.first().cloned();
+        self.write(|| Write::Rollout {
+            service: service.clone(),
+            revision: rollout.revision,
+            rollout: Rollout {
+                phase: RolloutPhase::Restoring,
+                failure,
+                ..rollout.clone()
+            },
+        });
+    }
+
+    /// Returns a group to what it was, and then starts its predecessors again. Returns whether the
+    /// machines have carried that out.
+    fn restore(&mut self, group: usize) -> bool {
+        let mut is_complete = true;
+        for (service, units) in self.layout.services(group) {
+            let units: Vec<_> = units.filter(|it| self.has_touched(group, it)).collect();
+            is_complete &= self.restore_service(service, &units);
+        }
+        if !is_complete {
+            return false;
+        }
+        for unit in self.predecessors(group).to_vec() {
+            let record = self.cluster.units.get(&unit.name);
+            if let Some((record, before)) = record.zip(unit.before.as_ref())
+                && self.has_touched(group, unit)
+                && self.owns(record)
+            {
+                is_complete &= self.set_desired(record, before.state) && self.has_settled(record);
+            }
+        }
+        is_complete
+    }
+
+    fn restore_service(&mut self, service: &UnitName, units: &[&'a DeployedUnit]) -> bool {
+        let mut is_complete = true;
+        let mut goals = Vec::new();
+        for &planned in units {
+            let unit = self.cluster.units.get(&planned.name);
+            let mut failures = self.deployment.failures.iter();
+            // a migration must not be cut off, unless it has exceeded its own deadline
+            if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
+                && failures.all(|failure| failure.unit != planned.name)
+                && self.observer.awaits_job(unit, false)
+            {
+                return false;
+            }
+            match (&planned.before, unit) {
+                (None, Some(unit)) if self.is_needed_by_others(planned, unit) => {}
+                (None, _) => is_complete &= self.destroy(&planned.name),
+                (Some(before), Some(unit)) => goals.extend(self.way_back(planned, before, unit)),
+                (Some(_), None) => {}
+            }
+        }
+        match self.converge(service, &goals, Direction::Back) {
+            Ok(true) => {}
+            Ok(false) => return false,
+            Err(failure) => self.record_failure(failure),
+        }
+        let rollout = self.cluster.rollouts.get(service);
+        for Goal { unit, .. } in goals {
+            let is_judged = rollout.is_some_and(|rollout| {
+                rollout.id.starts_with(&*self.deployment.id) && has_target(rollout, &unit.name)
+            });
+            is_complete &= is_judged || self.has_settled(unit);
+        }
+        is_complete
+    }
+
+    /// Whether a new unit was loaded in advance for units that stay. They would lose their machine
+    /// together with it.
+    fn is_needed_by_others(&self, planned: &DeployedUnit, unit: &Unit) -> bool {
+        let groups = &self.layout.content.groups;
+        let tie = planned.group.map(|group| groups[group].tie);
+        let mut states = groups.iter().zip(&self.deployment.groups);
+        (planned.state, unit.desired) == (DesiredState::Launched, DesiredState::Loaded)
+            && !states.any(|(group, state)| {
+                Some(group.tie) == tie
+                    && matches!(state, GroupState::Withdrawing | GroupState::Withdrawn)
+            })
+    }
+
+    /// What a unit returns to; none if another client has given it a version of its own.
+    fn way_back(
+        &self,
+        planned: &'a DeployedUnit,
+        before: &Before,
+        unit: &'a Unit,
+    ) -> Option<Goal<'a>> {
+        let kind = Kind::of(&unit.name, self.file(before.hash)?);
+        if ![planned.hash, before.hash].contains(&unit.hash) && !planned.inherited {
+            return None;
+        }
+        // The previous version of a migration has run, and must not run again. A global job prepares
+        // machines, and runs again like a service.
+        let runs_once = kind == Kind::Job { remains: false } && !unit.is_global(false);
+        let desired = if runs_once && unit.hash != before.hash {
+            before.state.min(DesiredState::Loaded)
+        } else if runs_once {
+            before.state.min(unit.desired)
+        } else if unit.desired == planned.desired() || planned.inherited {
+            before.state
+        } else {
+            unit.desired
+        };
+        Some(Goal {
+            unit,
+            planned,
+            hash: before.hash,
+            desired,
+            set: (!before.set.is_empty()).then(|| before.set.as_str().into()),
+        })
+    }
+
+    /// Whether a unit has started with its previous version, or is known not to.
+    fn has_settled(&mut self, unit: &Unit) -> bool {
+        self.observer.judge(unit, Duration::ZERO) != Verdict::Unsettled
+    }
+}

@@ -1,0 +1,245 @@
+//! Assignments and targets.
+
+use model::protocol::START_AGAIN;
+use model::{Assignment, Change, EvictionReason, MachineId, Order};
+
+use crate::pass::Pass;
+use crate::snapshot::{MachineKey, Unit, UnitKey};
+
+impl Pass<'_> {
+    /// Changes to the units that may need any, in order of name.
+    pub(super) fn unit_changes(&mut self) -> Vec<Change> {
+        // whether an unassigned copy is removed depends on its machine, too
+        self.work.units.extend(&self.snapshot.unassigned_units);
+        let changed = self.work.units.iter().copied();
+        self.snapshot
+            .units
+            .sorted_by_name(changed)
+            .into_iter()
+            .flat_map(|key| UnitDiff::new(self, key).changes())
+            .collect()
+    }
+
+    /// What a machine should do for a unit that is placed there.
+    pub(crate) fn assignment(&self, key: UnitKey, machine: MachineKey) -> Option<Assignment> {
+        let unit = &self.snapshot.units[key];
+        let record = unit.record.as_ref()?;
+        let has_file = unit.spec.as_ref()?.requirements.is_some();
+        // without the new unit file the machine keeps the one that it has
+        let current = unit.assignment(machine).filter(|_| !has_file);
+        let rollout_versions = self.snapshot.rollout_versions.get(&key);
+        let machine_id = &self.snapshot.machines[machine].id;
+        let rollout_version = rollout_versions.and_then(|versions| versions.get(machine_id));
+        let version = rollout_version.copied().unwrap_or(record.hash);
+        let rollout_orders = self.snapshot.rollout_orders.get(&key);
+        let rollout_order = rollout_orders.and_then(|orders| orders.get(machine_id));
+        let assignment = Assignment {
+            hash: current.map_or(version, |current| current.hash),
+            desired: record.desired,
+            start_request: record.start_request,
+            order: Order::latest(record.order, rollout_order.copied()),
+        };
+        Some(self.claimable(unit, assignment, machine))
+    }
+
+    /// Takes the requests of clients out of an assignment if the machine could not claim the unit with
+    /// them: 1.0.0 claims a fenced unit only if its assignment has no field that it does not know.
+    fn claimable(&self, unit: &Unit, assignment: Assignment, machine: MachineKey) -> Assignment {
+        let requirements = unit.requirements();
+        let is_fenced = requirements.is_some_and(|requirements| requirements.fence);
+        let requests = match &self.snapshot.machines[machine].member {
+            _ if !is_fenced => return assignment,
+            Some(member) if member.protocols.include(START_AGAIN) => return assignment,
+            Some(_) => None,
+            // a lost machine keeps what it has
+            None => unit.assignment(machine),
+        };
+        Assignment {
+            start_request: requests.map_or(0, |it| it.start_request),
+            order: requests.and_then(|it| it.order),
+            ..assignment
+        }
+    }
+}
+
+/// One unit as the records have it, and as the pass decided.
+pub(super) struct UnitDiff<'a> {
+    pass: &'a Pass<'a>,
+    key: UnitKey,
+    unit: &'a Unit,
+}
+
+impl<'a> UnitDiff<'a> {
+    pub(super) fn new(pass: &'a Pass<'_>, key: UnitKey) -> Self {
+        let unit = &pass.snapshot.units[key];
+        UnitDiff { pass, key, unit }
+    }
+
+    fn changes(&self) -> Vec<Change> {
+        match &self.unit.spec {
+            None if self.unit.is_orphaned() => Vec::new(),
+            // see `templates`
+            None if self.unit.name.is_template() => {
+                self.clear_unassigned_target().into_iter().collect()
+            }
+            None => self.remove_everywhere(),
+            Some(spec) if spec.global => self.assign_everywhere(),
+            Some(_) => self.assign_to_one(),
+        }
+    }
+
+    /// The unit should run nowhere. Unassigned copies are removed only if it was destroyed.
+    fn remove_everywhere(&self) -> Vec<Change> {
+        let copies = if self.unit.destroyed {
+            self.unassigned_copies()
+        } else {
+            Vec::new()
+        };
+        self.assigned_machines()
+            .into_iter()
+            .chain(copies)
+            .map(|machine| self.unassign(machine, EvictionReason::NotDesired))
+            .chain(self.clear_unassigned_target())
+            .collect()
+    }
+
+    /// A global unit is assigned to every machine that it was placed on, and to no other.
+    fn assign_everywhere(&self) -> Vec<Change> {
+        let is_placed = |machine: MachineKey| self.pass.placements.is_on(self.key, machine);
+        let left = self
+            .assigned_machines()
+            .into_iter()
+            .chain(self.unassigned_copies())
+            .filter(|&machine| !is_placed(machine));
+        let placed = self.sorted_by_id(self.pass.placements.machines_of(self.key));
+        // a unit that has become global has no target; one of a machine that it leaves goes with it
+        let leaves_target = self
+            .unit
+            .assigned_target()
+            .is_some_and(|target| !is_placed(target));
+        let has_target = self.unit.target.is_some() && !leaves_target;
+        left.map(|machine| self.unassign(machine, self.eviction_reason(machine)))
+            .chain(
+                placed
+                    .into_iter()
+                    .filter_map(|machine| self.assign(machine)),
+            )
+            .chain(has_target.then(|| self.clear_target()))
+            .collect()
+    }
+
+    /// The unit moves from its old machine to its new one. Assignments elsewhere are removed, and
+    /// unassigned copies as soon as the unit has a machine.
+    fn assign_to_one(&self) -> Vec<Change> {
+        let from = self.unit.assigned_target();
+        let to = self.pass.placements.machine_of(self.key);
+        let is_stray = |&machine: &MachineKey| Some(machine) != from && Some(machine) != to;
+        let strays = self.assigned_machines().into_iter().filter(is_stray);
+        let copies = self
+            .unassigned_copies()
+            .into_iter()
+            .filter(|machine| to.is_some() && is_stray(machine));
+        strays
+            .map(|machine| self.unassign(machine, self.eviction_reason(machine)))
+            .chain(copies.map(|machine| self.unassign(machine, EvictionReason::NotDesired)))
+            .chain(self.move_between(from, to))
+            .collect()
+    }
+
+    fn move_between(&self, from: Option<MachineKey>, to: Option<MachineKey>) -> Option<Change> {
+        match (from, to) {
+            (Some(from), Some(to)) if from != to => Some(Change::Move {
+                unit: self.unit.name.clone(),
+                from: self.id(from),
+                to: self.id(to),
+                assignment: self.pass.assignment(self.key, to)?,
+                reason: self.eviction_reason(from),
+                order_removal: self.needs_removal_order(from),
+            }),
+            (Some(from), None) => Some(self.unassign(from, self.eviction_reason(from))),
+            (_, Some(to)) => self.assign(to),
+            (None, None) => self.clear_unassigned_target(),
+        }
+    }
+
+    /// The assignment that a machine needs, unless the records have it.
+    fn assign(&self, machine: MachineKey) -> Option<Change> {
+        let global = self.unit.is_global();
+        let assignment = self.pass.assignment(self.key, machine)?;
+        let has_target = global || self.unit.target == Some(machine);
+        let is_recorded = has_target && self.unit.assignment(machine) == Some(&assignment);
+        (!is_recorded).then(|| Change::Assign {
+            unit: self.unit.name.clone(),
+            machine: self.id(machine),
+            assignment,
+            global,
+        })
+    }
+
+    pub(super) fn unassign(&self, machine: MachineKey, reason: EvictionReason) -> Change {
+        Change::Unassign {
+            unit: self.unit.name.clone(),
+            machine: self.id(machine),
+            reason,
+            clear_target: self.unit.target == Some(machine),
+            order_removal: self.needs_removal_order(machine),
+        }
+    }
+
+    fn eviction_reason(&self, machine: MachineKey) -> EvictionReason {
+        if !self.pass.snapshot.machines[machine].is_member() {
+            return EvictionReason::MachineLost;
+        }
+        match self.pass.evictions.get(&(self.key, machine)) {
+            Some(refusal) => EvictionReason::Refused(refusal.clone()),
+            None => EvictionReason::NotDesired,
+        }
+    }
+
+    /// Whether the machine has the unit, or may return with it. A leaving machine removes its units
+    /// by itself.
+    fn needs_removal_order(&self, machine: MachineKey) -> bool {
+        let snapshot = self.pass.snapshot;
+        let machine = &snapshot.machines[machine];
+        if machine.is_member() {
+            return !machine.is_leaving();
+        }
+        let departure = snapshot.departures.get(&machine.id);
+        departure.is_some_and(|departure| departure.may_return(snapshot.departures.now))
+    }
+
+    /// Deletes a target on a machine without an assignment.
+    fn clear_unassigned_target(&self) -> Option<Change> {
+        let is_unassigned = self.unit.target.is_some() && self.unit.assigned_target().is_none();
+        is_unassigned.then(|| self.clear_target())
+    }
+
+    fn clear_target(&self) -> Change {
+        Change::ClearTarget {
+            unit: self.unit.name.clone(),
+        }
+    }
+
+    fn assigned_machines(&self) -> Vec<MachineKey> {
+        let assignments = self.unit.assignments.iter();
+        self.sorted_by_id(assignments.map(|&(machine, _)| machine))
+    }
+
+    fn unassigned_copies(&self) -> Vec<MachineKey> {
+        let machines = &self.pass.snapshot.machines;
+        let copies = self.unit.unassigned_copies();
+        self.sorted_by_id(
+            copies.filter(|&machine| {
+                machines[machine].is_member() && !machines[machine].is_leaving()
+            }),
+        )
+    }
+
+    fn sorted_by_id(&self, machines: impl Iterator<Item = MachineKey>) -> Vec<MachineKey> {
+        self.pass.snapshot.machines.sorted_by_id(machines)
+    }
+
+    fn id(&self, machine: MachineKey) -> MachineId {
+        self.pass.snapshot.machines[machine].id.clone()
+    }
+}

@@ -1,0 +1,321 @@
+//! The stage `disrupt`: moves running units that could stay where they are.
+//!
+//! There is one mechanism and six causes, in this order:
+//!
+//! 1. an operator requests it (`fleetctl move`, `fleetctl rebalance --apply`);
+//! 2. the machine cannot write the unit's file;
+//! 3. the machine has lost the network of the unit's address (`Address=`);
+//! 4. the unit keeps failing on the machine (`RescheduleAfter=`), or cannot be fetched there;
+//! 5. the machine does not meet a condition of the unit, and has never run it;
+//! 6. the machine is being drained.
+//!
+//! Units tied by `MachineOf=` move together, to a machine that is feasible for all of them. A move
+//! never evicts other units: without such a machine the units stay.
+
+mod group;
+mod rebalance;
+mod skipped;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::pending_reason;
+use model::{MachineId, Refusal};
+use unitfile::UnitName;
+
+use crate::feasible::{View, check_addresses};
+use crate::pass::Pass;
+use crate::snapshot::{MachineKey, Snapshot, UnitKey};
+
+pub(crate) use group::AffinityGroup;
+pub use rebalance::{Rebalance, rebalance};
+
+/// Where a group of units should go.
+#[derive(Clone, Copy)]
+enum Destination {
+    /// This machine and no other.
+    Machine(MachineKey),
+    /// The best feasible machine.
+    Best,
+}
+
+impl Pass<'_> {
+    /// Moves units for each of the six causes.
+    pub(crate) fn disrupt(&mut self) {
+        self.apply_move_requests();
+        self.move_unwritable_units();
+        self.move_disconnected_units();
+        self.move_failing_units();
+        self.move_skipped_units();
+        self.drain_machines();
+        self.place_displaced_units();
+    }
+
+    /// Moves a group of units off a machine. Returns whether there is a machine for them.
+    fn relocate(
+        &mut self,
+        group: &[UnitKey],
+        from: MachineKey,
+        destination: Destination,
+        reason: &Refusal,
+    ) -> bool {
+        let view = self.view();
+        let machine = match destination {
+            Destination::Machine(machine) => {
+                view.check_group(group, machine).is_ok().then_some(machine)
+            }
+            Destination::Best => view.best_machine_for_group(group, Some(from)),
+        };
+        let Some(machine) = machine else {
+            return false;
+        };
+        for &unit in group {
+            self.evict(unit, from, reason.clone());
+            self.place(unit, machine);
+        }
+        true
+    }
+
+    fn apply_move_requests(&mut self) {
+        let requested = self.snapshot.move_requests.keys().copied();
+        for unit in self.snapshot.units.sorted_by_name(requested) {
+            let destination = &self.snapshot.move_requests[&unit];
+            if let Some(from) = self.placements.machine_of(unit)
+                && let Some(to) = self.snapshot.machines.find(destination)
+                && from != to
+                && !self.snapshot.units[unit].is_global()
+            {
+                let group = self.view().affinity_group_of(unit, from);
+                self.relocate(
+                    &group,
+                    from,
+                    Destination::Machine(to),
+                    &Refusal::MoveRequested,
+                );
+            }
+        }
+    }
+
+    fn move_unwritable_units(&mut self) {
+        let machines = self.snapshot.machines_with_unwritable_units.iter();
+        let unwritable: BTreeSet<UnitKey> = machines
+            .flat_map(|&machine| &self.snapshot.machines[machine].unwritable_units)
+            .copied()
+            .collect();
+        for unit in self.snapshot.units.sorted_by_name(unwritable) {
+            let is_unwritable = |machine: &MachineKey| {
+                let units = &self.snapshot.machines[*machine].unwritable_units;
+                units.contains(&unit)
+            };
+            let is_sticky = self.snapshot.units[unit].is_sticky();
+            if let Some(from) = self.current_target(unit).filter(is_unwritable)
+                && !is_sticky
+            {
+                self.reschedule(unit, from, &Refusal::UnitFilesUnwritable);
+            }
+        }
+    }
+
+    fn move_disconnected_units(&mut self) {
+        let snapshot = self.snapshot;
+        for machine in snapshot.machines.members() {
+            let member = snapshot.machines[machine].member.as_ref();
+            let Some(member) = member.filter(|it| !it.unusable_addresses.is_empty()) else {
+                continue;
+            };
+            let refusal = |&unit: &UnitKey| {
+                let requirements = snapshot.units[unit].requirements()?;
+                let mut addresses = requirements.addresses.iter();
+                addresses.find(|address| member.unusable_addresses.contains(&address.ip()))?;
+                check_addresses(requirements, Some(member)).err()
+            };
+            for group in self.view().affinity_groups(machine) {
+                let is_sticky = group.iter().any(|&unit| snapshot.units[unit].is_sticky());
+                if let Some(reason) = group.iter().find_map(refusal).filter(|_| !is_sticky) {
+                    self.relocate(&group, machine, Destination::Best, &reason);
+                }
+            }
+        }
+    }
+
+    fn move_failing_units(&mut self) {
+        let failing = self.snapshot.failing_units.iter().copied();
+        for unit in self.snapshot.units.sorted_by_name(failing) {
+            let requirements = self.snapshot.units[unit].requirements();
+            let limit = requirements.and_then(|requirements| requirements.reschedule_after);
+            if let Some(from) = self.current_target(unit)
+                && self.view().leaves_after_failure(unit, from)
+            {
+                self.reschedule(unit, from, &Refusal::FailedRepeatedly(limit.unwrap_or(1)));
+            }
+        }
+    }
+
+    /// The member that a unit is recorded on and that it has kept so far.
+    fn current_target(&self, unit: UnitKey) -> Option<MachineKey> {
+        let entry = &self.snapshot.units[unit];
+        let target = entry.assigned_target().filter(|_| !entry.is_global())?;
+        let is_member = self.snapshot.machines[target].is_member();
+        (is_member && self.placements.is_on(unit, target)).then_some(target)
+    }
+
+    /// Moves a unit because of problems on its machine. The next machine may have the same problem, so
+    /// the attempt is recorded: the unit does not return before a pause, which grows each time.
+    fn reschedule(&mut self, unit: UnitKey, from: MachineKey, reason: &Refusal) {
+        let group = self.view().affinity_group_of(unit, from);
+        if self.relocate(&group, from, Destination::Best, reason) {
+            self.rescheduled.push((unit, from));
+        }
+    }
+
+    fn drain_machines(&mut self) {
+        let members: Vec<MachineKey> = self.snapshot.machines.members().collect();
+        for machine in members {
+            let cordon = self.snapshot.machines[machine].cordon();
+            let Some((cordon, max)) = cordon.and_then(|cordon| Some((cordon, cordon.drain?)))
+            else {
+                continue;
+            };
+            let max = usize::try_from(max).unwrap_or(usize::MAX);
+            let budget = max.saturating_sub(self.snapshot.count_moving_units(machine));
+            let reason = Refusal::Cordoned(cordon.reason.clone());
+            self.drain_machine(machine, budget, &reason);
+        }
+    }
+
+    /// Moves units until `budget` of them are on their way. The last group may exceed it.
+    fn drain_machine(&mut self, machine: MachineKey, budget: usize, reason: &Refusal) {
+        let mut remaining = budget;
+        for group in self.view().affinity_groups(machine) {
+            if remaining == 0 {
+                return;
+            }
+            let is_sticky = self.snapshot.sticky_unit(&group, machine).is_some();
+            if !is_sticky && self.relocate(&group, machine, Destination::Best, reason) {
+                let snapshot = self.snapshot;
+                let moving = group
+                    .iter()
+                    .filter(|&&it| !snapshot.waits_for_job(it, &group));
+                remaining = remaining.saturating_sub(moving.count());
+            }
+        }
+    }
+
+    /// Finds machines for the units that followed moved units, and for pending units that fit now.
+    pub(crate) fn place_displaced_units(&mut self) {
+        for machine in self.vacated_machines.clone() {
+            self.evict_abandoned_followers(machine);
+        }
+        self.reopen_vacated_machines();
+        self.place_pending();
+    }
+}
+
+impl Snapshot {
+    /// The unit that keeps a group on a machine while it is drained: its data does not move.
+    fn sticky_unit(&self, group: &[UnitKey], machine: MachineKey) -> Option<UnitKey> {
+        let cordon = self.machines[machine].cordon();
+        if cordon.is_some_and(|cordon| cordon.drain_sticky) {
+            return None;
+        }
+        let mut members = group.iter().copied();
+        members.find(|&unit| self.units[unit].is_sticky())
+    }
+
+    /// Whether a unit is a running job, or the timer or path unit of one among `others`, which starts on
+    /// its next machine when the job has ended.
+    fn waits_for_job(&self, unit: UnitKey, others: &[UnitKey]) -> bool {
+        let is_its_job = |&other: &UnitKey| {
+            self.units[other].runs_job && (self.follows(unit, other) || self.follows(other, unit))
+        };
+        let is_trigger = matches!(self.units[unit].name.suffix(), "timer" | "path");
+        self.units[unit].runs_job || (is_trigger && others.iter().any(is_its_job))
+    }
+
+    /// How many units are on their way from a machine: not settled on their new one, or not stopped
+    /// here. Those that wait for a job do not count. It follows from the records alone, so a new leader
+    /// continues a drain.
+    fn count_moving_units(&self, machine: MachineKey) -> usize {
+        let jobs = self.units.iter().filter(|(_, unit)| unit.runs_job);
+        let jobs: Vec<UnitKey> = jobs.map(|(key, _)| key).collect();
+        self.units
+            .iter()
+            .filter(|(key, _)| !self.waits_for_job(*key, &jobs))
+            .filter(|(_, unit)| {
+                let mut reports = unit.reports.iter();
+                let is_arriving = !unit.settled && unit.target != Some(machine);
+                is_arriving || reports.any(|report| report.lingering && report.machine == machine)
+            })
+            .count()
+    }
+}
+
+impl View<'_> {
+    /// See [`Explainer::is_rescheduling`](crate::Explainer::is_rescheduling).
+    pub(crate) fn is_rescheduling(self, unit: UnitKey, machine: MachineKey) -> bool {
+        let snapshot = self.snapshot;
+        if !self.placements.is_on(unit, machine) {
+            let mut others = snapshot.machines.members().filter(|&it| it != machine);
+            return others.any(|other| self.check(unit, other).is_ok());
+        }
+        if self.next_attempt(unit).is_some() {
+            return true;
+        }
+        let is_unwritable = snapshot.machines[machine].unwritable_units.contains(&unit)
+            && !snapshot.units[unit].is_sticky();
+        (is_unwritable || self.leaves_after_failure(unit, machine)) && {
+            let group = self.affinity_group_of(unit, machine);
+            self.best_machine_for_group(&group, Some(machine)).is_some()
+        }
+    }
+
+    /// Whether a unit fails on a machine, and is to try another one. Only `RescheduleAfter=` moves the
+    /// units that are tied to it as well: they may be running.
+    fn leaves_after_failure(self, unit: UnitKey, machine: MachineKey) -> bool {
+        let requirements = self.snapshot.units[unit].requirements();
+        self.snapshot.failing_units.contains(&unit)
+            && (requirements.is_some_and(|it| it.reschedule_after.is_some())
+                || self.affinity_group_of(unit, machine).len() == 1)
+    }
+
+    /// The units that a drain cannot take off a machine, each with the reason.
+    pub(crate) fn drain_blocked(self, machine: MachineKey) -> BTreeMap<UnitName, String> {
+        let units = &self.snapshot.units;
+        let mut blocked = BTreeMap::new();
+        for group in self.affinity_groups(machine) {
+            if let Some(reason) = self.drain_blocker(&group, machine) {
+                let names = group.iter().map(|&unit| units[unit].name.clone());
+                blocked.extend(names.map(|name| (name, reason.clone())));
+            }
+        }
+        blocked
+    }
+
+    fn drain_blocker(self, group: &[UnitKey], machine: MachineKey) -> Option<String> {
+        self.refused_elsewhere(group, machine).or_else(|| {
+            let sticky = self.snapshot.sticky_unit(group, machine)?;
+            let sticky = &self.snapshot.units[sticky].name;
+            Some(format!(
+                "{sticky} is sticky (Sticky=yes); \"fleetctl drain --sticky\" moves it"
+            ))
+        })
+    }
+
+    /// Why no other machine may run a group. `None` if one may.
+    pub(crate) fn refused_elsewhere(
+        self,
+        group: &[UnitKey],
+        machine: MachineKey,
+    ) -> Option<String> {
+        let machines = &self.snapshot.machines;
+        let from_all: Option<Vec<(MachineId, Refusal)>> = machines
+            .members()
+            .filter(|&other| other != machine)
+            .map(|other| {
+                let refusal = self.check_group(group, other).err()?;
+                Some((machines[other].id.clone(), refusal))
+            })
+            .collect();
+        let refusals = from_all?;
+        Some(pending_reason(&refusals, refusals.len()))
+    }
+}

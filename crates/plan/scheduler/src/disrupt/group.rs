@@ -1,0 +1,125 @@
+//! Units that must share a machine, and therefore move together.
+
+use model::{Refusal, Resources};
+
+use crate::feasible::View;
+use crate::snapshot::{MachineKey, UnitKey};
+
+/// Units on one machine that `MachineOf=` ties together, in order of name.
+pub(crate) type AffinityGroup = Vec<UnitKey>;
+
+impl View<'_> {
+    /// The affinity groups on a machine, in order of their first names. Global units are in none:
+    /// they never move.
+    pub(crate) fn affinity_groups(self, machine: MachineKey) -> Vec<AffinityGroup> {
+        let units = &self.snapshot.units;
+        let movable = self.placements.units_on(machine);
+        let mut ungrouped = units.sorted_by_name(movable.filter(|&unit| !units[unit].is_global()));
+        let mut groups = Vec::new();
+        while !ungrouped.is_empty() {
+            groups.push(self.take_group(&mut ungrouped, 0));
+        }
+        groups
+    }
+
+    /// The affinity group of one unit.
+    pub(crate) fn affinity_group_of(self, unit: UnitKey, machine: MachineKey) -> AffinityGroup {
+        let units = &self.snapshot.units;
+        let on_machine = self.placements.units_on(machine);
+        let mut ungrouped: Vec<UnitKey> = on_machine
+            .filter(|&unit| !units[unit].is_global())
+            .collect();
+        match ungrouped.iter().position(|&other| other == unit) {
+            Some(index) => self.take_group(&mut ungrouped, index),
+            None => AffinityGroup::new(),
+        }
+    }
+
+    /// Takes the unit at `first` out of `ungrouped`, with all units that are tied to it.
+    fn take_group(self, ungrouped: &mut Vec<UnitKey>, first: usize) -> AffinityGroup {
+        let mut group = vec![ungrouped.remove(first)];
+        while let Some(next) = ungrouped
+            .iter()
+            .position(|&unit| self.is_tied(unit, &group))
+        {
+            group.push(ungrouped.remove(next));
+        }
+        self.snapshot.units.sorted_by_name(group)
+    }
+
+    fn is_tied(self, unit: UnitKey, group: &[UnitKey]) -> bool {
+        let snapshot = self.snapshot;
+        let mut members = group.iter();
+        members.any(|&member| snapshot.follows(unit, member) || snapshot.follows(member, unit))
+    }
+
+    /// The best machine for the whole group, other than `excluded`.
+    pub(crate) fn best_machine_for_group(
+        self,
+        group: &[UnitKey],
+        excluded: Option<MachineKey>,
+    ) -> Option<MachineKey> {
+        let follows_member = |&&unit: &&UnitKey| {
+            let mut members = group.iter();
+            members.any(|&member| self.snapshot.follows(unit, member))
+        };
+        // the unit that the others follow decides
+        let leading = *group.iter().find(|unit| !follows_member(unit))?;
+        self.best_machine_where(leading, |machine| {
+            Some(machine) != excluded
+                && !self.has_conflict(leading, machine)
+                && self.check_group(group, machine).is_ok()
+        })
+    }
+
+    /// Whether a machine may run the whole group without evicting any other unit.
+    pub(crate) fn check_group(self, group: &[UnitKey], machine: MachineKey) -> Result<(), Refusal> {
+        for &unit in group {
+            self.check_member(unit, group, machine)?;
+        }
+        let specs = group
+            .iter()
+            .filter_map(|&unit| self.snapshot.units[unit].spec.as_ref());
+        let reserved = specs.fold(Resources::default(), |sum, spec| {
+            sum.plus(spec.reservation())
+        });
+        self.check_reservation(reserved, machine)
+    }
+
+    fn check_member(
+        self,
+        unit: UnitKey,
+        group: &[UnitKey],
+        machine: MachineKey,
+    ) -> Result<(), Refusal> {
+        self.check_machine(unit, machine)?;
+        self.check_acceptance(unit, machine)?;
+        self.check_availability(unit, machine)?;
+        self.check_peers(unit, machine, group)?;
+        self.check_conflicts(unit, machine)?;
+        self.check_max_per_machine(unit, machine, self.count_siblings(unit, group))?;
+        let units = &self.snapshot.units;
+        // a unit that its own machine skips loses nothing on another such machine
+        if units[unit].skipped.is_none() {
+            self.check_conditions(unit, machine)?;
+        }
+        let replaced = self
+            .placements
+            .units_on(machine)
+            .filter(|&other| self.snapshot.replaces(unit, other));
+        match replaced.map(|other| &units[other].name).min() {
+            Some(other) => Err(Refusal::Conflict(other.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// How many other instances of the unit's template are in the group.
+    fn count_siblings(self, unit: UnitKey, group: &[UnitKey]) -> usize {
+        let units = &self.snapshot.units;
+        let siblings = units[unit].spec.as_ref().and_then(|spec| spec.siblings);
+        let is_sibling = |other: UnitKey| {
+            other != unit && siblings.is_some_and(|siblings| units[other].is_matched_by(siblings))
+        };
+        group.iter().filter(|&&other| is_sibling(other)).count()
+    }
+}

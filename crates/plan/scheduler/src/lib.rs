@@ -1,0 +1,65 @@
+//! Decides which unit runs on which machine.
+//!
+//! [`plan`] compares the records of a cluster with what they should be and returns the changes to
+//! write. It is a pipeline over an immutable snapshot:
+//!
+//! ```text
+//! snapshot   the records, indexed and read-only
+//! retain     which units stay where they are
+//! place      finds machines for pending units
+//! disrupt    moves running units: requested moves, problems, drains
+//! diff       placements -> changes to the records
+//! ```
+//!
+//! `feasible` decides whether a machine may run a unit, and `score` which feasible machine is best.
+//! `cache` makes repeated planning cheap. The README of this crate explains the terms and the
+//! invariants, with an example.
+//!
+//! `rollout` carries out updates of running units: it decides when each gets its new version.
+//! `deployment` carries out the change of a whole set: it decides which services change next.
+//! `maintenance` carries out reboots, and returns units to machines that are back.
+//!
+//! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
+//! machine id, so one cluster has one plan, and planning its outcome again changes nothing.
+
+mod cache;
+mod deployment;
+mod diff;
+mod disrupt;
+mod equivalence;
+mod events;
+mod explain;
+mod feasible;
+mod maintenance;
+mod pass;
+mod place;
+mod placements;
+mod plan;
+mod planner;
+mod queue;
+mod recover;
+mod retain;
+mod rollout;
+mod score;
+mod simulate;
+mod snapshot;
+
+use model::ChangeSet;
+use model::Cluster;
+
+pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
+pub use disrupt::{Rebalance, rebalance};
+pub use events::{ConditionEvents, LastReported, PlanEvents};
+pub use explain::Explainer;
+pub use maintenance::MaintenancePlanner;
+pub use plan::{Plan, PlanContext};
+pub use planner::Planner;
+pub use recover::{Recovery, recover};
+pub use rollout::{RolloutPlan, RolloutPlanner};
+pub use simulate::{Hypothesis, simulate};
+pub use snapshot::{Retention, retention};
+
+/// What should change in a cluster. To plan repeatedly, keep a [`Planner`].
+pub fn plan(cluster: &Cluster, context: &PlanContext) -> Plan {
+    Planner::default().plan(cluster, &ChangeSet::All, context)
+}

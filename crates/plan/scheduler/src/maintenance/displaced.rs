@@ -1,0 +1,259 @@
+//! Remembers the units of machines that shut down, and returns them after a start of the whole cluster.
+//!
+//! Machines that shut down one after the other hand all units to the last one. Machines that boot one
+//! after the other get the units of those that are late. In both cases the units would stay there.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::event::{Event, EventKind};
+use model::maintenance::{Displaced, MaintenanceStep, Reboot};
+use model::text::unit_count;
+use model::{ChangeSet, ChangedItem, Cluster, DesiredState, MachineId};
+use unitfile::UnitName;
+
+/// How long the units of a machine are remembered, and how long a start of the cluster lasts. Only
+/// time under one leader counts, so that an outage may last for any time.
+const MEMORY: Duration = Duration::from_secs(600);
+
+/// How many records a step writes. A transaction is limited.
+const MAX_WRITES: usize = 100;
+
+/// What a leader has seen of the machines.
+#[derive(Debug, Default)]
+pub(super) struct Returns {
+    leading_since: Option<Duration>,
+    /// The machines that have registered again, and got their first schedule from this leader.
+    restarted: BTreeSet<MachineId>,
+    /// Whether this leader has seen the cluster start.
+    has_seen_start: bool,
+}
+
+impl Returns {
+    pub(super) fn plan(
+        &mut self,
+        cluster: &Cluster,
+        changes: &ChangeSet,
+        now: Duration,
+    ) -> Option<MaintenanceStep> {
+        let is_first_plan = self.leading_since.is_none();
+        let leading_since = *self.leading_since.get_or_insert(now);
+        let mut step = MaintenanceStep::default();
+        for machine in changed_machines(cluster, changes) {
+            if has_restarted(cluster, machine) {
+                self.restarted.insert(machine.clone());
+            }
+            // the scheduler writes `lost/` when it has seen the departure, a machine if there is no leader
+            let is_news =
+                !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
+            let is_down = !is_present(cluster, machine)
+                && (self.is_starting(now) || has_left(cluster, machine));
+            if is_news && is_down && step.displaced.len() < MAX_WRITES {
+                remember(&mut step, cluster, machine, now);
+            }
+        }
+        self.has_seen_start |= self.have_half_restarted(cluster, is_first_plan);
+        if !step.displaced.is_empty() {
+            return Some(step);
+        }
+        let is_starting = self.is_starting(now);
+        let may_be_starting = is_starting || self.has_leader_restarted(cluster);
+        cluster.displaced.iter().find_map(|(machine, record)| {
+            let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
+            let has_expired = now.abs_diff(record.since.max(leading_since)) >= MEMORY;
+            let is_back_alone = is_present(cluster, machine) && !record.returns && !may_be_starting;
+            if (has_expired || is_back_alone) && !is_rebooting {
+                Some(rewrite(machine, None))
+            } else if record.returns {
+                next_return(cluster, machine, record, now)
+            } else {
+                let (returns, record) = (true, record.clone());
+                let returning = Displaced { returns, ..record };
+                (is_starting && !is_rebooting).then(|| rewrite(machine, Some(returning)))
+            }
+        })
+    }
+
+    /// Whether the cluster is starting: machines that are missing count as late, not as lost.
+    fn is_starting(&self, now: Duration) -> bool {
+        self.has_seen_start && self.leading_since.is_some_and(|since| now < since + MEMORY)
+    }
+
+    /// Whether half of the machines have restarted while there was no leader. The others may have, too: the
+    /// last ones to shut down cannot leave, and continue with their registrations.
+    fn have_half_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
+        let had_no_leader = is_first_plan || self.has_leader_restarted(cluster);
+        had_no_leader && self.restarted.len() * 2 >= cluster.machines.len().max(1)
+    }
+
+    fn has_leader_restarted(&self, cluster: &Cluster) -> bool {
+        let leader = cluster.leader.as_ref();
+        leader.is_some_and(|it| self.restarted.contains(it))
+    }
+}
+
+/// Deletes some of the records; none if there are none.
+pub(super) fn forget(cluster: &Cluster) -> Option<MaintenanceStep> {
+    let machines = cluster.displaced.keys().take(MAX_WRITES);
+    (!cluster.displaced.is_empty()).then(|| MaintenanceStep {
+        displaced: machines.map(|machine| (machine.clone(), None)).collect(),
+        ..MaintenanceStep::default()
+    })
+}
+
+fn changed_machines<'a>(cluster: &'a Cluster, changes: &'a ChangeSet) -> BTreeSet<&'a MachineId> {
+    match changes {
+        ChangeSet::All => cluster
+            .machines
+            .keys()
+            .chain(cluster.schedule.keys())
+            .collect(),
+        ChangeSet::Items(items) => items
+            .iter()
+            .filter_map(|item| match item {
+                ChangedItem::Machine(machine) => Some(machine),
+                _ => None,
+            })
+            .collect(),
+    }
+}
+
+fn is_present(cluster: &Cluster, machine: &MachineId) -> bool {
+    cluster.machines.get(machine).is_some_and(|it| !it.leaving)
+}
+
+/// Whether a machine shuts down cleanly, or has done so. A lost one may only be cut off, and the end of
+/// such an outage must move no unit.
+fn has_left(cluster: &Cluster, machine: &MachineId) -> bool {
+    cluster.machines.get(machine).is_some_and(|it| it.leaving)
+        || cluster
+            .lost_machines
+            .get(machine)
+            .is_some_and(|it| it.announced)
+}
+
+/// Whether a machine is back after a clean shutdown, and has no schedule yet.
+fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
+    let generation = cluster.machines.get(machine).map(|it| it.generation);
+    let is_new = cluster.scheduled_generations.get(machine).copied() != generation;
+    let was_down = has_left(cluster, machine) || cluster.displaced.contains_key(machine);
+    is_present(cluster, machine) && is_new && was_down
+}
+
+/// Notes the units of a machine. A unit that has come from another machine belongs to that one.
+pub(super) fn remember(
+    step: &mut MaintenanceStep,
+    cluster: &Cluster,
+    machine: &MachineId,
+    now: Duration,
+) {
+    let is_known = |unit: &UnitName| {
+        let mut records = cluster.displaced.values();
+        cluster.move_requests.contains_key(unit) || records.any(|it| it.units.contains(unit))
+    };
+    let assigned = cluster.schedule.get(machine).into_iter().flatten();
+    let units = assigned.map(|(unit, _)| unit);
+    let mut new = units
+        .filter(|unit| may_return(cluster, unit) && !is_known(unit))
+        .peekable();
+    if new.peek().is_some() {
+        let mut record = cluster.displaced.get(machine).cloned().unwrap_or_default();
+        record.units.extend(new.cloned());
+        record.since = now;
+        step.displaced.insert(machine.clone(), Some(record));
+    }
+}
+
+/// A sticky unit that has moved has its data on the new machine.
+fn may_return(cluster: &Cluster, unit: &UnitName) -> bool {
+    let requirements = cluster
+        .units
+        .get(unit)
+        .and_then(|it| it.requirements.as_ref());
+    cluster.targets.contains_key(unit) && requirements.is_some_and(|it| !it.sticky)
+}
+
+/// Moves the units that run nowhere at once, and the others one at a time. Each is asked to move once:
+/// the scheduler refuses what breaks a rule.
+fn next_return(
+    cluster: &Cluster,
+    machine: &MachineId,
+    record: &Displaced,
+    now: Duration,
+) -> Option<MaintenanceStep> {
+    // whether a unit may leave a lost machine is for the scheduler to decide
+    let mut targets = record.units.iter().filter_map(|it| cluster.targets.get(it));
+    if !is_present(cluster, machine) || targets.any(|it| !cluster.machines.contains_key(it)) {
+        return None;
+    }
+    let is_away =
+        |unit: &&UnitName| may_return(cluster, unit) && cluster.targets.get(*unit) != Some(machine);
+    let is_up = |unit: &&UnitName| {
+        let mut states = cluster.unit_states.get(*unit).into_iter().flatten();
+        states.any(|(_, state)| state.occupies_machine())
+    };
+    let (up, down): (Vec<_>, Vec<_>) = record.units.iter().filter(is_away).partition(is_up);
+    let mut units = BTreeSet::from_iter(up.iter().chain(&down).copied().cloned());
+    let next = match (down.is_empty(), up.first()) {
+        (false, _) => &down[..down.len().min(MAX_WRITES)],
+        (true, None) => return Some(rewrite(machine, None)),
+        (true, Some(_)) if arriving_unit(cluster, machine).is_some() => return None,
+        (true, Some(_)) => &up[..1],
+    };
+    units.retain(|unit| !next.contains(&unit));
+    let (since, returns) = (now, true);
+    let mut step = rewrite(
+        machine,
+        Some(Displaced {
+            units,
+            since,
+            returns,
+        }),
+    );
+    step.moves = next
+        .iter()
+        .map(|&unit| (unit.clone(), machine.clone()))
+        .collect();
+    let event = Event::new(EventKind::Returning).on_machine(machine);
+    step.events.push(match next {
+        [unit] => event.for_unit(unit).with_reason("its machine is back"),
+        units => event.with_reason(format!(
+            "{}: their machine is back",
+            unit_count(units.len())
+        )),
+    });
+    Some(step)
+}
+
+/// Returns a unit that is on its way to a machine, or starting there.
+pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Option<&'a UnitName> {
+    let mut requests = cluster.move_requests.iter();
+    let requested = requests
+        .find(|(_, to)| *to == machine)
+        .map(|(unit, _)| unit);
+    let is_starting = |unit: &UnitName| {
+        let requirements = cluster
+            .units
+            .get(unit)
+            .and_then(|it| it.requirements.as_ref());
+        let state = cluster.unit_states.get(unit).and_then(|it| it.get(machine));
+        state.is_none_or(|state| {
+            let is_job = requirements.is_some_and(|it| it.is_job);
+            !is_job && state.activity().is_transitional() && !state.is_down_unexpectedly()
+        })
+    };
+    let mut assigned = cluster.schedule.get(machine).into_iter().flatten();
+    requested.or_else(|| {
+        let starting = assigned.find(|(unit, assignment)| {
+            assignment.desired == DesiredState::Launched && is_starting(unit)
+        });
+        starting.map(|(unit, _)| unit)
+    })
+}
+
+fn rewrite(machine: &MachineId, record: Option<Displaced>) -> MaintenanceStep {
+    MaintenanceStep {
+        displaced: [(machine.clone(), record)].into(),
+        ..MaintenanceStep::default()
+    }
+}

@@ -1,0 +1,62 @@
+//! The job that reboots a machine. As a unit, its output is in the journal, and a restart of fleetd by
+//! the command does not end it.
+
+use model::MachineId;
+use model::maintenance::{REBOOT_JOB, Reboot};
+use unitfile::{UnitFile, UnitName};
+
+/// Has the ID of the latest reboot that the machine has begun.
+const STAMPS: &str = "/var/lib/fleet-reboot";
+
+pub(super) fn name() -> Option<UnitName> {
+    UnitName::parse(REBOOT_JOB).ok()
+}
+
+/// Returns the unit file for one machine; none if the command is too long.
+///
+/// - A machine may start the job again after its reboot, as all global units. The stamp prevents that.
+/// - The job is global, because only such a unit is placed on a machine that is cordoned.
+/// - The reboot comes from a timer, so that the job has ended and its run is recorded.
+/// - needrestart would restart the job itself after an upgrade of libc.
+pub(super) fn file(reboot: &Reboot, machine: &MachineId) -> Option<UnitFile> {
+    let (id, command) = (&reboot.id, quote(&reboot.command));
+    let text = format!(
+        "[Unit]\n\
+         Description=Reboot of this machine by \"fleetctl reboot\"\n\
+         ConditionPathExists=!{STAMPS}/{id}\n\
+         [Service]\n\
+         Type=oneshot\n\
+         Environment=DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1\n\
+         ExecStart=/bin/sh -ec \"rm -rf {STAMPS}; mkdir -p {STAMPS}/{id}; sync {STAMPS}\"\n\
+         ExecStart=/bin/sh -c {command}\n\
+         ExecStart=systemd-run --quiet --on-active=1s --timer-property=AccuracySec=100ms systemctl reboot\n\
+         [X-Fleet]\n\
+         Global=true\n\
+         MachineID={machine}\n"
+    );
+    UnitFile::parse(text.as_bytes()).ok()
+}
+
+/// Makes a text one argument of a command line of systemd, in which nothing is expanded.
+fn quote(text: &str) -> String {
+    let escape = |c: char| match c {
+        '\\' | '"' => format!("\\{c}"),
+        '%' | '$' => format!("{c}{c}"),
+        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
+        c => c.to_string(),
+    };
+    format!("\"{}\"", String::from_iter(text.chars().map(escape)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::quote;
+
+    #[test]
+    fn a_command_stays_one_argument() {
+        assert_eq!(
+            quote("echo \"$a\" 5%\n[X]\\"),
+            r#""echo \"$$a\" 5%%\x0a[X]\\""#
+        );
+    }
+}

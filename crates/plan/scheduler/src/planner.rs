@@ -1,0 +1,52 @@
+//! The pipeline, for planning again and again.
+
+use model::ChangeSet;
+use model::Cluster;
+use model::pending_reason;
+use unitfile::UnitName;
+
+use crate::cache::Cache;
+use crate::explain::refusals;
+use crate::feasible::View;
+use crate::retain::next_deadline;
+use crate::{Plan, PlanContext};
+
+/// Makes plans for a changing cluster. Each costs what has changed since the previous one.
+///
+/// A planner assumes that its plans are carried out. Where they are not, the records show it, and the
+/// next plan corrects it.
+#[derive(Default)]
+pub struct Planner {
+    cache: Cache,
+}
+
+impl Planner {
+    /// What should change in `cluster`. `changes` are the records that changed since the previous
+    /// plan. The result is the same as that of [`plan`](crate::plan()).
+    pub fn plan(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) -> Plan {
+        let mut pass = self.cache.start(cluster, changes, context);
+        pass.retain();
+        pass.place_pending();
+        pass.disrupt();
+        let changes = pass.diff(cluster);
+        let replan_at = next_deadline(pass.snapshot, &pass.placements);
+        let mass_failure = pass.snapshot.departures.mass_failure;
+        let outcome = pass.finish();
+        Plan {
+            changes,
+            pending: self.cache.finish(outcome),
+            replan_at,
+            mass_failure,
+        }
+    }
+
+    /// Why a unit that is pending in the latest plan fits no machine, in one line.
+    pub fn why_pending(&self, unit: &UnitName) -> String {
+        let view = View {
+            snapshot: &self.cache.snapshot,
+            placements: &self.cache.placements,
+        };
+        let machines = view.snapshot.machines.members().count();
+        pending_reason(&refusals(view, unit), machines)
+    }
+}

@@ -1,0 +1,170 @@
+//! Begins a new epoch: corrects the records after they were lost or restored to an earlier state.
+//!
+//! The machines know better than such records. Their units keep running, and the schedule is decided
+//! again around them:
+//!
+//! 1. All orders to run or to remove units are deleted. They may be outdated.
+//! 2. A recorded unit takes the unit file that its machine has, and is launched if it runs there.
+//! 3. A recorded placement is deleted if the unit is not there any more. The next plan finds the unit
+//!    on the machine that has it, or places it like a new unit.
+//!
+//! A machine that has not noticed yet that the records were restored counts as absent: what the records
+//! say about its units is as old as they are.
+//!
+//! Units without a record keep running: see [`Cluster::orphans`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{
+    Change, Cluster, DesiredState, EvictionReason, MachineId, Unit, UnitRecord, UnitState,
+};
+use unitfile::UnitName;
+
+/// What brings restored records in line with the machines.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Recovery {
+    /// The corrected records of units whose machines have something else.
+    pub units: BTreeMap<UnitName, UnitRecord>,
+    /// Changes to the schedule.
+    pub changes: Vec<Change>,
+}
+
+/// Compares the records of `cluster` with what its machines report. The rollback was noticed at the
+/// revision `noticed`; units destroyed after it stay destroyed.
+pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
+    let returned = returned_machines(cluster);
+    let mut recovery = Recovery::default();
+    for unit in cluster.units.values() {
+        let holder = find_holder(cluster, unit, &returned);
+        if let Some((_, state)) = holder {
+            let record = corrected_record(cluster, unit, state);
+            if (record.hash, record.desired) != (unit.hash, unit.desired) {
+                recovery.units.insert(unit.name.clone(), record);
+            }
+        }
+        let machine = holder.map(|(machine, _)| machine);
+        if let Some(target) = cluster.targets.get(&unit.name)
+            && Some(target) != machine
+            && !keeps_target(unit, machine, returned.contains(target))
+        {
+            recovery
+                .changes
+                .push(delete_placement(cluster, &unit.name, target));
+        }
+    }
+    // a backup may have the placement of a unit that was just destroyed, and runs elsewhere by now
+    for (unit, target) in &cluster.targets {
+        let states = cluster.unit_states.get(unit);
+        let is_there = states.is_some_and(|states| states.contains_key(target));
+        if !cluster.units.contains_key(unit) && returned.contains(target) && !is_there {
+            recovery
+                .changes
+                .push(delete_placement(cluster, unit, target));
+        }
+    }
+    recovery.changes.extend(delete_orders(cluster));
+    let destroyed_before = cluster
+        .destroyed_units
+        .iter()
+        .filter(|(_, revision)| **revision <= noticed)
+        .map(|(unit, _)| Change::FinishDestroy { unit: unit.clone() });
+    recovery.changes.extend(destroyed_before);
+    recovery
+}
+
+/// The machines that have registered since the records were lost or restored. They require the new epoch.
+fn returned_machines(cluster: &Cluster) -> BTreeSet<&MachineId> {
+    let machines = || cluster.machines.values();
+    let epoch = machines().map(|machine| machine.min_epoch).max();
+    let returned = machines().filter(|machine| Some(machine.min_epoch) == epoch);
+    returned.map(|machine| &machine.id).collect()
+}
+
+/// The machine that has a unit: its target if possible, else one that runs it, else one that has the
+/// recorded unit file.
+fn find_holder<'a>(
+    cluster: &'a Cluster,
+    unit: &Unit,
+    returned: &BTreeSet<&MachineId>,
+) -> Option<(&'a MachineId, &'a UnitState)> {
+    let target = cluster.targets.get(&unit.name);
+    let states = cluster.unit_states.get(&unit.name)?.iter();
+    states
+        .filter(|(id, state)| {
+            state.current_state != DesiredState::Inactive && returned.contains(id)
+        })
+        .min_by_key(|(id, state)| {
+            let has_other_file = state.hash != unit.hash;
+            (
+                Some(*id) != target,
+                !state.occupies_machine(),
+                has_other_file,
+                *id,
+            )
+        })
+}
+
+/// Whether a unit that no machine has keeps its target, which may return or has the unit's data.
+fn keeps_target(unit: &Unit, holder: Option<&MachineId>, target_has_returned: bool) -> bool {
+    let requirements = unit.requirements.as_ref();
+    let is_sticky = requirements.is_some_and(|requirements| requirements.sticky);
+    holder.is_none() && (is_sticky || !target_has_returned)
+}
+
+fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRecord {
+    let desired = match state.current_state {
+        DesiredState::Launched => DesiredState::Launched,
+        // it may have been stopped, or its machine has just booted
+        DesiredState::Loaded | DesiredState::Inactive => unit.desired,
+    };
+    let mut record = UnitRecord {
+        desired,
+        ..UnitRecord::from(unit)
+    };
+    if state.hash != unit.hash && cluster.files.contains_key(&state.hash) {
+        record.restore_version(state.hash);
+    }
+    record
+}
+
+fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> Change {
+    let assignments = cluster.schedule.get(target);
+    let is_assigned = assignments.is_some_and(|units| units.contains_key(unit));
+    if is_assigned && !cluster.machines.contains_key(target) {
+        Change::Unassign {
+            unit: unit.clone(),
+            machine: target.clone(),
+            reason: EvictionReason::NotDesired,
+            clear_target: true,
+            order_removal: true,
+        }
+    } else {
+        Change::ClearTarget { unit: unit.clone() }
+    }
+}
+
+/// Deletes all orders, except those of lost machines, whose units may be retained there. Schedules
+/// lose their confirmation first: without it a machine follows no order.
+fn delete_orders(cluster: &Cluster) -> Vec<Change> {
+    let is_member = |id: &MachineId| cluster.machines.contains_key(id);
+    let mut changes = Vec::new();
+    for id in cluster
+        .scheduled_generations
+        .keys()
+        .filter(|id| is_member(id))
+    {
+        let machine = id.clone();
+        changes.push(Change::DeleteSchedule { machine });
+    }
+    let delete_order = |unit: &UnitName, machine: &MachineId| Change::DeleteAssignment {
+        unit: unit.clone(),
+        machine: machine.clone(),
+    };
+    for (id, assignments) in cluster.schedule.iter().filter(|(id, _)| is_member(id)) {
+        changes.extend(assignments.keys().map(|unit| delete_order(unit, id)));
+    }
+    for (id, units) in &cluster.removals {
+        changes.extend(units.iter().map(|unit| delete_order(unit, id)));
+    }
+    changes
+}

@@ -1,0 +1,79 @@
+//! Simulates changes to a cluster: the same planner, on records as they would be.
+
+use std::sync::Arc;
+
+use model::FileRecord;
+use model::{Cluster, Cordon, DesiredState, Machine, MachineId, RecordChange, UnitRecord};
+use unitfile::{UnitFile, UnitName};
+
+use crate::{Plan, PlanContext, plan};
+
+/// A change to simulate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hypothesis {
+    /// A machine is lost and forgotten.
+    Lost(MachineId),
+    /// A machine is drained; its sticky units leave only if the flag is set.
+    Drained(MachineId, bool),
+    /// A machine with the first id joins, with the capacity and metadata of the second.
+    Added(MachineId, MachineId),
+    /// A unit is submitted or replaced.
+    Submitted(UnitName, UnitFile, DesiredState),
+}
+
+/// Applies the hypotheses to a copy of the cluster, and plans that. Returns both.
+pub fn simulate(
+    cluster: &Cluster,
+    hypotheses: &[Hypothesis],
+    context: &PlanContext,
+) -> (Cluster, Plan) {
+    let mut simulated = cluster.clone();
+    for hypothesis in hypotheses {
+        for change in record_changes(&simulated, hypothesis) {
+            simulated.apply(change);
+        }
+    }
+    let plan = plan(&simulated, context);
+    (simulated, plan)
+}
+
+fn record_changes(cluster: &Cluster, hypothesis: &Hypothesis) -> Vec<RecordChange> {
+    match hypothesis {
+        Hypothesis::Lost(id) => vec![
+            RecordChange::Machine(id.clone(), None),
+            RecordChange::Forgotten(id.clone(), true),
+        ],
+        Hypothesis::Drained(id, sticky) => {
+            let cordon = Cordon {
+                drain: Some(u32::MAX),
+                drain_sticky: *sticky,
+                ..Cordon::default()
+            };
+            vec![RecordChange::Cordon(id.clone(), Some(cordon))]
+        }
+        Hypothesis::Added(id, model) => {
+            let added = cluster.machines.get(model).map(|model| Machine {
+                id: id.clone(),
+                address: String::new(),
+                metadata: cluster.effective_metadata(model),
+                leaving: false,
+                ..model.clone()
+            });
+            added
+                .map(|machine| RecordChange::Machine(id.clone(), Some(machine)))
+                .into_iter()
+                .collect()
+        }
+        Hypothesis::Submitted(name, file, desired) => {
+            let record = UnitRecord::new(file.hash(), *desired);
+            let file = FileRecord {
+                file: Arc::new(file.clone()),
+                revision: cluster.revision,
+            };
+            vec![
+                RecordChange::File(record.hash, Some(file)),
+                RecordChange::Unit(name.clone(), Some(record)),
+            ]
+        }
+    }
+}

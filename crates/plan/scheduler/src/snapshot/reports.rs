@@ -1,0 +1,254 @@
+//! What machines report about units, reduced to what matters for placement.
+
+use std::collections::BTreeSet;
+
+use model::{ActiveState, Activity, Cluster, DesiredState, MachineId, UnitState};
+use smallvec::SmallVec;
+
+use super::units::Report;
+use super::{MachineKey, Snapshot, UnitKey};
+
+/// What an update of a unit's reports has changed.
+#[derive(Default)]
+pub(crate) struct ReportChange {
+    /// Machines have more or fewer unassigned copies of the unit.
+    pub(crate) unassigned_copies: bool,
+    /// Machines that can write all their unit files again.
+    pub(crate) writable_machines: Vec<MachineKey>,
+    /// Machines that no longer report the unit.
+    pub(crate) silent_machines: Vec<MachineKey>,
+}
+
+/// The states of one unit, by machine.
+struct States<'a>(SmallVec<[(MachineKey, &'a MachineId, &'a UnitState); 1]>);
+
+impl<'a> States<'a> {
+    fn on(&self, machine: MachineKey) -> Option<&'a UnitState> {
+        let state = self.0.iter().find(|(key, ..)| *key == machine);
+        state.map(|&(_, _, state)| state)
+    }
+}
+
+impl Snapshot {
+    /// Updates what machines report about a unit.
+    pub(crate) fn update_reports(&mut self, cluster: &Cluster, unit: UnitKey) -> ReportChange {
+        let published = cluster.unit_states.get(&self.units[unit].name);
+        if published.is_none() && self.units[unit].reports.is_empty() {
+            let is_settled = self.placement_of(unit).is_none();
+            self.units.get_mut(unit).settled = is_settled;
+            self.units.get_mut(unit).skipped = None;
+            self.units.get_mut(unit).runs_job = false;
+            return ReportChange::default();
+        }
+        let by_machine = published
+            .into_iter()
+            .flatten()
+            .map(|(id, state)| (self.machines.find_or_add(id), id, state));
+        let states = States(by_machine.collect());
+        let is_failing = self.is_failing(unit, &states) || self.cannot_be_fetched(unit, &states);
+        set_membership(&mut self.failing_units, unit, is_failing);
+        let is_first_run = self.is_first_run(cluster, unit, &states);
+        set_membership(&mut self.first_runs, unit, is_first_run);
+        let skipped = self.skipped_by(cluster, unit, &states);
+        set_membership(&mut self.skipped_units, unit, skipped.is_some());
+        self.units.get_mut(unit).skipped = skipped;
+        let requirements = self.units[unit].requirements();
+        let is_job = requirements.is_some_and(|requirements| requirements.is_job);
+        let is_running =
+            |(_, _, state): &(_, _, &UnitState)| state.active_state() == ActiveState::Activating;
+        self.units.get_mut(unit).runs_job = is_job && states.0.iter().any(is_running);
+        self.units.get_mut(unit).settled = match self.placement_of(unit) {
+            Some((target, desired)) => states
+                .on(target)
+                .is_some_and(|state| has_settled(state, desired)),
+            None => true,
+        };
+        let writable_machines = self.update_unwritable_units(cluster, unit, &states);
+        let reports = self.reports_from(cluster, unit, &states);
+        ReportChange {
+            writable_machines,
+            ..self.replace_reports(unit, reports)
+        }
+    }
+
+    /// The one machine that a unit is assigned to, and its desired state.
+    fn placement_of(&self, unit: UnitKey) -> Option<(MachineKey, DesiredState)> {
+        let unit = &self.units[unit];
+        let runs_on_one = unit.spec.is_some() && !unit.is_global();
+        let target = unit.assigned_target().filter(|_| runs_on_one)?;
+        Some((target, unit.record.as_ref()?.desired))
+    }
+
+    fn reports_from(
+        &self,
+        cluster: &Cluster,
+        unit: UnitKey,
+        states: &States<'_>,
+    ) -> SmallVec<[Report; 1]> {
+        let entry = &self.units[unit];
+        let target = self.placement_of(unit).map(|(target, _)| target);
+        let failed_on_target = target
+            .and_then(|target| states.on(target))
+            .is_some_and(has_failed);
+        // with `MoveOrder=start-first` the old copy runs on while the new one fails, which must not
+        // hold up a drain
+        let ignores_old_copies = entry.starts_first() && failed_on_target;
+        let reports = states.0.iter().map(|&(machine, id, state)| Report {
+            machine,
+            unassigned_copy: state.current_state != DesiredState::Inactive
+                && entry.assignment(machine).is_none()
+                && !cluster.is_removal_ordered(id, &entry.name),
+            lingering: target.is_some_and(|target| target != machine) && !ignores_old_copies,
+        });
+        let mut reports: SmallVec<[Report; 1]> = reports.collect();
+        reports.sort_unstable_by_key(|report| report.machine);
+        reports
+    }
+
+    /// Whether a unit with conditions has run on its target, and no record says so. The run of an
+    /// earlier version counts: the conditions may have come with the present one.
+    fn is_first_run(&self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) -> bool {
+        let Some((target, _)) = self.placement_of(unit) else {
+            return false;
+        };
+        let unit = &self.units[unit];
+        unit.requirements().is_some_and(|it| it.has_conditions)
+            && states.on(target).is_some_and(UnitState::has_run)
+            && !cluster.has_run_on(&unit.name, &self.machines[target].id)
+    }
+
+    /// The target of a unit that should run, if it has skipped the unit and the unit may leave it. A
+    /// unit stays where it has run, where it has its data (`Sticky=`), and beside its peers.
+    fn skipped_by(
+        &self,
+        cluster: &Cluster,
+        unit: UnitKey,
+        states: &States<'_>,
+    ) -> Option<(MachineKey, String)> {
+        let (target, desired) = self.placement_of(unit)?;
+        let unit = &self.units[unit];
+        let state = states.on(target)?;
+        let is_current = desired == DesiredState::Launched
+            && state.current_state == DesiredState::Launched
+            && unit.record.as_ref()?.hash == state.hash
+            && !state.occupies_machine();
+        let condition = state.unmet_condition()?;
+        let is_bound = unit.is_sticky()
+            || unit.has_peers()
+            || cluster.has_run_on(&unit.name, &self.machines[target].id);
+        (is_current && !is_bound).then(|| (target, condition.to_owned()))
+    }
+
+    /// Whether a unit has failed on its target as often as `RescheduleAfter=` allows.
+    fn is_failing(&self, unit: UnitKey, states: &States<'_>) -> bool {
+        let unit = &self.units[unit];
+        let limit = unit
+            .requirements()
+            .filter(|requirements| !requirements.global)
+            .and_then(|requirements| requirements.reschedule_after);
+        let state = unit.assigned_target().and_then(|target| states.on(target));
+        let (Some(limit), Some(state), Some(record)) = (limit, state, &unit.record) else {
+            return false;
+        };
+        record.desired == DesiredState::Launched
+            && state.hash == record.hash
+            && state.failures >= limit
+            && is_failed_or_unhealthy(state)
+    }
+
+    /// Whether the target of a unit cannot fetch its version, and no machine has one that could stay
+    /// instead. A sticky unit waits for its machine.
+    fn cannot_be_fetched(&self, unit: UnitKey, states: &States<'_>) -> bool {
+        let state = self.placement_of(unit).and_then(|it| states.on(it.0));
+        let mut all = states.0.iter();
+        state.is_some_and(|state| state.fetch_failed)
+            && all.all(|(.., state)| state.current_state == DesiredState::Inactive)
+            && !self.units[unit].is_sticky()
+    }
+
+    pub(super) fn replace_reports(
+        &mut self,
+        unit: UnitKey,
+        reports: SmallVec<[Report; 1]>,
+    ) -> ReportChange {
+        for report in &reports {
+            self.machines.get_mut(report.machine).reports += 1;
+        }
+        let copies_before: Vec<MachineKey> = self.units[unit].unassigned_copies().collect();
+        let previous = std::mem::replace(&mut self.units.get_mut(unit).reports, reports);
+        for report in &previous {
+            self.machines.get_mut(report.machine).reports -= 1;
+        }
+        let copies: Vec<MachineKey> = self.units[unit].unassigned_copies().collect();
+        for &machine in copies_before.iter().chain(&copies) {
+            self.update_recorded_units(unit, machine);
+        }
+        set_membership(&mut self.unassigned_units, unit, !copies.is_empty());
+        let silent_machines = previous
+            .iter()
+            .map(|report| report.machine)
+            .filter(|&machine| !self.units[unit].is_reported_by(machine));
+        ReportChange {
+            unassigned_copies: copies_before != copies,
+            writable_machines: Vec::new(),
+            silent_machines: silent_machines.collect(),
+        }
+    }
+
+    /// Notes which machines cannot write a unit's file. Returns the machines that have no such unit
+    /// any more.
+    fn update_unwritable_units(
+        &mut self,
+        cluster: &Cluster,
+        unit: UnitKey,
+        states: &States<'_>,
+    ) -> Vec<MachineKey> {
+        let is_recorded = cluster.units.contains_key(&self.units[unit].name);
+        let unwritable: BTreeSet<MachineKey> = states
+            .0
+            .iter()
+            .filter(|(_, _, state)| state.unwritable && is_recorded)
+            .map(|&(machine, ..)| machine)
+            .collect();
+        for &machine in &unwritable {
+            let units = &mut self.machines.get_mut(machine).unwritable_units;
+            units.insert(unit);
+        }
+        self.machines_with_unwritable_units.extend(&unwritable);
+        let mut writable_machines = Vec::new();
+        for machine in self.machines_with_unwritable_units.clone() {
+            let units = &mut self.machines.get_mut(machine).unwritable_units;
+            if !unwritable.contains(&machine) {
+                units.remove(&unit);
+            }
+            if units.is_empty() {
+                self.machines_with_unwritable_units.remove(&machine);
+                writable_machines.push(machine);
+            }
+        }
+        writable_machines
+    }
+}
+
+fn set_membership(units: &mut BTreeSet<UnitKey>, unit: UnitKey, is_member: bool) {
+    if is_member {
+        units.insert(unit)
+    } else {
+        units.remove(&unit)
+    };
+}
+
+/// Whether there is nothing to wait for: the unit has reached its desired state, or cannot.
+fn has_settled(state: &UnitState, desired: DesiredState) -> bool {
+    let is_reached = state.current_state >= desired && !state.starting && !state.awaits_readiness();
+    has_failed(state) || (is_reached && !state.is_waiting_to_start())
+}
+
+fn has_failed(state: &UnitState) -> bool {
+    let failed = is_failed_or_unhealthy(state) || !state.problem.is_empty();
+    failed && !state.is_waiting_to_start()
+}
+
+fn is_failed_or_unhealthy(state: &UnitState) -> bool {
+    state.active_state() == ActiveState::Failed || state.activity() == Activity::Unhealthy
+}

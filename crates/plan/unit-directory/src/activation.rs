@@ -1,0 +1,152 @@
+//! Units that systemd starts: the service of a timer, socket or path unit is loaded beside that unit,
+//! and a job in `OnFailure=` or `OnSuccess=` on every machine. Units with `RefuseManualStart=yes` are
+//! loaded, too. fleet does not start them.
+
+use std::collections::BTreeMap;
+
+use model::requirements::{MACHINE_CHOICE, Peer};
+use model::{DesiredState, Requirements, glob, requirements};
+use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
+
+use crate::DesiredUnit;
+
+/// Loads each activated unit beside the unit that starts it, instead of starting it.
+///
+/// # Errors
+/// If the file of one of them cannot take another option.
+pub(crate) fn load_activated_units(
+    units: &mut BTreeMap<UnitName, DesiredUnit>,
+) -> Result<(), (UnitName, ParseError)> {
+    let pairs: Vec<(UnitName, UnitName)> = units
+        .values()
+        .filter_map(|unit| Some((unit.name.clone(), unit.kind().activated_unit()?.clone())))
+        .filter(|(_, activated)| units.contains_key(activated))
+        .collect();
+    for (activating, activated) in pairs {
+        for (name, options) in tie(&units[&activating], &units[&activated]) {
+            if let Some(unit) = units.get_mut(&name) {
+                unit.file = with_options(&unit.file, options).map_err(|error| (name, error))?;
+            }
+        }
+        if let Some(unit) = units.get_mut(&activated) {
+            unit.state = DesiredState::Loaded;
+            unit.started_by = Some(activating);
+        }
+    }
+    Ok(())
+}
+
+/// Loads the units that systemd starts only together with others, instead of starting them.
+pub(crate) fn load_dependencies(units: &mut BTreeMap<UnitName, DesiredUnit>) {
+    for unit in units.values_mut().filter(|unit| !unit.name.is_template()) {
+        if unit.spec().refuses_manual_start {
+            unit.state = DesiredState::Loaded;
+        }
+    }
+}
+
+/// Loads the jobs that `OnFailure=` and `OnSuccess=` name, instead of starting them: on every
+/// machine, unless a job says itself where it runs.
+///
+/// # Errors
+/// If the file of a job cannot take another option.
+pub(crate) fn load_outcome_jobs(
+    units: &mut BTreeMap<UnitName, DesiredUnit>,
+) -> Result<(), (UnitName, ParseError)> {
+    let pairs: Vec<(UnitName, UnitName)> = units
+        .values()
+        .flat_map(|unit| {
+            let jobs = ["OnFailure", "OnSuccess"].map(|option| unit.file.values("Unit", option));
+            let names = jobs.into_iter().flatten().flat_map(str::split_whitespace);
+            names.filter_map(|name| {
+                let job = UnitName::parse(&expand_specifiers(name, &unit.name)).ok()?;
+                Some((unit.name.clone(), job))
+            })
+        })
+        .collect();
+    for (unit, job) in pairs {
+        let Some(job) = units.get_mut(&job).filter(|job| is_job(job)) else {
+            continue;
+        };
+        job.state = DesiredState::Loaded;
+        job.started_by = Some(unit);
+        if !requirements::has_placement(&job.file) {
+            let global = with_options(&job.file, vec![fleet_option("Global", "yes")]);
+            job.file = global.map_err(|error| (job.name.clone(), error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the unit does something and ends. A service that keeps running is started as well: it may
+/// be the replacement of another one.
+fn is_job(unit: &DesiredUnit) -> bool {
+    !unit.name.is_template() && unit.kind().is_job()
+}
+
+/// Whether only `MachineOf=` brings the two units to the same machine.
+pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
+    let follows = |follower: &Requirements, unit: &DesiredUnit| {
+        let mut peers = follower.peers.iter();
+        peers.any(|peer| glob::matches(&peer.pattern(), unit.name.as_str()))
+    };
+    let (first, second) = (activating.requirements(), activated.requirements());
+    let is_beside =
+        |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|it| it.name == peer.name);
+    let mut anchors = first.peers.iter().filter(|peer| !peer.is_pattern());
+    let has_common_anchor = anchors.any(|peer| is_beside(&second, peer));
+    let is_elsewhere_decided =
+        first.machine_id.is_some() || first.global || second.global || has_common_anchor;
+    !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
+}
+
+/// The options that bring two units to the same machine, by the unit that gets them.
+fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<UnitOption>)> {
+    let (leader, follower) = if must_follow(activated, activating) {
+        (activating, activated)
+    } else if needs_tie(activating, activated) {
+        (activated, activating)
+    } else {
+        return Vec::new();
+    };
+    let machine_of = fleet_option("MachineOf", leader.name.as_str());
+    let mut options = vec![(follower.name.clone(), vec![machine_of])];
+    // the leader chooses the machine, which must suit both
+    if leader.requirements().machine_id.is_none() {
+        let of_follower = follower.file.section(requirements::SECTION);
+        let choices = of_follower.filter(|it| MACHINE_CHOICE.contains(&it.name.as_str()));
+        options.push((leader.name.clone(), choices.cloned().collect()));
+    }
+    options
+}
+
+/// Whether the activating unit chooses the machine of both: it names the machine, or has conditions,
+/// which make only a unit move that follows no other.
+fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
+    let (follower, leader) = (activated.requirements(), activating.requirements());
+    let is_placed = |unit: &Requirements| unit.global || !unit.peers.is_empty();
+    if is_placed(&follower) || is_placed(&leader) || follower.machine_id.is_some() {
+        return false;
+    }
+    // a follower loses its machine whenever the other unit is unloaded
+    let must_lead = follower.sticky
+        || follower.fence
+        || !follower.addresses.is_empty()
+        || !follower.conflicts.is_empty();
+    leader.machine_id.is_some() || (leader.has_conditions && !must_lead)
+}
+
+fn fleet_option(name: &str, value: &str) -> UnitOption {
+    UnitOption {
+        section: requirements::SECTION.to_owned(),
+        name: name.to_owned(),
+        value: value.to_owned(),
+    }
+}
+
+fn with_options(file: &UnitFile, options: Vec<UnitOption>) -> Result<UnitFile, ParseError> {
+    if options.is_empty() {
+        return Ok(file.clone());
+    }
+    UnitFile::from_options([file.options().to_vec(), options].concat())
+}

@@ -1,0 +1,157 @@
+//! What a deployment does with the credentials of its set.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::Cluster;
+use model::credentials::used_credentials;
+use model::deployment::{CredentialAction, DeployedCredential, Request};
+use model::limits::{check_credential, check_credentials};
+use model::v2::Credential;
+
+use crate::{Refusal, UnitDirectory};
+
+/// Stands for the version of a value that is not stored yet.
+const NEW_VERSION: &str = "new";
+
+/// The credentials of a cluster, and how the values of a directory relate to them.
+#[derive(Debug, Clone, Default)]
+pub struct KnownCredentials {
+    /// The latest version of each credential, by name.
+    latest: BTreeMap<String, Credential>,
+    /// The version of each of the directory's values that has one, by name. `None` if the values may
+    /// not be compared.
+    pub versions: Option<BTreeMap<String, String>>,
+}
+
+impl KnownCredentials {
+    /// Takes the latest version of each credential. No value is compared yet.
+    pub fn new(latest: Vec<Credential>) -> Self {
+        KnownCredentials {
+            latest: latest.into_iter().map(|it| (it.name.clone(), it)).collect(),
+            versions: None,
+        }
+    }
+
+    /// Adds the credentials of a directory to a request, and pins their versions in its unit files.
+    /// Returns the names of those whose values may differ unnoticed.
+    pub(crate) fn add_to(
+        &self,
+        request: &mut Request,
+        directory: &mut UnitDirectory,
+    ) -> Result<Vec<String>, Refusal> {
+        let (mut reasons, mut uncompared) = (Vec::new(), Vec::new());
+        for (name, value) in &directory.credentials {
+            let too_large = check_credential(name, value.len()).err();
+            reasons.extend(too_large.map(|error| error.to_string()));
+            let size = value.len() as u64;
+            let version = match &self.versions {
+                Some(versions) => versions.get(name),
+                // The result must not depend on the value. Every user can list the sizes.
+                None => {
+                    let same_size = self.latest.get(name).filter(|it| it.size == size);
+                    uncompared.extend(same_size.map(|_| name.clone()));
+                    same_size.map(|latest| &latest.version)
+                }
+            };
+            request.credentials.push(DeployedCredential {
+                name: name.clone(),
+                version: version.map_or(NEW_VERSION, String::as_str).to_owned(),
+                size,
+                action: CredentialAction::Set,
+            });
+        }
+        let latest = self.latest.values().map(|it| (&it.name, &it.version));
+        let own = request.credentials.iter().map(|it| (&it.name, &it.version));
+        let versions = latest
+            .chain(own)
+            .map(|(name, it)| (name.clone(), it.clone()));
+        let versions: BTreeMap<String, String> = versions.collect();
+        let missing = directory.used_credentials().into_iter();
+        let missing = missing.filter(|name| !versions.contains_key(name));
+        reasons.extend(missing.map(|name| missing_credential(&name)));
+        directory.credential_versions = versions;
+        refuse(reasons).map(|()| uncompared)
+    }
+
+    /// Decides what happens to each credential of a request, and adds the other ones of its set.
+    ///
+    /// # Errors
+    /// Another set has one of them, or a unit would get more than systemd can pass.
+    pub(crate) fn compare(&self, request: &mut Request, cluster: &Cluster) -> Result<(), Refusal> {
+        let set = &*request.set;
+        let mut reasons = Vec::new();
+        for credential in &mut request.credentials {
+            let Some(latest) = self.latest.get(&credential.name) else {
+                continue;
+            };
+            if latest.set == set && latest.version == credential.version {
+                credential.action = CredentialAction::Unchanged;
+            } else if !["", set].contains(&latest.set.as_str()) && !request.take_over {
+                reasons.push(format!(
+                    "credential {} belongs to the set {:?}, not to {set:?}: rename it in one of \
+                     the directories, or move it to {set:?} with --take-over",
+                    latest.name, latest.set
+                ));
+            }
+        }
+        reasons.extend(self.check_sizes(request, cluster));
+        let requested: BTreeSet<&String> = request.credentials.iter().map(|it| &it.name).collect();
+        let others = self.latest.values();
+        let others = others.filter(|it| it.set == set && !requested.contains(&it.name));
+        // one that is kept belongs to the deployment, too: an undo returns to it
+        let others: Vec<DeployedCredential> = others
+            .map(|latest| DeployedCredential {
+                name: latest.name.clone(),
+                version: latest.version.clone(),
+                size: latest.size,
+                action: if request.prune {
+                    CredentialAction::Delete
+                } else {
+                    CredentialAction::Unchanged
+                },
+            })
+            .collect();
+        request.credentials.extend(others);
+        refuse(reasons)
+    }
+
+    /// Checks that systemd can pass to each unit of the request and of the cluster what it will use.
+    fn check_sizes(&self, request: &Request, cluster: &Cluster) -> Vec<String> {
+        let latest = self.latest.values().map(|it| (&it.name, it.size));
+        let requested = request.credentials.iter().map(|it| (&it.name, it.size));
+        let sizes: BTreeMap<&String, u64> = latest.chain(requested).collect();
+        let size = |name: &String| {
+            let size = sizes.get(name).copied().unwrap_or(0);
+            usize::try_from(size).unwrap_or(usize::MAX)
+        };
+        let mut actions = request.credentials.iter().map(|it| it.action);
+        let has_new_values = actions.any(|action| action == CredentialAction::Set);
+        let stored = cluster.units.values().filter(|_| has_new_values);
+        let stored = stored.filter_map(|it| Some((&it.name, &cluster.files.get(&it.hash)?.file)));
+        let requested = request.units.iter().map(|(name, unit)| (name, &unit.file));
+        let files: BTreeMap<_, _> = stored.chain(requested).collect();
+        let mut errors = files.into_iter().filter_map(|(unit, file)| {
+            let used = used_credentials(file);
+            let used = used.iter().map(|it| (it.name.as_str(), size(&it.name)));
+            check_credentials(unit.as_str(), used).err()
+        });
+        Vec::from_iter(errors.next().map(|error| error.to_string()))
+    }
+}
+
+/// The error for a credential that a unit names and the cluster does not have. systemd would start
+/// the unit without it.
+pub fn missing_credential(name: &str) -> String {
+    format!(
+        "the cluster has no credential {name}: create it with \"fleetctl credential set {name}\", \
+         or name a file on the machines with \"LoadCredential={name}:PATH\""
+    )
+}
+
+fn refuse(reasons: Vec<String>) -> Result<(), Refusal> {
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(Refusal(reasons))
+    }
+}

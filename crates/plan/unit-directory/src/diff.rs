@@ -1,0 +1,125 @@
+//! The differences between two deployments of a set.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::Cluster;
+use model::content::Digest;
+use model::credentials::{used_credentials, without_credential_versions};
+use model::deployment::{Content, CredentialAction};
+use model::files::files_version;
+use model::requirements::instance_file;
+use model::v2::Difference;
+use similar::TextDiff;
+use unitfile::{Hash, UnitFile, UnitName};
+
+/// The lines that are shown before and after each change.
+const CONTEXT: usize = 3;
+
+/// Files with more lines are shown as replaced: the time to compare them grows quadratically.
+const MAX_COMPARED_LINES: usize = 4_000;
+
+/// Returns the units and the credentials that differ. No value of a credential is read.
+pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>, Vec<Difference>) {
+    let sides = [from, to].map(|content| Side::new(cluster, content));
+    let [old, new] = &sides;
+    let names: BTreeSet<&UnitName> = old.units.keys().chain(new.units.keys()).copied().collect();
+    let units = names.into_iter().filter_map(|name| {
+        let hashes = sides.each_ref().map(|it| it.units.get(name).copied());
+        let is_plain = sides.iter().all(|side| side.follows_template(name));
+        if hashes[0] == hashes[1] || (is_plain && hashes.iter().all(Option::is_some)) {
+            return None;
+        }
+        let [from, to] = hashes.map(|it| it.map_or_else(String::new, |hash| hash.to_string()));
+        let lines = (!is_plain).then(|| hunks(&old.text(name), &new.text(name)));
+        Some(Difference {
+            name: name.to_string(),
+            from,
+            to,
+            lines: lines.unwrap_or_default(),
+            from_files: old.files(name).filter(|_| !is_plain),
+            to_files: new.files(name).filter(|_| !is_plain),
+        })
+    });
+    let (old, new) = (old.credentials(from), new.credentials(to));
+    let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let credentials = names.into_iter().filter(|it| old.get(*it) != new.get(*it));
+    let credentials = credentials.map(|name| Difference {
+        name: name.clone(),
+        from: old.get(name).cloned().unwrap_or_default(),
+        to: new.get(name).cloned().unwrap_or_default(),
+        ..Difference::default()
+    });
+    (units.collect(), credentials.collect())
+}
+
+/// The set as one deployment leaves it.
+struct Side<'a> {
+    cluster: &'a Cluster,
+    units: BTreeMap<&'a UnitName, Hash>,
+    /// The version that each template gives to its instances.
+    instance_versions: BTreeMap<&'a UnitName, Hash>,
+}
+
+impl<'a> Side<'a> {
+    fn new(cluster: &'a Cluster, content: &'a Content) -> Self {
+        let members = content.units.iter();
+        let members = members.filter(|unit| unit.is_present() && !unit.outside);
+        let units: BTreeMap<&UnitName, Hash> = members.map(|it| (&it.name, it.hash)).collect();
+        let templates = units.iter().filter(|(name, _)| name.is_template());
+        let instance_versions = templates.filter_map(|(name, hash)| {
+            Some((*name, instance_file(&cluster.files.get(hash)?.file).hash()))
+        });
+        Side {
+            cluster,
+            instance_versions: instance_versions.collect(),
+            units,
+        }
+    }
+
+    fn file(&self, name: &UnitName) -> Option<&UnitFile> {
+        Some(&self.cluster.files.get(self.units.get(name)?)?.file)
+    }
+
+    fn files(&self, name: &UnitName) -> Option<Digest> {
+        files_version(self.file(name)?)
+    }
+
+    /// Whether a unit is absent, or is an instance with the file of its template.
+    fn follows_template(&self, name: &UnitName) -> bool {
+        let template = name.template();
+        let version = template.and_then(|template| self.instance_versions.get(&template));
+        self.units
+            .get(name)
+            .is_none_or(|hash| Some(hash) == version)
+    }
+
+    /// The file as its author wrote it; empty if the unit is absent.
+    fn text(&self, name: &UnitName) -> String {
+        let file = self.file(name).map(without_credential_versions);
+        file.map_or_else(String::new, |file| file.to_string())
+    }
+
+    /// The versions of the set's credentials, and of other ones that its units use.
+    fn credentials(&self, content: &Content) -> BTreeMap<String, String> {
+        let files = self.units.keys().filter_map(|name| self.file(name));
+        let used = files.flat_map(used_credentials);
+        let used = used.filter_map(|it| Some((it.name, it.version?)));
+        let own = content.credentials.iter();
+        let own = own.filter(|it| it.action != CredentialAction::Delete);
+        used.chain(own.map(|it| (it.name.clone(), it.version.clone())))
+            .collect()
+    }
+}
+
+/// Returns the hunks of a unified diff of two texts.
+pub fn hunks(old: &str, new: &str) -> String {
+    let (old_count, new_count) = (old.lines().count(), new.lines().count());
+    if old == new || old_count.min(new_count) <= MAX_COMPARED_LINES {
+        let diff = TextDiff::from_lines(old, new);
+        return diff.unified_diff().context_radius(CONTEXT).to_string();
+    }
+    let removed = old.lines().map(|line| format!("-{line}\n"));
+    let added = new.lines().map(|line| format!("+{line}\n"));
+    let header = format!("@@ -1,{old_count} +1,{new_count} @@\n");
+    [header].into_iter().chain(removed).chain(added).collect()
+}

@@ -1,0 +1,65 @@
+//! What a directory of unit files describes, and what applying it changes in a cluster.
+//!
+//! | file | content |
+//! |---|---|
+//! | `source_file` | tells unit files, drop-ins, credentials and other files apart |
+//! | `unit_directory` | the files as systemd reads them: unit files with their drop-ins |
+//! | `variables` | replaces `{{name}}` in the files |
+//! | `enabling_links` | what links in `.wants/` mean |
+//! | `quadlets` | turns Quadlets into the unit files of their services |
+//! | `error` | what can be wrong with a file |
+//! | `desired` | the units that a directory describes, and their desired states |
+//! | `activation` | units that are started by systemd |
+//! | `instances` | the numbered instances of a template |
+//! | `request_files` | the files in a request of the API |
+//! | `plan`, `refusal` | the deployment that a directory becomes, or why it is refused |
+//! | `credentials` | what the deployment does with credentials |
+//! | `describe` | the deployment as the API returns it, with the reason for each change |
+//! | `diff` | the differences between two deployments |
+//! | `unused_files` | files without effect, and files that were meant to become units |
+//! | `scale` | changes their number without a deployment |
+//! | `misspelt` | typing errors in the order of units, and in DNS names |
+//! | `separated` | units that name one another and may run on different machines |
+//! | `unmanaged` | instances that systemd creates, and that an update does not restart |
+//!
+//! `model::deployment` compares the units with those of the cluster, and orders the changes.
+//!
+//! The crate has no clock, no randomness and no I/O: fleetctl reads the files.
+
+mod activation;
+mod credentials;
+mod describe;
+mod desired;
+mod diff;
+mod enabling_links;
+mod error;
+mod instances;
+mod misspelt;
+mod plan;
+mod quadlets;
+mod refusal;
+mod request_files;
+mod scale;
+mod separated;
+mod source_file;
+mod unit_directory;
+mod unmanaged;
+mod unused_files;
+mod variables;
+
+pub use credentials::{KnownCredentials, missing_credential};
+pub use describe::{describe, progress};
+pub use desired::{DesiredUnit, DesiredUnitError, desired_units};
+pub use diff::{diff, hunks};
+pub use enabling_links::resolve_enabling_links;
+pub use error::DirectoryError;
+pub use instances::{instance, instance_number};
+pub use plan::Plan;
+pub use quadlets::{
+    Found, PresentUnit, QuadletReport, Surroundings, is_quadlet_source, translate_quadlets,
+};
+pub use refusal::Refusal;
+pub use scale::{ScaleError, Scaling, scale};
+pub use source_file::{CREDENTIALS, FileKind, SourceFile};
+pub use unit_directory::UnitDirectory;
+pub use variables::{AssignmentError, Placeholder, Variables, placeholders};

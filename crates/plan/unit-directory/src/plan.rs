@@ -1,0 +1,221 @@
+//! From a directory, or an earlier deployment, to the plan of the next deployment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::deployment::{self, Effect, Origin, Request};
+use model::{Cluster, requirements, v2};
+use unitfile::UnitName;
+
+use crate::describe::{Description, planned_progress, progress};
+use crate::misspelt::{misspelt_order, unknown_names};
+use crate::separated::separated_units;
+use crate::unmanaged::outdated_instances;
+use crate::unused_files::{check_pruning, unused_files};
+use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, desired_units};
+
+/// What a request changes in a cluster.
+#[derive(Debug)]
+pub struct Plan {
+    /// The deployment to record.
+    pub deployment: deployment::Plan,
+    /// The unit that starts each unit which is only loaded.
+    pub started_by: BTreeMap<UnitName, UnitName>,
+    warnings: Vec<String>,
+}
+
+impl Plan {
+    /// Plans the deployment of a directory. The files of `options` are not read again.
+    ///
+    /// # Errors
+    /// Everything that keeps the directory from being applied.
+    pub fn apply(
+        set: &str,
+        directory: &mut UnitDirectory,
+        options: &v2::ApplyRequest,
+        origin: Origin,
+        cluster: &Cluster,
+        credentials: &KnownCredentials,
+    ) -> Result<Self, Refusal> {
+        let mut request = Request {
+            set: set.into(),
+            prune: options.prune,
+            take_over: options.take_over,
+            is_set_given: !options.default_name,
+            atomic: options.atomic,
+            origin: Origin {
+                message: options.message.clone(),
+                commit: options.commit.clone(),
+                ..origin
+            },
+            ..Request::default()
+        };
+        let uncompared = credentials.add_to(&mut request, directory)?;
+        let desired = desired_units(directory).map_err(Refusal::of_all)?;
+        request.units = optional_instances(directory).map_err(|it| Refusal::of_all([it]))?;
+        for (name, unit) in &desired {
+            let (file, state) = (Arc::new(unit.file.clone()), Some(unit.state));
+            let unit = deployment::DesiredUnit { file, state };
+            request.units.insert(name.clone(), unit);
+        }
+        let mut plan = Plan::new(request, cluster, credentials)?;
+        check_pruning(directory, &plan.deployment.content)?;
+        plan.warnings = [
+            unused_files(directory, &plan.deployment.content, cluster),
+            separated_units(&desired),
+            misspelt_order(&desired, cluster),
+            unknown_names(&desired, &plan.deployment.content, cluster),
+            outdated_instances(&desired, &plan.deployment.content),
+            Vec::from_iter(not_compared(&uncompared)),
+        ]
+        .concat();
+        let activated = desired.into_values();
+        let activated = activated.filter_map(|unit| Some((unit.name, unit.started_by?)));
+        plan.started_by = activated.collect();
+        Ok(plan)
+    }
+
+    /// Plans a request whose unit files name the versions of their credentials, such as an undo.
+    ///
+    /// # Errors
+    /// Everything that keeps the request from being carried out.
+    pub fn new(
+        mut request: Request,
+        cluster: &Cluster,
+        credentials: &KnownCredentials,
+    ) -> Result<Self, Refusal> {
+        credentials.compare(&mut request, cluster)?;
+        Ok(Plan {
+            deployment: deployment::plan(cluster, &request).map_err(Refusal::of_all)?,
+            started_by: BTreeMap::new(),
+            warnings: Vec::new(),
+        })
+    }
+
+    /// The plan as the API returns it. `cluster` is the one that it was made for.
+    pub fn describe(&self, cluster: &Cluster) -> v2::Plan {
+        let plan = &self.deployment;
+        let existing = match plan.effect {
+            Effect::Record => None,
+            Effect::Join(number) | Effect::Unchanged(number) => {
+                cluster.sets.get(&plan.set).and_then(|set| set.get(number))
+            }
+        };
+        let header = existing.unwrap_or(&plan.deployment);
+        let description = Description {
+            cluster,
+            content: &plan.content,
+            files: &plan.files,
+            started_by: &self.started_by,
+            with_unchanged: false,
+        };
+        let progress = |unit: &_| match plan.effect {
+            Effect::Join(_) => progress(cluster, header, unit),
+            Effect::Record | Effect::Unchanged(_) => planned_progress(unit),
+        };
+        v2::Plan {
+            deployment: description.deployment(&plan.set, header, progress),
+            changes: plan.has_changes(),
+            joined: matches!(plan.effect, Effect::Join(_)),
+            warnings: self.warnings.clone(),
+        }
+    }
+}
+
+/// The instances that have drop-ins of their own. They get them if they exist.
+fn optional_instances(
+    directory: &UnitDirectory,
+) -> Result<BTreeMap<UnitName, deployment::DesiredUnit>, DesiredUnitError> {
+    let mut units = BTreeMap::new();
+    let mut size = 0;
+    for name in directory.instances_with_drop_ins() {
+        let Some(file) = directory.unit_file(&name)? else {
+            continue;
+        };
+        crate::desired::count_size(&mut size, &name, &file)?;
+        if let Err(source) = requirements::validate(&name, &file) {
+            return Err(DesiredUnitError::Requirements { name, source });
+        }
+        let file = Arc::new(file);
+        units.insert(name, deployment::DesiredUnit { file, state: None });
+    }
+    Ok(units)
+}
+
+fn not_compared(credentials: &[String]) -> Option<String> {
+    let names: Vec<&str> = credentials.iter().map(String::as_str).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "Credentials that count as unchanged, because a viewer cannot compare values: {}",
+            model::text::names(&names)
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// Plans the set `shop`, whose credential `key` has three bytes in the version `v1`.
+    fn plan(files: &[(&str, &str)], version: Option<Option<&str>>) -> Result<v2::Plan, Refusal> {
+        let file = |&(path, text): &(&str, &str)| v2::DirectoryFile {
+            path: path.to_owned(),
+            text: Some(text.to_owned()),
+            ..v2::DirectoryFile::default()
+        };
+        let request = v2::ApplyRequest {
+            files: files.iter().map(file).collect(),
+            prune: true,
+            ..v2::ApplyRequest::default()
+        };
+        let mut credentials = KnownCredentials::new(vec![v2::Credential {
+            name: "key".to_owned(),
+            version: "v1".to_owned(),
+            size: 3,
+            set: "shop".to_owned(),
+            ..v2::Credential::default()
+        }]);
+        let by_name = |it: Option<&str>| it.map(|it| ("key".to_owned(), it.to_owned()));
+        credentials.versions = version.map(|it| by_name(it).into_iter().collect());
+        let directory = &mut UnitDirectory::from_request(&request.files)?;
+        let (origin, cluster) = (Origin::default(), &Cluster::default());
+        let plan = Plan::apply("shop", directory, &request, origin, cluster, &credentials)?;
+        Ok(plan.describe(cluster))
+    }
+
+    #[test]
+    fn without_a_comparison_only_the_size_of_a_value_matters() {
+        let of_viewer = |value| plan(&[("credentials/key", value)], None).unwrap();
+        assert_eq!(of_viewer("abc"), of_viewer("xyz"));
+        assert!(!of_viewer("abc").changes && of_viewer("abc").warnings[0].ends_with(": key"));
+        assert!(of_viewer("abcd").changes);
+        let of_operator = |version| plan(&[("credentials/key", "abc")], Some(version)).unwrap();
+        assert!(!of_operator(Some("v1")).changes);
+        assert!(of_operator(None).changes);
+    }
+
+    #[test]
+    fn sources_of_unit_files_do_not_prune_a_set() {
+        for source in [
+            "db.service.j2",
+            "a/db.timer.in",
+            "db.service-tmpl",
+            "db.tmpl",
+        ] {
+            let refusal = plan(&[(source, "")], None).unwrap_err();
+            assert!(refusal.0[0].contains(source), "{refusal}");
+        }
+        for other in ["README.md", "db.service~", "service.txt"] {
+            assert!(plan(&[(other, "")], None).unwrap().changes, "{other}");
+        }
+    }
+
+    #[test]
+    fn instances_do_not_multiply_a_request_without_limit() {
+        let value = "x".repeat(500_000);
+        let template = format!("[Service]\nA={value}\n[X-Fleet]\nInstances=10000\n");
+        let refusal = plan(&[("web@.service", &template)], None).unwrap_err();
+        assert!(refusal.0[0].contains("bytes of unit files"), "{refusal}");
+    }
+}

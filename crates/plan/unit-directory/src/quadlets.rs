@@ -1,0 +1,155 @@
+//! Turns the Quadlets of a directory into the unit files of their services.
+//!
+//! | file | content |
+//! |---|---|
+//! | `sources` | finds the Quadlets, and adds their drop-ins |
+//! | `service` | the options that a Quadlet implies by itself: dependencies, credentials, ports, check |
+//! | `paths` | the files that travel with it, and the data that stays on its machine |
+//! | `groups` | which Quadlets must share a machine |
+//! | `advice` | what would not work as on one machine |
+
+mod advice;
+mod groups;
+mod paths;
+mod service;
+mod sources;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use model::v2::FileProblem;
+use quadlet::{Implied, Quadlet};
+use unitfile::{UnitFile, UnitName, parse_source};
+
+use crate::{FileKind, SourceFile};
+pub use sources::is_quadlet_source;
+
+/// What is at a path below the directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Found {
+    /// Nothing.
+    Missing,
+    /// A file, with its content if it is small.
+    File(Vec<u8>),
+    /// A directory, with the names in it that are not hidden.
+    Directory(Vec<String>),
+}
+
+/// A unit that the cluster has.
+#[derive(Debug, Clone)]
+pub struct PresentUnit {
+    /// Its unit file.
+    pub file: UnitFile,
+    /// The ID of its machine.
+    pub machine: Option<String>,
+}
+
+/// What the meaning of Quadlets depends on, apart from their files.
+pub struct Surroundings<'a> {
+    /// Tells what is at a path below the directory.
+    pub look: &'a dyn Fn(&Path) -> Found,
+    /// The units of the cluster.
+    pub present: &'a BTreeMap<UnitName, PresentUnit>,
+}
+
+/// What an operator should know about the Quadlets of a directory.
+#[derive(Debug, Default)]
+pub struct QuadletReport {
+    /// Errors and warnings, with paths below the directory.
+    pub problems: Vec<FileProblem>,
+    /// What follows for the placement of the units, one sentence each.
+    pub notes: Vec<String>,
+}
+
+/// A Quadlet of the directory, and what was found out about it so far.
+#[derive(Debug)]
+struct Member {
+    path: PathBuf,
+    /// The source, followed by its drop-ins.
+    text: String,
+    /// The number of lines of the source.
+    own_lines: usize,
+    /// The options of `text`, and those of the drop-ins of its service.
+    quadlet: Quadlet,
+    service: UnitName,
+    /// Whether the directory also has a unit file for the service, which is used instead.
+    is_shadowed: bool,
+    implied: Implied,
+    /// What it keeps on its machine.
+    data: Vec<String>,
+    /// Warnings and errors, each with a part of the line that it is about.
+    problems: Vec<Problem>,
+}
+
+#[derive(Debug)]
+struct Problem {
+    is_error: bool,
+    about: String,
+    message: String,
+}
+
+impl Member {
+    fn warn(&mut self, about: impl Into<String>, message: impl Into<String>) {
+        self.report(false, about.into(), message.into());
+    }
+
+    fn refuse(&mut self, about: impl Into<String>, message: impl Into<String>) {
+        self.report(true, about.into(), message.into());
+    }
+
+    fn report(&mut self, is_error: bool, about: String, message: String) {
+        self.problems.push(Problem {
+            is_error,
+            about,
+            message,
+        });
+    }
+
+    fn file_problems(&self) -> impl Iterator<Item = FileProblem> {
+        let lines = parse_source(self.text.as_bytes()).unwrap_or_default();
+        self.problems.iter().map(move |problem| {
+            let mut lines = lines.iter().filter(|_| !problem.about.is_empty());
+            let line = lines.find(|it| {
+                format!("{}={}", it.option.name, it.option.value).contains(&problem.about)
+            });
+            FileProblem {
+                path: self.path.display().to_string(),
+                line: line
+                    .map(|it| it.line)
+                    .filter(|it| *it <= self.own_lines)
+                    .unwrap_or(0),
+                error: problem.is_error,
+                message: problem.message.clone(),
+            }
+        })
+    }
+
+    /// The unit file of its service. It keeps the path and the line numbers of the source.
+    fn into_file(self) -> SourceFile {
+        SourceFile {
+            content: (self.text + &self.implied.to_text(&self.quadlet.name)).into_bytes(),
+            path: self.path,
+            kind: FileKind::Unit(self.service),
+            link_target: None,
+        }
+    }
+}
+
+/// Replaces each Quadlet and its drop-ins among `files` with the unit file of its service.
+pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>) -> QuadletReport {
+    let mut report = QuadletReport::default();
+    let mut members = sources::take(files, &mut report.problems);
+    service::imply(&mut members, files);
+    members.retain(|member| !member.is_shadowed);
+    paths::imply(&mut members, files, around);
+    report.notes = groups::imply(&mut members, around);
+    advice::give(&mut members, around);
+    for member in members {
+        report.problems.extend(member.file_problems());
+        files.push(member.into_file());
+    }
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    report.problems.sort();
+    report.problems.dedup();
+    report
+}

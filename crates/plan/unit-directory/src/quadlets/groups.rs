@@ -1,0 +1,278 @@
+//! Which Quadlets must share a machine, and which of them must stay there.
+//!
+//! A pod, a volume and a network exist on one machine. All Quadlets that reach one another through
+//! them form a group. One of them, the anchor, chooses the machine; the others get `MachineOf=`.
+
+use std::collections::BTreeMap;
+
+use model::Requirements;
+use model::requirements::{MACHINE_CHOICE, PODMAN_VERSION, SECTION, stop_dependencies};
+use quadlet::{MountSource, PodmanVersion, Quadlet, QuadletKind, Used};
+use unitfile::{UnitFile, UnitName};
+
+use super::{Member, Surroundings};
+
+/// What Quadlets can have in common.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Shared {
+    Service(String),
+    Network(String),
+    Volume(String),
+    BuiltImage(String),
+    Path(String),
+}
+
+/// Adds the options of placement. Returns a note about each group, and about data.
+pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<String> {
+    spread_global(members);
+    let mut notes = Vec::from_iter(members.iter_mut().filter_map(|it| make_sticky(it, around)));
+    for member in members.iter_mut() {
+        require_version(member, member.quadlet.required_version());
+    }
+    for group in groups(members) {
+        if tie(members, &group, around) {
+            let names =
+                Vec::from_iter(group.iter().map(|&it| members[it].quadlet.name.to_string()));
+            notes.push(format!("Together on one machine: {}", names.join(", ")));
+        }
+    }
+    notes
+}
+
+fn requirements(member: &Member) -> Requirements {
+    Requirements::from_unit_file(&member.service, &member.quadlet.file)
+}
+
+fn is_global(member: &Member) -> bool {
+    member.implied.has_fleet("Global") || member.quadlet.file.is_enabled(SECTION, "Global")
+}
+
+fn is_sticky(member: &Member) -> bool {
+    member.implied.has_fleet("Sticky") || member.quadlet.file.is_enabled(SECTION, "Sticky")
+}
+
+/// What a global Quadlet needs is global too, and so are the members of a global pod.
+fn spread_global(members: &mut [Member]) {
+    let mut open = Vec::from_iter((0..members.len()).filter(|&it| is_global(&members[it])));
+    while let Some(global) = open.pop() {
+        let global = members[global].quadlet.clone();
+        let needed = global.references();
+        for (index, other) in members.iter_mut().enumerate() {
+            let follows = needed.contains(&other.quadlet.name)
+                || other.quadlet.pod().as_ref() == Some(&global.name);
+            if follows && !is_global(other) {
+                other.implied.add_fleet("Global", "yes");
+                open.push(index);
+            }
+        }
+    }
+}
+
+/// Returns a note unless the unit is sticky already.
+fn make_sticky(member: &mut Member, around: &Surroundings<'_>) -> Option<String> {
+    if member.data.is_empty() || is_global(member) || member.quadlet.has_fleet_option("Sticky") {
+        return None;
+    }
+    member.implied.add_fleet("Sticky", "yes");
+    let present = around.present.get(&member.service);
+    if present.is_some_and(|it| it.file.is_enabled(SECTION, "Sticky")) {
+        return None;
+    }
+    Some(format!(
+        "{} keeps data in {}: it stays on its machine, even while that is lost. For shared storage \
+         or a cache, set Sticky=no in [X-Fleet]",
+        member.quadlet.name,
+        member.data.join(" and ")
+    ))
+}
+
+fn require_version(member: &mut Member, version: PodmanVersion) {
+    if version > PodmanVersion::EARLIEST {
+        member.implied.add_fleet(PODMAN_VERSION, version);
+    }
+}
+
+/// What a Quadlet is or creates.
+fn provided(member: &Member) -> Vec<Shared> {
+    let name = Used::new(&member.quadlet, &member.service).podman_name;
+    let object = match member.quadlet.kind() {
+        QuadletKind::Network => Some(Shared::Network(name)),
+        QuadletKind::Container => Some(Shared::Network(format!("container:{name}"))),
+        QuadletKind::Volume => Some(Shared::Volume(name)),
+        QuadletKind::Build => Some(Shared::BuiltImage(name)),
+        _ => None,
+    };
+    let names = [member.service.to_string(), member.quadlet.name.to_string()];
+    names
+        .into_iter()
+        .map(Shared::Service)
+        .chain(object)
+        .collect()
+}
+
+/// What a Quadlet needs on its machine. `written` are the paths that some Quadlet keeps data in.
+fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
+    let quadlet = &member.quadlet;
+    let references = quadlet.references().into_iter().map(|it| it.to_string());
+    let services = references.chain(stop_dependencies(&member.service, &quadlet.file));
+    let networks = quadlet
+        .named_networks()
+        .into_iter()
+        .map(|it| Shared::Network(it.to_owned()));
+    // with `Sticky=no`, the storage is a cache or on all machines
+    let has_local_storage = is_sticky(member) || !quadlet.has_fleet_option("Sticky");
+    let storage = quadlet
+        .mounts()
+        .into_iter()
+        .filter_map(|mount| match mount.source {
+            MountSource::Volume(name) if !name.contains('%') => Some(Shared::Volume(name)),
+            MountSource::Path(path) if written.contains(&path) && !path.contains("%i") => {
+                Some(Shared::Path(path))
+            }
+            _ => None,
+        });
+    let storage = storage.filter(|_| has_local_storage);
+    let image = quadlet
+        .value("Image")
+        .map(|it| Shared::BuiltImage(it.to_owned()));
+    services
+        .map(Shared::Service)
+        .chain(networks)
+        .chain(storage)
+        .chain(image)
+        .collect()
+}
+
+/// The groups of several Quadlets, as indices. Global ones are everywhere, and tie nothing.
+fn groups(members: &[Member]) -> Vec<Vec<usize>> {
+    let written = members
+        .iter()
+        .filter(|it| is_sticky(it))
+        .flat_map(|it| it.data.clone());
+    let written = Vec::from_iter(written);
+    let global = members.iter().filter(|it| is_global(it));
+    let everywhere = Vec::from_iter(global.flat_map(provided));
+    let all_provided = Vec::from_iter(members.iter().flat_map(provided));
+    let mut first_users = BTreeMap::new();
+    let mut group_of = Vec::from_iter(0..members.len());
+    for (index, member) in members.iter().enumerate().filter(|(_, it)| !is_global(it)) {
+        let mut shared = [provided(member), needed(member, &written)].concat();
+        // services and images from outside of the directory may be on every machine
+        let is_foreign = |it: &Shared| {
+            matches!(it, Shared::Service(_) | Shared::BuiltImage(_)) && !all_provided.contains(it)
+        };
+        shared.retain(|it| !everywhere.contains(it) && !is_foreign(it));
+        for thing in shared {
+            let (kept, merged) = (
+                group_of[*first_users.entry(thing).or_insert(index)],
+                group_of[index],
+            );
+            if kept != merged {
+                group_of
+                    .iter_mut()
+                    .filter(|it| **it == merged)
+                    .for_each(|it| *it = kept);
+            }
+        }
+    }
+    let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (index, group) in group_of.into_iter().enumerate() {
+        groups.entry(group).or_default().push(index);
+    }
+    groups
+        .into_values()
+        .filter(|group| group.len() > 1)
+        .collect()
+}
+
+/// Ties the members of a group together. Returns false if it has only templates and their instances.
+fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bool {
+    let machine_id = group
+        .iter()
+        .find_map(|&it| requirements(&members[it]).machine_id);
+    if let Some(id) = machine_id {
+        // `MachineID=` excludes `MachineOf=`
+        for &index in group {
+            if requirements(&members[index]).machine_id.is_none() {
+                members[index].implied.add_fleet("MachineID", &id);
+            }
+        }
+        return true;
+    }
+    let services = Vec::from_iter(group.iter().map(|&it| members[it].service.clone()));
+    let candidates = group
+        .iter()
+        .filter(|&&it| members[it].service.instance().is_none());
+    let Some(&anchor) = candidates.min_by_key(|&&it| rank(&members[it], &services, around)) else {
+        return false;
+    };
+    let anchor_service = members[anchor].service.clone();
+    let anchor_machine = machine_of(&members[anchor], around);
+    for &index in group.iter().filter(|&&index| index != anchor) {
+        let follower = &mut members[index];
+        follower.implied.add_fleet("MachineOf", &anchor_service);
+        let machine = machine_of(follower, around).filter(|_| is_sticky(follower));
+        if machine
+            .zip(anchor_machine)
+            .is_some_and(|(own, other)| own != other)
+        {
+            let message = format!(
+                "the unit must run beside {anchor_service}, but has its data on another machine; \
+                 copy the data, and use \"fleetctl move --sticky\" first"
+            );
+            follower.refuse("", message);
+        }
+        let (quadlet, is_sticky) = (follower.quadlet.clone(), is_sticky(follower));
+        choose_for(&mut members[anchor], &quadlet, is_sticky, &services);
+    }
+    true
+}
+
+/// The anchor chooses the machine, which must suit all members.
+fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &[UnitName]) {
+    let choices = MACHINE_CHOICE
+        .into_iter()
+        .filter(|option| *option != "Sticky");
+    for option in choices.chain([PODMAN_VERSION]) {
+        let values = follower
+            .file
+            .values(SECTION, option)
+            .filter(|it| !it.contains('%'));
+        values.for_each(|value| anchor.implied.add_fleet(option, value));
+    }
+    let peers = follower.file.values(SECTION, "MachineOf");
+    for peer in peers.filter(|it| !it.contains('%') && !group.iter().any(|own| own.as_str() == *it))
+    {
+        anchor.implied.add_fleet("MachineOf", peer);
+    }
+    if is_sticky {
+        anchor.implied.add_fleet("Sticky", "yes");
+    }
+    require_version(anchor, follower.required_version());
+}
+
+fn machine_of<'a>(member: &Member, around: &Surroundings<'a>) -> Option<&'a String> {
+    around.present.get(&member.service)?.machine.as_ref()
+}
+
+/// The lowest is the anchor. A group that runs keeps its anchor, so that it does not move. The anchor
+/// of a new group must be deployed first: the others have no machine without it.
+fn rank(member: &Member, group: &[UnitName], around: &Surroundings<'_>) -> impl Ord + use<> {
+    let names_member = |file: &UnitFile, section, option| {
+        let mut names = file.values(section, option).flat_map(str::split_whitespace);
+        names.any(|name| group.iter().any(|it| it.as_str() == name))
+    };
+    let placed = around
+        .present
+        .get(&member.service)
+        .filter(|it| it.machine.is_some());
+    let quadlet = &member.quadlet;
+    (
+        names_member(&quadlet.file, SECTION, "MachineOf"),
+        !placed.is_some_and(|it| it.file.is_enabled(SECTION, "Sticky")),
+        placed.is_none_or(|it| names_member(&it.file, SECTION, "MachineOf")),
+        placed.is_none(),
+        !quadlet.references().is_empty() || names_member(&quadlet.file, "Unit", "After"),
+        quadlet.name.clone(),
+    )
+}

@@ -1,0 +1,201 @@
+//! The files that travel with a Quadlet, and the data that stays on its machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use model::files::named_paths;
+use model::names::are_mentioned_in;
+use model::requirements::{FILES, RESOLVE_NAMES, SECTION, instances};
+use quadlet::{DATA_DIRECTORY, MountSource, Quadlet, QuadletKind, QuadletName};
+use unitfile::{UnitName, expand_specifiers};
+
+use super::{Found, Member, Surroundings};
+use crate::{CREDENTIALS, FileKind, SourceFile, instance};
+
+/// The types of volumes whose content is not on the machine's disks.
+const ELSEWHERE: [&str; 6] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "tmpfs"];
+
+/// How deep a mounted directory is searched for the cluster's names.
+const SEARCH_DEPTH: usize = 2;
+
+pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
+    let without_data = members.iter().filter(|it| !holds_data(&it.quadlet));
+    let without_data = BTreeSet::from_iter(without_data.map(|it| it.quadlet.name.clone()));
+    let mut writers = BTreeMap::new();
+    let mut with_names = BTreeSet::new();
+    for member in members.iter_mut() {
+        let mut paths = member.quadlet.relative_paths();
+        paths.extend(sort_mounts(member, around, &without_data, &mut writers));
+        let paths = Vec::from_iter(paths.iter().flat_map(|it| expand(member, it, around)));
+        let named = named_paths(&member.quadlet.file);
+        for path in paths.iter().filter(|path| !named.contains(path)) {
+            if (around.look)(&beside(member, path)) == Found::Missing {
+                member.refuse(path, format!("{path} is not beside the Quadlet"));
+                continue;
+            }
+            let quote = if path.contains([' ', '\'']) { "\"" } else { "" };
+            member
+                .implied
+                .add_fleet(FILES, format_args!("{quote}{path}{quote}"));
+        }
+        if mentions_names(member, &paths, files, around) {
+            with_names.insert(member.quadlet.name.clone());
+            // the members of a pod have its resolv.conf
+            with_names.extend(member.quadlet.pod());
+        }
+    }
+    for member in members
+        .iter_mut()
+        .filter(|it| with_names.contains(&it.quadlet.name))
+    {
+        if !member.quadlet.has_fleet_option(RESOLVE_NAMES) {
+            member.implied.add_fleet(RESOLVE_NAMES, "yes");
+        }
+    }
+}
+
+/// Whether the machine keeps something for a volume or an image that cannot be made again.
+fn holds_data(quadlet: &Quadlet) -> bool {
+    let is_cache =
+        quadlet.has_fleet_option("Sticky") && !quadlet.file.is_enabled(SECTION, "Sticky");
+    let is_elsewhere = quadlet
+        .value("Type")
+        .is_some_and(|it| ELSEWHERE.contains(&it))
+        || quadlet.value("Driver") == Some("image");
+    quadlet.kind() == QuadletKind::Volume && !is_cache && !is_elsewhere
+}
+
+/// Notes the mounts that hold data, and returns those that are files of the unit.
+///
+/// `writers` has the Quadlet that writes to each relative directory.
+fn sort_mounts(
+    member: &mut Member,
+    around: &Surroundings<'_>,
+    without_data: &BTreeSet<QuadletName>,
+    writers: &mut BTreeMap<PathBuf, UnitName>,
+) -> Vec<String> {
+    let mut paths = Vec::new();
+    for mount in member.quadlet.mounts() {
+        match &mount.source {
+            MountSource::Quadlet(name) if without_data.contains(name) => {}
+            MountSource::Quadlet(name) => member.data.push(name.to_string()),
+            MountSource::Volume(name) => member.data.push(format!("the volume {name}")),
+            MountSource::Path(path) if mount.writes_to_machine() => member.data.push(path.clone()),
+            MountSource::Path(_) => {}
+            MountSource::Relative(path) if !mount.is_writable => paths.push(path.clone()),
+            MountSource::Relative(path) => match content_of(member, path, around) {
+                Found::Missing => keep_data(member, path, writers),
+                Found::Directory(_) if mount.can_be_layered() => {
+                    keep_data(member, path, writers);
+                    paths.push(format!("{path}/"));
+                }
+                Found::Directory(_) | Found::File(_) => {
+                    let message = format!(
+                        "./{path} travels with the unit, and is mounted read-only; add \"ro\", or use \
+                         a .volume for data"
+                    );
+                    member.warn(path, message);
+                    paths.push(path.clone());
+                }
+            },
+        }
+    }
+    if member.quadlet.kind() == QuadletKind::Kube {
+        member
+            .data
+            .push("the volumes that its manifest may have".to_owned());
+    }
+    paths
+}
+
+fn beside(member: &Member, path: &str) -> PathBuf {
+    member.path.parent().unwrap_or(Path::new("")).join(path)
+}
+
+/// What travels of a relative path. An empty directory only says where the data goes.
+fn content_of(member: &Member, path: &str, around: &Surroundings<'_>) -> Found {
+    let paths = if path == "." {
+        vec![String::new()]
+    } else {
+        expand(member, path, around)
+    };
+    let mut found = paths
+        .iter()
+        .map(|path| (around.look)(&beside(member, path)));
+    let is_empty = |it: &Found| [Found::Missing, Found::Directory(Vec::new())].contains(it);
+    found.find(|it| !is_empty(it)).unwrap_or(Found::Missing)
+}
+
+/// Notes a relative directory that the container writes to. Each unit has its own.
+fn keep_data(member: &mut Member, path: &str, writers: &mut BTreeMap<PathBuf, UnitName>) {
+    let service = member.service.template().unwrap_or(member.service.clone());
+    let first = writers
+        .entry(beside(member, path))
+        .or_insert(service.clone());
+    if path.split('/').any(|name| name == "..") {
+        member.refuse(
+            path,
+            format!("{path} leaves the directory of the Quadlet; use a .volume"),
+        );
+    } else if *first != service {
+        member.refuse(
+            path,
+            format!("{first} writes to ./{path}, too; share a .volume instead"),
+        );
+    }
+    member
+        .data
+        .push(format!("{DATA_DIRECTORY}/{}/{path}", member.service.stem()));
+}
+
+/// The paths that `Files=` needs for a relative one: it knows neither specifiers nor `.`.
+fn expand(member: &Member, path: &str, around: &Surroundings<'_>) -> Vec<String> {
+    if path == "." {
+        let Found::Directory(mut names) = (around.look)(&beside(member, "")) else {
+            return Vec::new();
+        };
+        names.retain(|name| {
+            let unit = name.strip_suffix(".d").unwrap_or(name);
+            name != CREDENTIALS
+                && UnitName::parse(unit).is_err()
+                && QuadletName::parse(unit).is_none()
+        });
+        return names;
+    }
+    if !path.contains('%') || !member.service.is_template() {
+        return vec![expand_specifiers(path, &member.service)];
+    }
+    let numbers = 1..=instances(&member.quadlet.file).unwrap_or(0);
+    let units = numbers.filter_map(|number| instance(&member.service, number));
+    units.map(|unit| expand_specifiers(path, &unit)).collect()
+}
+
+/// Whether the cluster's names occur in the Quadlet, in its credentials or in its files.
+fn mentions_names(
+    member: &Member,
+    paths: &[String],
+    files: &[SourceFile],
+    around: &Surroundings<'_>,
+) -> bool {
+    let credentials = member.quadlet.credentials();
+    let is_in_credential = |file: &SourceFile| {
+        matches!(&file.kind, FileKind::Credential(name) if credentials.contains(name))
+            && are_mentioned_in(&file.content)
+    };
+    are_mentioned_in(member.quadlet.file.to_string().as_bytes())
+        || member.quadlet.file.is_enabled(SECTION, RESOLVE_NAMES)
+        || files.iter().any(is_in_credential)
+        || paths
+            .iter()
+            .any(|path| is_in_files(&beside(member, path), around, SEARCH_DEPTH))
+}
+
+fn is_in_files(path: &Path, around: &Surroundings<'_>, depth: usize) -> bool {
+    match (around.look)(path) {
+        Found::File(content) => are_mentioned_in(&content),
+        Found::Directory(names) if depth > 0 => names
+            .iter()
+            .any(|name| is_in_files(&path.join(name), around, depth - 1)),
+        Found::Directory(_) | Found::Missing => false,
+    }
+}

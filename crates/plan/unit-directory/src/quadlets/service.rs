@@ -1,0 +1,198 @@
+//! The options that a Quadlet implies for its service, whatever machine it runs on.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::credentials::used_credentials;
+use model::requirements::{QUADLET_USES, SECTION};
+use model::{Requirements, parse_time_span};
+use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
+
+use super::Member;
+use crate::{FileKind, SourceFile};
+
+/// `TimeoutStopSec=` of a fenced container. It may run for twice as long after its machine's lease.
+const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The defaults of podman's health checks, in seconds. Its interval of 30 would be slow to notice a
+/// failure, and each check costs a tenth of a second of processor time.
+const HEALTH_INTERVAL: u64 = 10;
+const HEALTH_TIMEOUT: u64 = 30;
+const HEALTH_RETRIES: u64 = 3;
+/// The default of `HealthCheckStartSec=`.
+const HEALTH_START: u64 = 90;
+/// The longest period that a health check may have.
+const DAY: u64 = 86_400;
+
+pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
+    let known = members.iter().map(|it| Used::new(&it.quadlet, &it.service));
+    let known: BTreeMap<QuadletName, Used> = known.map(|it| (it.name.clone(), it)).collect();
+    let login = FileKind::Credential(REGISTRY_LOGIN.to_owned());
+    let has_login = files.iter().any(|file| file.kind == login);
+    for member in members {
+        dependencies(member, &known);
+        credentials(member, has_login);
+        ports(member);
+        match member.quadlet.kind() {
+            QuadletKind::Container => {
+                health_check(member);
+                stop_timeout(member);
+            }
+            // the members wait for their pod, which has no program that could crash
+            QuadletKind::Pod if !member.quadlet.has_fleet_option("UpdateSettleSec") => {
+                member.implied.add_fleet("UpdateSettleSec", 1);
+            }
+            QuadletKind::Pod | QuadletKind::Kube => {}
+            // these prepare a machine, and do so again on the next one
+            _ => {
+                for (option, value) in [("Type", "oneshot"), ("RemainAfterExit", "yes")] {
+                    if member
+                        .quadlet
+                        .file
+                        .values("Service", option)
+                        .next()
+                        .is_none()
+                    {
+                        member.implied.add("Service", option, value);
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
+    let quadlet = member.quadlet.clone();
+    let mut find = |name: &QuadletName| {
+        let used = known.get(name);
+        match used {
+            Some(used) => member.implied.add_fleet(QUADLET_USES, used),
+            None => member.refuse(name.to_string(), format!("the directory has no {name}")),
+        }
+        used
+    };
+    let mut options = Vec::new();
+    for used in quadlet.references().iter().filter_map(&mut find) {
+        let is_pod = used.name.kind == QuadletKind::Pod;
+        options.push(("Unit", if is_pod { "BindsTo" } else { "Requires" }, used));
+        options.push(("Unit", "After", used));
+        let is_held_back = matches!(
+            quadlet.value("StartWithPod"),
+            Some("false" | "no" | "0" | "off")
+        );
+        // systemd starts the members again when it has restarted their pod
+        if is_pod && !is_held_back && !quadlet.is_job() {
+            options.push(("Install", "WantedBy", used));
+        }
+    }
+    for option in DEPENDENCIES {
+        let names = quadlet
+            .file
+            .values("Unit", option)
+            .flat_map(str::split_whitespace);
+        let used = names
+            .filter_map(QuadletName::parse)
+            .filter_map(|name| known.get(&name));
+        options.extend(used.map(|used| ("Unit", option, used)));
+    }
+    for (section, option, used) in options {
+        member.implied.add_fleet(QUADLET_USES, used);
+        member.implied.add(section, option, &used.service);
+    }
+}
+
+fn credentials(member: &mut Member, has_login: bool) {
+    let quadlet = &member.quadlet;
+    let pulls = quadlet.image(&member.service).is_some();
+    let login = (has_login && pulls).then(|| REGISTRY_LOGIN.to_owned());
+    let loaded = used_credentials(&quadlet.file);
+    let options = quadlet.file.section("Service");
+    let own = options.filter(|it| it.name.contains("Credential"));
+    let own = Vec::from_iter(own.filter_map(|it| it.value.split(':').next()));
+    for name in quadlet.credentials().into_iter().chain(login) {
+        if !own.contains(&name.as_str()) && loaded.iter().all(|it| it.name != name) {
+            member.implied.add("Service", "LoadCredential", name);
+        }
+    }
+}
+
+/// The single ports that other machines can reach.
+fn ports(member: &mut Member) {
+    if member.quadlet.has_fleet_option("Port") {
+        return;
+    }
+    for value in member.quadlet.values("PublishPort") {
+        let mut fields = value.rsplitn(3, ':').skip(1);
+        let (port, address) = (fields.next().unwrap_or_default(), fields.next());
+        let is_local = address.is_some_and(|it| it.starts_with("127.") || it == "[::1]");
+        let example = port.replace("%i", "1");
+        if !is_local && example.parse::<u16>().is_ok_and(|number| number > 0) {
+            member.implied.add_fleet("Port", port);
+        }
+    }
+}
+
+fn health_check(member: &mut Member) {
+    let quadlet = &member.quadlet;
+    let has_check = quadlet.value("HealthCmd").is_some_and(|it| it != "none");
+    let is_decided = quadlet.file.values(SECTION, "HealthCheck").next().is_some();
+    if !has_check || is_decided || quadlet.is_job() {
+        return;
+    }
+    let seconds = |option| {
+        quadlet
+            .value(option)
+            .and_then(parse_time_span)
+            .filter(|it| *it > 0)
+    };
+    let interval = seconds("HealthInterval")
+        .unwrap_or(HEALTH_INTERVAL)
+        .min(DAY);
+    let timeout = seconds("HealthTimeout").unwrap_or(HEALTH_TIMEOUT).min(DAY);
+    let retries = quadlet
+        .value("HealthRetries")
+        .and_then(|it| it.parse::<u16>().ok());
+    let retries = retries.map_or(HEALTH_RETRIES, u64::from).max(1);
+    let start = seconds("HealthStartPeriod")
+        .unwrap_or(0)
+        .saturating_add(interval * retries);
+    // without the option, each check would write an event to the journal
+    let command = format!(
+        "podman --events-backend=none healthcheck run {}",
+        quadlet.podman_name()
+    );
+    let action = (quadlet.value("HealthOnFailure") == Some("none")).then(|| "report".to_owned());
+    for (option, value) in [
+        ("HealthCheck", Some(command)),
+        ("HealthCheckIntervalSec", Some(interval.to_string())),
+        ("HealthCheckTimeoutSec", Some(timeout.to_string())),
+        (
+            "HealthCheckFailures",
+            (retries != HEALTH_RETRIES).then(|| retries.to_string()),
+        ),
+        (
+            "HealthCheckStartSec",
+            (start > HEALTH_START).then(|| start.min(DAY).to_string()),
+        ),
+        ("HealthCheckAction", action),
+    ] {
+        if let Some(value) = value.filter(|_| !quadlet.has_fleet_option(option)) {
+            member.implied.add_fleet(option, value);
+        }
+    }
+}
+
+/// Other machines wait for the stop timeout of a fenced unit, which is 90 seconds by default.
+fn stop_timeout(member: &mut Member) {
+    let quadlet = &member.quadlet;
+    let mut options = quadlet.file.section("Service");
+    let has_timeout = options.any(|it| ["TimeoutStopSec", "TimeoutSec"].contains(&&*it.name));
+    if has_timeout || !Requirements::from_unit_file(&member.service, &quadlet.file).fence {
+        return;
+    }
+    let own = quadlet
+        .value("StopTimeout")
+        .and_then(|it| it.parse::<u32>().ok());
+    let seconds = own.map_or(FENCED_STOP_TIMEOUT.as_secs(), |it| u64::from(it) + 2);
+    member.implied.add("Service", "TimeoutStopSec", seconds);
+}

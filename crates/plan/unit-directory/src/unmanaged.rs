@@ -1,0 +1,38 @@
+//! Instances that systemd creates because a unit names them, as in `Requires=proxy@1.service`. They are
+//! no units of the cluster, so no rollout restarts them.
+
+use std::collections::BTreeMap;
+
+use model::deployment::Content;
+use unitfile::UnitName;
+
+use crate::DesiredUnit;
+
+/// A warning for each such instance that keeps running, and whose template gets another file.
+pub(crate) fn outdated_instances(
+    units: &BTreeMap<UnitName, DesiredUnit>,
+    content: &Content,
+) -> Vec<String> {
+    let is_replaced = |name: &UnitName| {
+        let unit = content.unit(name.as_str());
+        unit.is_some_and(|unit| unit.before.is_some() && unit.has_new_version())
+    };
+    let mut warnings = BTreeMap::new();
+    for unit in units.values().filter(|unit| !unit.name.is_template()) {
+        for reference in unit.requirements().templates {
+            if let Some(instance) = reference.instance.filter(|it| !units.contains_key(it))
+                && let Some(template) = units.get(&reference.template)
+                && !template.requirements().is_job
+                && is_replaced(&template.name)
+            {
+                let (template, unit) = (&template.name, &unit.name);
+                warnings.entry(template).or_insert(format!(
+                    "WARNING: systemd has started {instance} for {unit}, and it keeps its version \
+                     until it is restarted: add PartOf={unit} to {template}, and run \"fleetctl \
+                     restart {unit}\""
+                ));
+            }
+        }
+    }
+    warnings.into_values().collect()
+}

@@ -1,0 +1,95 @@
+//! Files that have no effect, and files that were meant to become unit files.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use model::Cluster;
+use model::deployment::{Action, Content, CredentialAction};
+use unitfile::UnitType;
+
+use crate::{Refusal, UnitDirectory};
+
+/// The number of ignored files that are named.
+const MAX_IGNORED: usize = 20;
+
+/// The endings of the input of template engines.
+const TEMPLATE_ENDINGS: [&str; 12] = [
+    "envsubst", "epp", "erb", "gotmpl", "hbs", "j2", "jinja", "jinja2", "mustache", "template",
+    "tmpl", "tpl",
+];
+
+/// Refuses to prune a whole set if the step that should have produced its unit files has failed.
+pub(crate) fn check_pruning(directory: &UnitDirectory, content: &Content) -> Result<(), Refusal> {
+    let mut credentials = content.credentials.iter();
+    let prunes = content.units.iter().any(|it| it.action == Action::Remove)
+        || credentials.any(|it| it.action == CredentialAction::Delete);
+    if !prunes || directory.units().next().is_some() {
+        return Ok(());
+    }
+    let mut ignored = directory.ignored.iter();
+    match ignored.find(|path| intended_unit(path).is_some() || is_template(path)) {
+        Some(path) => Err(Refusal::new(format!(
+            "the directory has no unit file, but {} looks like the source of one: --prune would \
+             remove the whole set; produce the unit files first, or apply an empty directory",
+            path.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The warnings about files that have no effect.
+pub(crate) fn unused_files(
+    directory: &UnitDirectory,
+    content: &Content,
+    cluster: &Cluster,
+) -> Vec<String> {
+    let unused = directory
+        .instances_with_drop_ins()
+        .filter(|name| content.unit(name.as_str()).is_none() && !cluster.units.contains_key(name));
+    let mut warnings: Vec<String> = unused
+        .map(|name| format!("WARNING: {name}.d has no effect: there is no such instance"))
+        .collect();
+    let ignored = &directory.ignored;
+    let sources: BTreeMap<&str, &Path> = ignored
+        .iter()
+        .filter_map(|path| Some((intended_unit(path)?, path.as_path())))
+        .collect();
+    for (unit, path) in sources {
+        if content
+            .unit(unit)
+            .is_some_and(|it| it.action == Action::Remove)
+        {
+            warnings.push(format!(
+                "WARNING: {unit} is removed: {} is not a unit file",
+                path.display()
+            ));
+        }
+    }
+    let listed = ignored.iter().take(MAX_IGNORED);
+    let mut names: Vec<String> = listed.map(|path| path.display().to_string()).collect();
+    if ignored.len() > MAX_IGNORED {
+        names.push(format!("and {} more", ignored.len() - MAX_IGNORED));
+    }
+    if !names.is_empty() {
+        let names = names.join(", ");
+        warnings.push(format!("Ignored files that are not unit files: {names}"));
+    }
+    warnings
+}
+
+/// The name of a unit with which the name of a file begins: `db.service` of `db.service.j2`. An
+/// editor's copy such as `db.service~` has none.
+fn intended_unit(path: &Path) -> Option<&str> {
+    let name = path.file_name()?.to_str()?;
+    let ends = name.match_indices(['.', '-', '_']).map(|(end, _)| end);
+    let mut beginnings = ends.map(|end| &name[..end]).chain([name]);
+    beginnings.find(|beginning| {
+        let suffix = beginning.rsplit_once('.').map(|(_, suffix)| suffix);
+        suffix.and_then(UnitType::from_suffix).is_some()
+    })
+}
+
+fn is_template(path: &Path) -> bool {
+    let ending = path.extension().and_then(|ending| ending.to_str());
+    ending.is_some_and(|ending| TEMPLATE_ENDINGS.contains(&ending))
+}

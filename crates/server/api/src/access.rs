@@ -1,0 +1,134 @@
+//! Which requests a caller may make. `routes` has the role that each one needs.
+
+use std::collections::HashMap;
+
+use axum::http::Method;
+use members::{Caller, Denied};
+use model::v2::Role;
+
+use crate::routes::CLUSTER;
+
+/// The routes that take the values of credentials.
+const CREDENTIALS: &str = "/fleet/v2/credentials";
+const CREDENTIAL: &str = "/fleet/v2/credentials/{name}";
+/// The only request that needs no certificate. Its join token is checked instead.
+const JOIN: &str = "/fleet/v2/cluster/join";
+
+/// The role that each request needs, by path.
+#[derive(Default)]
+pub(crate) struct AccessRules(HashMap<String, Vec<(Method, Role)>>);
+
+impl AccessRules {
+    /// Adds a route. `path` has the form that the router uses, such as `/fleet/v1/units/{name}`.
+    pub(crate) fn add(&mut self, path: &str, method: Method, role: Role) {
+        let path = self.0.entry(path.to_owned()).or_default();
+        path.push((method, role));
+    }
+
+    /// Checks whether a caller may make a request. `route` is the path as the router defines it;
+    /// `None` if there is no such path.
+    ///
+    /// # Errors
+    /// Describes what is missing.
+    pub(crate) fn check(
+        &self,
+        caller: &Caller,
+        method: &Method,
+        route: Option<&str>,
+    ) -> Result<(), Denied> {
+        match caller {
+            Caller::Local | Caller::Machine(_) => Ok(()),
+            Caller::Unencrypted => match route {
+                Some(CLUSTER) if *method == Method::GET => Ok(()),
+                Some(route) if route.starts_with(CLUSTER) => Err(Denied::Unencrypted),
+                Some(CREDENTIAL) => Err(Denied::Unencrypted),
+                Some(CREDENTIALS) if *method != Method::GET => Err(Denied::Unencrypted),
+                _ => Ok(()),
+            },
+            Caller::Anonymous => match route {
+                Some(JOIN) if *method == Method::POST => Ok(()),
+                _ => Err(Denied::NoCertificate),
+            },
+            Caller::User { role, .. } => {
+                let needs = self.required_role(method, route);
+                if *role >= needs {
+                    Ok(())
+                } else {
+                    Err(Denied::Role { has: *role, needs })
+                }
+            }
+        }
+    }
+
+    /// The least role that may make a request. Without a route, the answer is 404 or 405.
+    fn required_role(&self, method: &Method, route: Option<&str>) -> Role {
+        let methods = route.and_then(|route| self.0.get(route));
+        let rule = methods.and_then(|it| it.iter().find(|(known, _)| known == method));
+        rule.map_or(Role::Viewer, |(_, role)| *role)
+    }
+}
+
+/// Checks whether a caller may see the web page, and returns whether it offers actions. Each request that the
+/// page makes for the caller is checked like any other.
+///
+/// # Errors
+/// Describes what is missing.
+pub(crate) fn check_page(caller: &Caller) -> Result<bool, Denied> {
+    match caller {
+        Caller::Local | Caller::Machine(_) | Caller::Unencrypted => Ok(true),
+        Caller::User { role, .. } => Ok(*role >= Role::Operator),
+        Caller::Anonymous => Err(Denied::NoCertificate),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes;
+
+    fn user(role: Role) -> Caller {
+        let name = "alice".to_owned();
+        Caller::User { name, role }
+    }
+
+    /// The callers that may make a request, one letter each.
+    fn allowed(method: &Method, route: &str) -> String {
+        let mut rules = AccessRules::default();
+        for (prefix, routes) in routes::all() {
+            for route in routes {
+                rules.add(&format!("{prefix}{}", route.path), route.method, route.role);
+            }
+        }
+        let callers = [
+            ('l', Caller::Local),
+            ('u', Caller::Unencrypted),
+            ('?', Caller::Anonymous),
+            ('v', user(Role::Viewer)),
+            ('o', user(Role::Operator)),
+            ('a', user(Role::Admin)),
+        ];
+        let is_allowed = |caller: &Caller| rules.check(caller, method, Some(route)).is_ok();
+        let allowed = callers.iter().filter(|(_, caller)| is_allowed(caller));
+        allowed.map(|(letter, _)| letter).collect()
+    }
+
+    #[test]
+    fn roles_decide_on_requests() {
+        assert_eq!(allowed(&Method::GET, "/fleet/v1/units"), "luvoa");
+        assert_eq!(allowed(&Method::PUT, "/fleet/v1/units/{name}"), "luoa");
+        assert_eq!(allowed(&Method::DELETE, "/v1-alpha/units/{name}"), "luoa");
+        assert_eq!(allowed(&Method::POST, "/fleet/v2/simulate"), "luvoa");
+        assert_eq!(
+            allowed(&Method::PUT, "/fleet/v2/machines/{id}/cordon"),
+            "luoa"
+        );
+        assert_eq!(allowed(&Method::GET, "/fleet/v2/cluster"), "luvoa");
+        assert_eq!(allowed(&Method::POST, "/fleet/v2/cluster/join"), "l?voa");
+        assert_eq!(allowed(&Method::GET, "/fleet/v2/cluster/join"), "lvoa");
+        assert_eq!(allowed(&Method::GET, "/fleet/v2/cluster/backup"), "la");
+        assert_eq!(allowed(&Method::POST, "/fleet/v2/cluster/tokens"), "la");
+        assert_eq!(allowed(&Method::GET, "/fleet/v2/credentials"), "luvoa");
+        assert_eq!(allowed(&Method::PUT, CREDENTIAL), "loa");
+        assert_eq!(allowed(&Method::PUT, CREDENTIALS), "loa");
+    }
+}

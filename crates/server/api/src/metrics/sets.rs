@@ -1,0 +1,61 @@
+//! The metrics of sets and their deployments.
+
+use std::sync::Arc;
+
+use model::Cluster;
+use model::deployment::{Deployment, Phase, SetRecord};
+
+use super::Page;
+
+/// The latest deployments of all sets.
+pub(super) struct SetMetrics(Vec<Row>);
+
+struct Row {
+    set: Arc<str>,
+    is_deploying: bool,
+    /// The phase and the end of the latest deployment that has an outcome of its own.
+    last: Option<(Phase, u64)>,
+}
+
+impl SetMetrics {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        let has_outcome = |it: &&Deployment| !it.phase.is_active() && it.phase != Phase::Replaced;
+        let row = |(set, record): (&Arc<str>, &SetRecord)| {
+            let last = record.deployments.iter().find(has_outcome);
+            Row {
+                set: Arc::clone(set),
+                is_deploying: record.active().is_some(),
+                last: last.map(|it| (it.phase, it.ended)),
+            }
+        };
+        SetMetrics(cluster.sets.iter().map(row).collect())
+    }
+
+    pub(super) fn write(&self, page: &Page) {
+        let gauges = |name, help, value: fn(&Row) -> Option<f64>| {
+            let rows = self
+                .0
+                .iter()
+                .filter_map(|it| Some(([&*it.set], value(it)?)));
+            page.gauges(name, help, &["set"], rows);
+        };
+        gauges(
+            "fleet_set_deploying",
+            "1 while a deployment of a set is in progress",
+            |row| Some(row.is_deploying.into()),
+        );
+        gauges(
+            "fleet_set_last_deployment_failed",
+            "1 if the last deployment of a set that has ended did not succeed",
+            |row| {
+                row.last
+                    .map(|(phase, _)| (phase != Phase::Succeeded).into())
+            },
+        );
+        gauges(
+            "fleet_set_last_deployment_timestamp_seconds",
+            "Unix time at which the last deployment of a set ended",
+            |row| row.last.map(|(_, ended)| ended as f64),
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Whether a unit may have its addresses (`Address=`), and options that all machines must support.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::address::{MachineAddresses, conflict_with_machine, conflict_with_unit};
+use model::protocol::{ADDRESSES, HEALTH_CHECKS, UPDATE_OPTIONS};
+use model::requirements::later_update_option;
+use model::{Cluster, DesiredState, Requirements};
+use unitfile::UnitName;
+
+use super::{RequestError, UnitChange};
+
+/// A unit as a change would leave it.
+pub(crate) struct ChangedUnit<'a> {
+    name: &'a UnitName,
+    requirements: Arc<Requirements>,
+    desired: DesiredState,
+    has_new_file: bool,
+    /// Whether the change launches the unit, or gives a launched one another address.
+    takes_addresses: bool,
+    /// An option of its new file that only the rollouts of 1.2.0 know.
+    update_option: Option<&'static str>,
+}
+
+impl<'a> ChangedUnit<'a> {
+    /// `stored` has the records of the unit.
+    pub(crate) fn new(name: &'a UnitName, change: &UnitChange, stored: &Cluster) -> Self {
+        let unit = stored.units.get(name);
+        let previous = unit.and_then(|unit| unit.requirements.clone());
+        let previous = previous.unwrap_or_default();
+        let requirements = match change.file() {
+            Some(file) => Arc::new(Requirements::from_unit_file(name, file)),
+            None => Arc::clone(&previous),
+        };
+        let desired = change.desired_state();
+        let was_launched = unit.is_some_and(|unit| unit.desired == DesiredState::Launched);
+        let mut addresses = requirements.addresses.iter();
+        let had_addresses = was_launched
+            && addresses.all(|new| previous.addresses.iter().any(|it| it.ip() == new.ip()));
+        ChangedUnit {
+            name,
+            requirements,
+            desired,
+            has_new_file: change.file().is_some(),
+            update_option: change.file().and_then(later_update_option),
+            takes_addresses: desired == DesiredState::Launched && !had_addresses,
+        }
+    }
+
+    /// Whether [`check_addresses`] may refuse the change. It never refuses to stop a unit.
+    pub(crate) fn needs_check(&self) -> bool {
+        (self.takes_addresses && !self.requirements.addresses.is_empty())
+            || self.new_options().next().is_some()
+    }
+
+    /// The options of a new unit file that earlier releases would ignore, with their protocols.
+    fn new_options(&self) -> impl Iterator<Item = (&'static str, u32)> {
+        let it = &self.requirements;
+        let options = [
+            (!it.addresses.is_empty(), "Address", ADDRESSES),
+            (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
+        ];
+        let used = options
+            .into_iter()
+            .filter(|(is_used, ..)| *is_used && self.has_new_file);
+        let update_option = self.update_option.map(|option| (option, UPDATE_OPTIONS));
+        used.map(|(_, option, protocol)| (option, protocol))
+            .chain(update_option)
+    }
+}
+
+/// Decides the changes of one request, and returns a result for each. `cluster` has all machines and
+/// units. Of two units that ask for one address, the later one is refused.
+pub(crate) fn check_addresses(
+    changes: &[ChangedUnit<'_>],
+    cluster: &Cluster,
+    machines: &MachineAddresses,
+) -> Vec<Result<(), RequestError>> {
+    let stored = cluster.units.values();
+    let stored = stored.filter_map(|unit| Some((&unit.name, &**unit.requirements.as_ref()?)));
+    let changed = changes.iter().map(|unit| (unit.name, &*unit.requirements));
+    let units: BTreeMap<&UnitName, &Requirements> = stored.chain(changed).collect();
+    let mut launched = launched_with_addresses(changes, cluster);
+    let check = |unit: &'_ ChangedUnit<'_>, launched: &[&UnitName]| {
+        if !unit.needs_check() {
+            return Ok(());
+        }
+        check_releases(unit, cluster)?;
+        let mut addresses = unit.requirements.addresses.iter();
+        let conflict = addresses.find_map(|address| conflict_with_machine(address.ip(), machines));
+        let rivals = launched.iter().copied().filter(|_| unit.takes_addresses);
+        match conflict.or_else(|| conflict_with_unit(unit.name, rivals, &units)) {
+            Some(conflict) => Err(RequestError::conflict(conflict)),
+            None => Ok(()),
+        }
+    };
+    let mut results = Vec::new();
+    for unit in changes {
+        let result = check(unit, &launched);
+        if result.is_ok() && unit.takes_addresses {
+            launched.push(unit.name);
+        }
+        results.push(result);
+    }
+    results
+}
+
+/// The launched units that keep their addresses after the changes.
+fn launched_with_addresses<'a>(
+    changes: &[ChangedUnit<'_>],
+    cluster: &'a Cluster,
+) -> Vec<&'a UnitName> {
+    let launched = cluster.units.values().filter(|unit| {
+        let has_addresses = unit.requirements.iter().any(|it| !it.addresses.is_empty());
+        let change = || changes.iter().find(|change| *change.name == unit.name);
+        let keeps_them =
+            |it: &ChangedUnit<'_>| it.desired == DesiredState::Launched && !it.takes_addresses;
+        unit.desired == DesiredState::Launched && has_addresses && change().is_none_or(keeps_them)
+    });
+    launched.map(|unit| &unit.name).collect()
+}
+
+/// Refuses a unit file while the cluster has a machine of an earlier release, which would ignore one of
+/// its options.
+fn check_releases(unit: &ChangedUnit<'_>, cluster: &Cluster) -> Result<(), RequestError> {
+    for (option, protocol) in unit.new_options() {
+        if let Some(machine) = cluster.machine_without(protocol) {
+            return Err(RequestError::conflict(format!(
+                "{option}= cannot be used before all machines are upgraded: machine {} runs fleetd {}",
+                machine.id.short(),
+                machine.version
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! What a request to restart, reload or stop units writes: orders in their records, or rollouts.
+//!
+//! A single unit gets its order at once, and so do all units that are stopped. Several running units, and
+//! the machines of a global one, get it one after the other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::requirements::UpdatePolicy;
+use model::rollout::{TargetId, TargetState, TargetUpdate};
+use model::{Cluster, DesiredState, Order, Rollout, Unit, UnitRecord, Verb};
+use records::StoredRollout;
+use unitfile::UnitName;
+
+use super::RequestError;
+use super::unit_write::request_start;
+
+/// A request, and what it is decided on.
+pub(crate) struct OrderRequest<'a> {
+    pub(crate) verb: Verb,
+    /// Existing units, each once.
+    pub(crate) units: &'a [&'a Unit],
+    pub(crate) cluster: &'a Cluster,
+    /// The latest rollouts of their services.
+    pub(crate) rollouts: &'a BTreeMap<UnitName, StoredRollout>,
+    /// The id of the new rollouts.
+    pub(crate) id: &'a Arc<str>,
+    pub(crate) author: &'a Arc<str>,
+    /// The time since the Unix epoch.
+    pub(crate) now: Duration,
+}
+
+/// What to write.
+#[derive(Debug, Default)]
+pub(crate) struct OrderPlan {
+    pub(crate) serial: u64,
+    /// Records of units. They come first: a rollout restarts only launched units.
+    pub(crate) records: BTreeMap<UnitName, UnitRecord>,
+    /// Rollouts with their services, in the order of their turns.
+    pub(crate) rollouts: Vec<(UnitName, Rollout)>,
+    pub(crate) refusals: BTreeMap<UnitName, RequestError>,
+}
+
+impl OrderRequest<'_> {
+    pub(crate) fn plan(&self) -> OrderPlan {
+        let (verb, serial) = (self.verb, self.serial());
+        let order = Order { verb, serial };
+        let mut plan = OrderPlan {
+            serial,
+            ..OrderPlan::default()
+        };
+        let targets: Vec<Vec<TargetId>> = self.units.iter().map(|it| self.targets(it)).collect();
+        let mut all = targets.iter().flatten();
+        let is_single = all.next().is_some_and(|id| id.machine.is_none()) && all.next().is_none();
+        let mut turns: BTreeMap<UnitName, usize> = BTreeMap::new();
+        for (unit, targets) in self.units.iter().zip(targets) {
+            let at_once = is_single || targets.is_empty();
+            if let Err(error) = self.check(unit, &targets, at_once) {
+                plan.refusals.insert(unit.name.clone(), error);
+                continue;
+            }
+            let record = self.record(unit, Some(order).filter(|_| at_once));
+            if record != UnitRecord::from(*unit) {
+                plan.records.insert(unit.name.clone(), record);
+            }
+            if !at_once {
+                let service = Rollout::service(&unit.name);
+                let turn = *turns.entry(service.clone()).or_insert_with(|| {
+                    let rollout = self.rollout(&service, order, plan.rollouts.len());
+                    plan.rollouts.push((service, rollout));
+                    plan.rollouts.len() - 1
+                });
+                self.add(&mut plan.rollouts[turn].1, unit, targets);
+            }
+        }
+        // no other unit waits for the outcome of this one
+        if let Some((_, last)) = plan
+            .rollouts
+            .last_mut()
+            .filter(|(_, it)| it.targets.len() == 1)
+        {
+            last.settle_time = Duration::ZERO;
+        }
+        plan
+    }
+
+    /// A number above those of all earlier orders, even if a clock was wrong.
+    fn serial(&self) -> u64 {
+        let recorded = self.units.iter().filter_map(|unit| unit.order);
+        let rollouts = self
+            .rollouts
+            .values()
+            .filter_map(|it| it.rollout.as_ref()?.order);
+        let states = self.cluster.unit_states.values().flat_map(BTreeMap::values);
+        let serials = recorded.chain(rollouts).map(|order| order.serial);
+        let latest = serials.chain(states.map(|state| state.order.serial)).max();
+        let time = u64::try_from(self.now.as_millis()).unwrap_or(u64::MAX);
+        time.max(latest.unwrap_or_default().saturating_add(1))
+    }
+
+    /// The copies of a unit that must take turns. A stop has none, and a stopped unit is simply started.
+    fn targets(&self, unit: &Unit) -> Vec<TargetId> {
+        let restarts_all = self.verb == Verb::Restart && unit.desired == DesiredState::Launched;
+        let states = self
+            .cluster
+            .unit_states
+            .get(&unit.name)
+            .into_iter()
+            .flatten();
+        let mut states = states.filter(|(_, state)| restarts_all || state.occupies_machine());
+        let target = |machine| TargetId {
+            unit: unit.name.clone(),
+            machine,
+        };
+        if self.verb == Verb::Stop || unit.desired == DesiredState::Inactive {
+            Vec::new()
+        } else if unit.requirements.as_ref().is_some_and(|it| it.global) {
+            states
+                .map(|(machine, _)| target(Some(machine.clone())))
+                .collect()
+        } else {
+            Vec::from_iter((restarts_all || states.next().is_some()).then(|| target(None)))
+        }
+    }
+
+    fn check(&self, unit: &Unit, targets: &[TargetId], at_once: bool) -> Result<(), RequestError> {
+        let service = Rollout::service(&unit.name);
+        let refusal = match self.active_rollout(&service).map(|it| it.order) {
+            _ if unit.desired == DesiredState::Inactive => "it is inactive".to_owned(),
+            _ if self.verb == Verb::Stop => return Ok(()),
+            _ if self.verb == Verb::Reload && targets.is_empty() => "it is not running".to_owned(),
+            Some(Some(order)) if order.verb != self.verb => {
+                let participle = order.verb.participle();
+                format!("{service} is being {participle}; try again when that has ended")
+            }
+            Some(None) if !at_once => format!(
+                "{service} is being updated; try again when that has ended, or name a single unit"
+            ),
+            _ => return Ok(()),
+        };
+        Err(RequestError::conflict(refusal))
+    }
+
+    fn record(&self, unit: &Unit, order: Option<Order>) -> UnitRecord {
+        let mut record = UnitRecord::from(unit);
+        record.order = order.or(record.order);
+        match self.verb {
+            Verb::Restart => record.desired = DesiredState::Launched,
+            Verb::Stop => record.desired = DesiredState::Loaded,
+            Verb::Reload => {}
+        }
+        // the scheduler tries the machines again that the unit has left
+        if self.verb == Verb::Restart
+            && !self.cluster.targets.contains_key(&unit.name)
+            && order.is_some()
+        {
+            request_start(&mut record, self.now);
+        }
+        record
+    }
+
+    /// Begins the rollout of a service. It continues one of the same verb that it replaces.
+    fn rollout(&self, service: &UnitName, order: Order, turn: usize) -> Rollout {
+        let (id, author) = (Arc::clone(self.id), Arc::clone(self.author));
+        let mut rollout = Rollout {
+            order: Some(order),
+            turn: u32::try_from(turn).unwrap_or(u32::MAX),
+            ..Rollout::new(id, author, self.now.as_secs())
+        };
+        let previous = self.active_rollout(service).into_iter();
+        for (id, target) in previous.flat_map(|it| &it.targets) {
+            if target.state == TargetState::Waiting {
+                rollout.targets.insert(id.clone(), target.clone());
+            }
+        }
+        rollout
+    }
+
+    fn add(&self, rollout: &mut Rollout, unit: &Unit, targets: Vec<TargetId>) {
+        match self.cluster.files.get(&unit.hash) {
+            Some(it) => rollout.follow_policy(UpdatePolicy::from_unit_file(&unit.name, &it.file)),
+            None => rollout.parallelism = 1,
+        }
+        let update = |id| (id, TargetUpdate::new(unit.hash, unit.hash));
+        rollout.targets.extend(targets.into_iter().map(update));
+    }
+
+    fn active_rollout(&self, service: &UnitName) -> Option<&Rollout> {
+        let rollout = self.rollouts.get(service)?.rollout.as_ref();
+        rollout.filter(|rollout| rollout.is_active())
+    }
+}

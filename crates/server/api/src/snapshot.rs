@@ -1,0 +1,63 @@
+//! A snapshot of the cluster that follows the registry, with the scheduler's explanations.
+
+use model::ChangeSet;
+use model::Cluster;
+use records::Mirror;
+use scheduler::{Explainer, PlanContext};
+
+use crate::clock;
+
+/// Maximum number of changes to collect for the explainer. With more, it starts from scratch.
+const MAX_UNEXPLAINED: usize = 100_000;
+
+/// The current records, and which machine may run which unit.
+pub(super) struct Snapshot {
+    mirror: Mirror,
+    explainer: Explainer,
+    /// Changes that the explainer has not processed yet.
+    unexplained: ChangeSet,
+    brake_percent: u32,
+}
+
+impl Snapshot {
+    pub(super) fn new(mirror: Mirror, brake_percent: u32) -> Self {
+        Snapshot {
+            mirror,
+            explainer: Explainer::default(),
+            unexplained: ChangeSet::All,
+            brake_percent,
+        }
+    }
+
+    /// The records.
+    pub(super) fn cluster(&self) -> &Cluster {
+        self.mirror.cluster()
+    }
+
+    /// The records with an up-to-date explainer. Costs as much as has changed since the last call.
+    pub(super) fn explain(&mut self) -> (&Cluster, &Explainer) {
+        let context = self.plan_context();
+        let changes = std::mem::take(&mut self.unexplained);
+        self.explainer
+            .update(self.mirror.cluster(), &changes, &context);
+        (self.mirror.cluster(), &self.explainer)
+    }
+
+    /// The planner's input besides the records.
+    pub(super) fn plan_context(&self) -> PlanContext {
+        PlanContext {
+            now: clock::unix_time(),
+            brake_percent: self.brake_percent,
+            ..PlanContext::default()
+        }
+    }
+
+    /// Waits for the next change of the records and applies it. Cancel safe.
+    pub(super) async fn changed(&mut self) {
+        let changes = self.mirror.changed().await;
+        self.unexplained.merge(changes);
+        if self.unexplained.len() > MAX_UNEXPLAINED {
+            self.unexplained = ChangeSet::All;
+        }
+    }
+}

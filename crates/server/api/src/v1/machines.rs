@@ -1,0 +1,137 @@
+//! `/fleet/v1/machines`: the members of the cluster and their metadata.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use model::limits::{METADATA_KEY, METADATA_VALUE};
+use model::{MachineId, v1};
+use records::{MetadataChange, RecordKind};
+use serde::Deserialize;
+
+use super::convert;
+use crate::Api;
+use crate::error::ApiError;
+use crate::json::{self, Object, from_fields};
+use crate::page_token::PageToken;
+use crate::request::{QueryParameters, read_body};
+
+/// `GET /fleet/v1/machines`
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let page = PageToken::from_query(&query, api.page_size).map_err(ApiError::bad_request)?;
+    let read = api.list(
+        &[RecordKind::Machines, RecordKind::Metadata],
+        convert::machines,
+    );
+    let (machines, next_page_token) = api.machine_pages.page(page, String::new(), read).await?;
+    Ok(json::response(&v1::MachinePage {
+        machines,
+        next_page_token,
+    }))
+}
+
+/// `PATCH /fleet/v1/machines` sets and removes metadata. All operations are validated before the
+/// first one is applied.
+pub(crate) async fn patch(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+    let body = read_body(body).await?;
+    let operations: Option<Vec<Object<MetadataOperation>>> =
+        json::decode(&body).map_err(ApiError::bad_request)?;
+    let changes = operations
+        .unwrap_or_default()
+        .into_iter()
+        .map(|Object(operation)| operation.into_change())
+        .collect::<Result<Vec<_>, _>>()?;
+    api.registry
+        .change_metadata(&changes)
+        .await
+        .map_err(|error| ApiError::registry("setting metadata", &error))?;
+    let headers = [(header::CONTENT_TYPE, "application/json")];
+    Ok((StatusCode::NO_CONTENT, headers).into_response())
+}
+
+/// One operation of a `PATCH`, in the manner of JSON Patch.
+#[derive(Debug, Default)]
+struct MetadataOperation {
+    op: String,
+    path: String,
+    value: MetadataValue,
+}
+
+/// fleet 1.0 expects `{"value":"x"}`, its documentation says `"x"`. Both are accepted.
+#[derive(Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected a string, or an object with a string \"value\""
+)]
+enum MetadataValue {
+    Text(String),
+    Wrapped(Object<WrappedValue>),
+}
+
+#[derive(Debug, Default)]
+struct WrappedValue(String);
+
+impl Default for MetadataValue {
+    fn default() -> Self {
+        MetadataValue::Text(String::new())
+    }
+}
+
+from_fields! {
+    MetadataOperation {
+        "op" => op,
+        "path" => path,
+        "value" => value,
+    }
+    WrappedValue {
+        "value" => 0,
+    }
+}
+
+impl MetadataOperation {
+    fn into_change(self) -> Result<MetadataChange, ApiError> {
+        let removes = match self.op.as_str() {
+            "add" | "replace" => false,
+            "remove" => true,
+            _ => {
+                let message = "invalid op: expect add, remove, or replace";
+                return Err(ApiError::bad_request(message));
+            }
+        };
+        let (machine, key) = parse_path(&self.path)
+            .ok_or_else(|| ApiError::bad_request("machine metadata path invalid"))?;
+        let (MetadataValue::Text(value) | MetadataValue::Wrapped(Object(WrappedValue(value)))) =
+            self.value;
+        if !removes {
+            METADATA_KEY
+                .check(key.len())
+                .and(METADATA_VALUE.check(value.len()))
+                .map_err(ApiError::too_large)?;
+        }
+        if !removes && value.is_empty() {
+            let message = "invalid value: add and replace require a value";
+            return Err(ApiError::bad_request(message));
+        }
+        Ok(MetadataChange {
+            machine,
+            key: key.to_owned(),
+            // an empty value hides the one in the machine's own configuration
+            value: Some(if removes { String::new() } else { value }),
+        })
+    }
+}
+
+/// Parses `/MACHINE/metadata/KEY`.
+fn parse_path(path: &str) -> Option<(MachineId, &str)> {
+    let (machine, key) = path.strip_prefix('/')?.split_once("/metadata/")?;
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    if key.is_empty() || !key.chars().all(is_valid) {
+        return None;
+    }
+    Some((MachineId::parse(machine).ok()?, key))
+}

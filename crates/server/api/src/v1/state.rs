@@ -1,0 +1,67 @@
+//! `/fleet/v1/state`: what systemd reports about the units.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use model::v1;
+use records::RecordKind;
+use unitfile::UnitName;
+
+use super::convert;
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+use crate::page_token::PageToken;
+use crate::request::QueryParameters;
+
+/// `GET /fleet/v1/state?machineID=ID&unitName=NAME`
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let page = PageToken::from_query(&query, api.page_size).map_err(ApiError::bad_request)?;
+    let (machine, unit) = (query.first("machineID"), query.first("unitName"));
+    let filter = format!("{machine:?} {unit:?}");
+    let read = async {
+        let mut states = api
+            .list(&[RecordKind::States], convert::unit_states)
+            .await?;
+        states.retain(|state| {
+            machine.is_none_or(|machine| state.machine_id == machine)
+                && unit.is_none_or(|unit| state.name == unit)
+        });
+        Ok(states)
+    };
+    let (states, next_page_token) = api.state_pages.page(page, filter, read).await?;
+    Ok(json::response(&v1::UnitStatePage {
+        next_page_token,
+        states,
+    }))
+}
+
+/// `GET /fleet/v1/state/NAME`: the unit's state on its machine, or else on any machine that has it.
+///
+/// A unit without a state gets an empty one instead of a 404, on which clients of fleet 1.0 crash.
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+) -> Result<Response, ApiError> {
+    let not_found = || ApiError::not_found("unit state does not exist");
+    let name = UnitName::parse(&name).map_err(|_| not_found())?;
+    let cluster = api.read_units(std::slice::from_ref(&name)).await?.cluster;
+    if let Some(states) = cluster.unit_states.get(&name) {
+        let target = cluster.targets.get(&name);
+        let state_on_target = target.and_then(|machine| states.get_key_value(machine));
+        if let Some((machine, state)) = state_on_target.or_else(|| states.first_key_value()) {
+            return Ok(json::response(&convert::unit_state(&name, machine, state)));
+        }
+    }
+    if !cluster.units.contains_key(&name) {
+        return Err(not_found());
+    }
+    Ok(json::response(&v1::UnitState {
+        name: name.to_string(),
+        ..v1::UnitState::default()
+    }))
+}

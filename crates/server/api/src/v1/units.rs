@@ -1,0 +1,170 @@
+//! `/fleet/v1/units`: the units and their desired states.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::Response;
+use model::{Cluster, DesiredState, v1};
+use records::RecordKind;
+use unitfile::UnitName;
+
+use super::{convert, restart_compat};
+use crate::Api;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::json::{self, Object};
+use crate::page_token::PageToken;
+use crate::request::{QueryParameters, read_body};
+use crate::rules::{UnitRequest, WriteMode};
+use crate::worker;
+
+/// `GET /fleet/v1/units`
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let page = PageToken::from_query(&query, api.page_size).map_err(ApiError::bad_request)?;
+    let read = api.list(
+        &[
+            RecordKind::Units,
+            RecordKind::Files,
+            RecordKind::Targets,
+            RecordKind::States,
+            RecordKind::Machines,
+        ],
+        convert::units,
+    );
+    let (units, next_page_token) = api.unit_pages.page(page, String::new(), read).await?;
+    Ok(json::response(&v1::UnitPage {
+        next_page_token,
+        units,
+    }))
+}
+
+/// `GET /fleet/v1/units/NAME`
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let name = parse_name(&name)?;
+    let cluster = api.read_unit(&name).await?;
+    let record = cluster
+        .units
+        .get(&name)
+        .ok_or_else(ApiError::no_such_unit)?;
+    let mut unit = convert::unit(&cluster, record);
+    if restart_compat::is_affected(&headers) && api.restart_compat.reports_launched(&name) {
+        unit.current_state = DesiredState::Launched.to_string();
+    }
+    Ok(json::response(&unit))
+}
+
+/// `PUT /fleet/v1/units/NAME` creates or replaces a unit, or changes its desired state.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    author: Author,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    check_content_type(&headers)?;
+    let body = read_body(body).await?;
+    let Object(unit): Object<v1::Unit> = worker::decode(move || json::decode(&body))
+        .await?
+        .map_err(ApiError::undecodable_body)?;
+    let requests_loaded = unit.desired_state == DesiredState::Loaded.as_str();
+    let request = UnitRequest::new(&name, unit)?;
+    let name = request.name.clone();
+    let may_be_restart =
+        requests_loaded && restart_compat::is_affected(&headers) && api.is_launched(&name).await?;
+    let mode = WriteMode {
+        author: author.0,
+        rollout: false,
+        start: false,
+    };
+    let results = api.write_units(vec![request], &mode).await?;
+    let accepted = results
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| Err(ApiError::no_such_unit()))?;
+    if may_be_restart {
+        api.restart_compat.unit_stopped(name);
+    } else {
+        api.restart_compat.forget(&name);
+    }
+    Ok(accepted.status)
+}
+
+/// `DELETE /fleet/v1/units/NAME` destroys a unit, including one that runs without a record.
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let name = parse_name(&name)?;
+    api.restart_compat.forget(&name);
+    let destroyed = match api.registry.destroy_unit(&name).await {
+        Ok(false) => destroy_orphan(&api, &name).await,
+        result => result,
+    };
+    match destroyed {
+        Ok(true) => Ok(StatusCode::NO_CONTENT),
+        Ok(false) => Err(ApiError::no_such_unit()),
+        Err(error) => Err(ApiError::registry("destroying a unit", &error)),
+    }
+}
+
+/// Destroys a unit that machines run without a record. Returns false if there is none.
+async fn destroy_orphan(api: &Api, name: &UnitName) -> Result<bool, records::Error> {
+    let states = api.registry.unit_states(std::slice::from_ref(name)).await?;
+    if !states.contains_key(name) {
+        return Ok(false);
+    }
+    api.registry.destroy_orphan(name).await?;
+    Ok(true)
+}
+
+impl Api {
+    /// Reads the records that the unit's current state depends on.
+    async fn read_unit(&self, name: &UnitName) -> Result<Cluster, ApiError> {
+        let mut cluster = self.read_units(std::slice::from_ref(name)).await?.cluster;
+        let unit = cluster.units.get(name);
+        let needs_machine = unit.is_some_and(|unit| unit.desired != DesiredState::Inactive);
+        if needs_machine && !cluster.targets.contains_key(name) {
+            // a machine may have refused it
+            cluster.machines = self.read_records(&[RecordKind::Machines]).await?.machines;
+        }
+        Ok(cluster)
+    }
+
+    async fn is_launched(&self, unit: &UnitName) -> Result<bool, ApiError> {
+        let cluster = self.read_unit(unit).await?;
+        let record = cluster.units.get(unit);
+        Ok(record
+            .is_some_and(|unit| convert::current_state(&cluster, unit) == DesiredState::Launched))
+    }
+}
+
+/// Answers 404 for invalid names, as fleet 1.0 does.
+fn parse_name(name: &str) -> Result<UnitName, ApiError> {
+    UnitName::parse(name).map_err(|_| ApiError::no_such_unit())
+}
+
+/// Requires exactly one `Content-Type`, `application/json` with any parameters.
+fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
+    let unsupported = |message: &str| ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message);
+    let types: Vec<_> = headers.get_all(header::CONTENT_TYPE).iter().collect();
+    let [content_type] = types[..] else {
+        let message = format!("expected 1 Content-Type, got {}", types.len());
+        return Err(unsupported(&message));
+    };
+    let media_type = content_type.to_str().unwrap_or_default().split(';').next();
+    if media_type.map(str::trim) == Some("application/json") {
+        return Ok(());
+    }
+    Err(unsupported(
+        "only acceptable Content-Type is application/json",
+    ))
+}

@@ -1,0 +1,84 @@
+//! Remembers the units in which systemd has found no problem. Its check takes a millisecond for each
+//! unit, and most units of a directory are the same in every `apply`.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use model::content::{Digest, Hasher};
+use model::v2::FileProblem;
+use unitfile::{UnitName, drop_in_targets};
+
+/// The number of versions at which all are forgotten; they take about 4 MiB.
+const MAX_VERSIONS: usize = 100_000;
+
+/// The versions of units without a problem. Those with one are checked again, so that each request
+/// reports it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FlawlessUnits(Arc<Mutex<HashSet<Digest>>>);
+
+/// Units, each with a digest of its name and of all files that systemd reads for it.
+pub(super) type Versions = BTreeMap<UnitName, Digest>;
+
+impl FlawlessUnits {
+    /// Selects the units that need a check. `files` are texts by their paths.
+    pub(super) fn unknown(
+        &self,
+        units: Vec<UnitName>,
+        files: &BTreeMap<String, String>,
+    ) -> Versions {
+        let mut hashers: BTreeMap<&str, Hasher> = BTreeMap::new();
+        for (path, text) in files {
+            let hasher = hashers.entry(source_of(path)).or_default();
+            hasher.update(format!("{path} {}\n", text.len()).as_bytes());
+            hasher.update(text.as_bytes());
+        }
+        let digests = hashers.into_iter();
+        let digests =
+            BTreeMap::from_iter(digests.map(|(it, hasher)| (it, hasher.finish().to_string())));
+        let with_version = |unit: UnitName| {
+            let mut text = unit.to_string();
+            text.extend(
+                sources(&unit).filter_map(|it| digests.get(it.as_str()).map(String::as_str)),
+            );
+            (unit, Digest::of(text.as_bytes()))
+        };
+        let mut versions = Versions::from_iter(units.into_iter().map(with_version));
+        let known = self.lock();
+        versions.retain(|_, version| !known.contains(version));
+        versions
+    }
+
+    /// Remembers the checked units that no problem is about, and that none names.
+    pub(super) fn remember(&self, checked: Versions, problems: &BTreeSet<FileProblem>) {
+        let places = problems.iter().map(|it| source_of(&it.path));
+        // as in "Found ordering cycle on db.service/start"
+        let words = problems
+            .iter()
+            .flat_map(|it| it.message.split([' ', '/', ',']));
+        let concerned = BTreeSet::from_iter(places.chain(words));
+        let flawless = checked
+            .into_iter()
+            .filter(|(unit, _)| sources(unit).all(|it| !concerned.contains(it.as_str())));
+        let mut known = self.lock();
+        if known.len() >= MAX_VERSIONS {
+            known.clear();
+        }
+        known.extend(flawless.map(|(_, version)| version));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashSet<Digest>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The unit file, or the directory of a drop-in.
+fn source_of(path: &str) -> &str {
+    path.split('/').next().unwrap_or_default()
+}
+
+/// The unit files and directories of drop-ins that systemd reads for a unit, if they exist.
+fn sources(unit: &UnitName) -> impl Iterator<Item = String> + use<> {
+    let own = [Some(unit.clone()), unit.template()].into_iter().flatten();
+    let drop_ins = drop_in_targets(unit).into_iter().map(|it| it + ".d");
+    own.map(|name| name.to_string()).chain(drop_ins)
+}

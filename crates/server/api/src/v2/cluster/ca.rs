@@ -1,0 +1,110 @@
+//! `POST /fleet/v2/cluster/ca`: begins to replace the cluster's CA. The members finish that.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use identity::{Authority, retire_credential_key};
+use members::Caller;
+use model::UnknownFields;
+use model::ca_replacement::Phase;
+use model::protocol::CA_REPLACEMENT;
+use model::v2::{RenewedUser, ReplaceCaRequest, ReplaceCaResponse};
+use records::{AccessList, AuthorityRecord, CaReplacementRecord, NewAuthority, RecordKind};
+
+use super::{read_authority_record, unusable_authority, users};
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::read_small_json;
+use crate::{Api, json};
+
+/// A request that arrives during a replacement gets that one, but no certificate: its sender may have
+/// the leaked key of an admin.
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    caller: Option<Extension<Caller>>,
+    Author(author): Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let cluster = api.cluster()?;
+    let request: ReplaceCaRequest = read_small_json(body).await?;
+    let failed = |error| ApiError::registry("replacing the CA", &error);
+    loop {
+        let list = cluster.records.read_access_list().await.map_err(failed)?;
+        let latest = list.ca_replacement.as_ref();
+        if let Some(replacement) = latest.filter(|it| it.phase != Phase::Finished) {
+            let (generation, user) = (replacement.generation, None);
+            return Ok(json::response(&ReplaceCaResponse { generation, user }));
+        }
+        check_releases(&api, &list).await?;
+        let old = read_authority_record(cluster).await?;
+        let (authority, mut new) = successor(old, &author).map_err(|it| unusable_authority(&it))?;
+        let mut user = None;
+        if let Some(Caller::User { name, .. }) = caller.as_deref()
+            && let Some(present) = list.users.get(name)
+            && !request.certificate_request.is_empty()
+        {
+            let (request, name) = (request.certificate_request.clone(), name.clone());
+            let (role, expires) = (present.role, present.expires);
+            let (mut record, identity) =
+                users::issue(cluster, authority, request, &name, role, expires).await?;
+            // the connection of this request stays open
+            record.previous_fingerprint = Some(present.fingerprint.clone());
+            new.user = Some((name.clone(), record));
+            user = Some(RenewedUser { name, identity });
+        }
+        let (records, writer) = (&cluster.records, &cluster.machine);
+        let begun = api
+            .registry
+            .begin_ca_replacement(records, writer, &new, list.revision);
+        if begun.await.map_err(failed)? {
+            tracing::info!(%author, "replacing the CA");
+            let generation = new.replacement.generation;
+            return Ok(json::response(&ReplaceCaResponse { generation, user }));
+        }
+    }
+}
+
+/// Refuses while a machine runs an earlier release, which would lose the cluster with the old CA.
+async fn check_releases(api: &Api, list: &AccessList) -> Result<(), ApiError> {
+    let mut records = api.read_records(&[RecordKind::Machines]).await?;
+    records
+        .machines
+        .retain(|id, _| list.members.contains_key(id));
+    match records.machine_without(CA_REPLACEMENT) {
+        None => Ok(()),
+        Some(machine) => Err(ApiError::conflict(format!(
+            "machine {} runs fleetd {}, which cannot change its certificate; upgrade it first",
+            machine.id.short(),
+            machine.version
+        ))),
+    }
+}
+
+/// Creates the CA that replaces `old`, and its records.
+fn successor(
+    old: AuthorityRecord,
+    author: &str,
+) -> Result<(Authority, NewAuthority), identity::Error> {
+    let authority = Authority::from_pem(&old.certificate, &old.key)?.create_successor()?;
+    let mut retired_credential_keys = old.retired_credential_keys;
+    retired_credential_keys.push(retire_credential_key(&old.key)?);
+    let new = NewAuthority {
+        authority: AuthorityRecord {
+            certificate: authority.certificate().to_owned(),
+            key: authority.key().to_owned(),
+            retired_credential_keys,
+        },
+        replacement: CaReplacementRecord {
+            ca: authority.certificate().to_owned(),
+            generation: authority.lineage().generation,
+            phase: Phase::Preparing,
+            author: author.to_owned(),
+            unknown_fields: UnknownFields::default(),
+        },
+        user: None,
+    };
+    Ok((authority, new))
+}

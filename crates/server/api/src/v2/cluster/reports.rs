@@ -1,0 +1,107 @@
+//! The reports of the members: `POST /fleet/v2/cluster/reports` gives this machine's, and the status
+//! collects them. All clients share one collection at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use members::ClusterHandle;
+use model::MachineId;
+use model::v2::{ClusterStatus, Member, MemberReport, StoreRole};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::error::ApiError;
+use crate::request::read_small_json;
+use crate::{Api, json};
+
+/// A client that polls gets new reports after this time, and none that are three times as old.
+const RECENT: Duration = Duration::from_secs(10);
+/// How long such a client waits for new reports. A member that is off delays them for longer.
+const PATIENCE: Duration = Duration::from_millis(300);
+/// The number of offline members that come before the voters.
+const FIRST_OFFLINE: usize = 5;
+
+pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+    let request = read_small_json(body).await?;
+    Ok(json::response(&api.cluster()?.report(&request).await))
+}
+
+/// The latest reports. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct Reports {
+    latest: watch::Sender<Option<Collection>>,
+    collecting: Arc<Mutex<()>>,
+}
+
+struct Collection {
+    ended: Instant,
+    /// Which members were online. Reports about another situation are outdated.
+    online: Vec<Option<bool>>,
+    reports: Vec<MemberReport>,
+}
+
+impl Reports {
+    /// Waits for new reports.
+    pub(super) async fn collect(
+        &self,
+        cluster: &ClusterHandle,
+        status: &ClusterStatus,
+    ) -> Vec<MemberReport> {
+        let mut latest = self.latest.subscribe();
+        if let Ok(collecting) = self.collecting.clone().try_lock_owned() {
+            let (cluster, latest) = (cluster.clone(), self.latest.clone());
+            let (members, online) = (by_importance(&status.members), online(status));
+            tokio::spawn(async move {
+                let reports = cluster.collect_reports(&members).await;
+                // first, so that no request waits for a collection that has ended
+                drop(collecting);
+                latest.send_replace(Some(Collection {
+                    ended: Instant::now(),
+                    online,
+                    reports,
+                }));
+            });
+        }
+        // cannot fail: `self` has the sender
+        _ = latest.changed().await;
+        let latest = latest.borrow();
+        latest.iter().flat_map(|it| it.reports.clone()).collect()
+    }
+
+    /// Returns recent reports without a long wait; none if there are none yet.
+    pub(super) async fn recent(
+        &self,
+        cluster: &ClusterHandle,
+        status: &ClusterStatus,
+    ) -> Vec<MemberReport> {
+        let not_older_than = |age: Duration| {
+            let latest = self.latest.borrow();
+            let latest = latest.as_ref().filter(|it| it.ended.elapsed() < age)?;
+            (latest.online == online(status)).then(|| latest.reports.clone())
+        };
+        if let Some(reports) = not_older_than(RECENT) {
+            return reports;
+        }
+        let collected = timeout(PATIENCE, self.collect(cluster, status)).await;
+        let reports = collected.ok().or_else(|| not_older_than(RECENT * 3));
+        reports.unwrap_or_default()
+    }
+}
+
+fn online(status: &ClusterStatus) -> Vec<Option<bool>> {
+    status.members.iter().map(|member| member.online).collect()
+}
+
+/// Some members that are offline, the voters, and then the others, those that are offline first.
+fn by_importance(members: &[Member]) -> Vec<MachineId> {
+    let mut members: Vec<&Member> = members.iter().collect();
+    members.sort_by_key(|member| member.online != Some(false));
+    let offline = members.iter().filter(|member| member.online == Some(false));
+    let first = offline.count().min(FIRST_OFFLINE);
+    members[first..].sort_by_key(|member| member.store_role != Some(StoreRole::Voter));
+    let ids = members.iter().map(|it| MachineId::parse(&it.machine_id));
+    ids.flatten().collect()
+}

@@ -1,0 +1,245 @@
+//! `GET /fleet/v2/cluster`: the members and their health. Works without a leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+use futures_util::future::{OptionFuture, join_all};
+use members::{ClusterHandle, StoreControl, describe_ca_replacement, host_and_port};
+use model::MachineId;
+use model::address::address_of_service;
+use model::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
+use records::{MemberRecord, RecordKind};
+use tokio::time::timeout;
+
+use super::{CONNECT_TIMEOUT, responds};
+use crate::Api;
+use crate::clock;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::QueryParameters;
+use crate::v2::target_groups::{self, TargetGroup};
+
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let cluster = api.cluster()?;
+    if target_groups::are_requested(&query)? {
+        let members = known_members(cluster).into_iter().map(TargetGroup::from);
+        return Ok(json::response(&Vec::from_iter(members)));
+    }
+    let diagnosis = Diagnosis::requested(&query)?;
+    let mut status = match &cluster.store {
+        Some(store) => describe_store(cluster, store.as_ref()),
+        None => with_etcd(&api, cluster).await,
+    };
+    status.ca_replacement = describe_ca_replacement(&cluster.access_list.subscribe().borrow());
+    if !status.writable {
+        status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
+    }
+    let known = status.clone();
+    let reports = async {
+        match diagnosis? {
+            Diagnosis::Now => Some(api.reports.collect(cluster, &known).await),
+            Diagnosis::Recent => Some(api.reports.recent(cluster, &known).await),
+        }
+    };
+    let missing = async {
+        let is_asked = diagnosis.is_some() && can_read_records(&known);
+        OptionFuture::from(is_asked.then(|| missing_copies(&api))).await
+    };
+    let (reports, missing, ()) =
+        tokio::join!(reports, missing, complete(&api, cluster, &mut status));
+    status.missing_copies = missing.flatten().unwrap_or_default();
+    if let Some(reports) = reports {
+        status.add_reports(reports);
+    }
+    add_copies(&api, cluster, &mut status).await;
+    Ok(json::response(&status))
+}
+
+/// The values of the parameter `diagnose`.
+#[derive(Clone, Copy)]
+enum Diagnosis {
+    /// The members test their disks and links for this request.
+    Now,
+    /// The response does not wait for the tests, for clients that poll.
+    Recent,
+}
+
+impl Diagnosis {
+    fn requested(query: &QueryParameters) -> Result<Option<Self>, ApiError> {
+        match query.first("diagnose") {
+            None => Ok(None),
+            Some("now") => Ok(Some(Diagnosis::Now)),
+            Some("recent") => Ok(Some(Diagnosis::Recent)),
+            Some(other) => Err(ApiError::bad_request(format!(
+                "invalid diagnose {other:?}: expected now or recent"
+            ))),
+        }
+    }
+}
+
+/// Whether this machine can read the records now. The reads of one that is behind wait for its disk.
+fn can_read_records(status: &ClusterStatus) -> bool {
+    let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
+    status.writable && !status.members.iter().any(is_behind)
+}
+
+/// The files of units that are on too few machines. `None` if the records do not arrive in time.
+async fn missing_copies(api: &Api) -> Option<Vec<ManifestCopies>> {
+    let read = timeout(CONNECT_TIMEOUT, api.manifest_copies());
+    let mut manifests = read.await.ok()?.ok()?;
+    manifests.retain(ManifestCopies::lacks_copies);
+    Some(manifests)
+}
+
+/// Adds what needs the records or other members.
+async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
+    let has_leader = status.members.iter().any(|member| member.leader);
+    if can_read_records(status) {
+        add_registrations(api, status).await;
+    } else if cluster.store.is_some() && !has_leader {
+        // only a leader hears from all members
+        let members = status.members.iter_mut();
+        let connections = join_all(members.map(|member| connect(cluster, member)));
+        status.down = tokio::join!(lease_bound(api), connections).0;
+    }
+}
+
+/// The addresses and fenced units that machines had when this one last heard from a leader.
+async fn lease_bound(api: &Api) -> Option<LeaseBound> {
+    let claims = timeout(CONNECT_TIMEOUT, api.registry.last_known_claims());
+    let mut bound = LeaseBound::default();
+    for claimed in claims.await.ok()?.ok()? {
+        match address_of_service(&claimed) {
+            Some(address) => bound.addresses.push(address.to_string()),
+            None => bound.fenced_units.push(claimed.to_string()),
+        }
+    }
+    Some(bound)
+}
+
+/// Adds the machines that are kept out because they have the ID of a member.
+async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
+    let reported = cluster.connector.instances().copies().into_iter();
+    let mut copies: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
+    if can_read_records(status) {
+        let refused = api.registry.duplicates().await.unwrap_or_default();
+        copies.extend(refused.into_iter().map(|it| (it.id, it.address)));
+    }
+    for member in &mut status.members {
+        let of_member = copies
+            .iter()
+            .filter(|it| it.0.as_str() == member.machine_id);
+        member.copies = of_member.map(|(_, address)| address.clone()).collect();
+    }
+}
+
+/// Adds which clients are registered, and the versions and instability of all machines that are.
+async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
+    let Ok(records) = api
+        .read_records(&[RecordKind::Losses, RecordKind::Machines])
+        .await
+    else {
+        return;
+    };
+    for member in &mut status.members {
+        let machine = records.machines.get(member.machine_id.as_str());
+        if member.store_client {
+            member.online = Some(machine.is_some());
+        }
+        if let Some(machine) = machine {
+            member.version.clone_from(&machine.version);
+            member.unstable = Instability::of(&records, &machine.id, clock::unix_time());
+        }
+    }
+}
+
+/// Describes a cluster whose members store the records themselves, as far as this one knows it.
+pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
+    let status = store.status();
+    let mut members = known_members(cluster);
+    let listed: BTreeSet<String> = members.iter().map(|m| m.machine_id.clone()).collect();
+    let unlisted = status.members.keys().map(ToString::to_string);
+    members.extend(
+        unlisted
+            .filter(|id| !listed.contains(id))
+            .map(|machine_id| Member {
+                machine_id,
+                ..Member::default()
+            }),
+    );
+    let has_clients = members.len() > status.max_copies;
+    for member in &mut members {
+        let in_store = status.members.get(member.machine_id.as_str());
+        member.store_role = in_store.map(|in_store| in_store.role);
+        member.store_client = has_clients && in_store.is_none();
+        member.online = in_store.and_then(|in_store| in_store.online);
+        member.behind = in_store.is_some_and(|in_store| in_store.is_behind);
+        member.lag = in_store.map_or(0, |in_store| in_store.lag);
+        let leader = status.leader.as_ref().map(MachineId::as_str);
+        member.leader = leader == Some(&member.machine_id);
+    }
+    members.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));
+    ClusterStatus {
+        machine_id: cluster.machine.to_string(),
+        members,
+        writable: status.is_writable,
+        without_leader_seconds: status.without_leader.as_secs(),
+        removed_by: status.removed_by.unwrap_or_default(),
+        previous_records: status
+            .previous_records
+            .map(|path| path.display().to_string())
+            .unwrap_or_default(),
+        ..ClusterStatus::default()
+    }
+}
+
+/// Finds out whether a member is online by connecting to it.
+async fn connect(cluster: &ClusterHandle, member: &mut Member) {
+    if let Ok(id) = MachineId::parse(&member.machine_id) {
+        member.online = Some(id == cluster.machine || responds(cluster, &id).await);
+    }
+}
+
+/// Describes a cluster whose records are in an external etcd. A machine is online if it is
+/// registered there.
+async fn with_etcd(api: &Api, cluster: &ClusterHandle) -> ClusterStatus {
+    let records = api.read_records(&[RecordKind::Machines]).await.ok();
+    let mut members = known_members(cluster);
+    for member in &mut members {
+        let is_registered =
+            |records: &model::Cluster| records.machines.contains_key(member.machine_id.as_str());
+        member.online = records.as_ref().map(is_registered);
+    }
+    let last_contact = api.registry.last_contact().unwrap_or(Duration::ZERO);
+    ClusterStatus {
+        machine_id: cluster.machine.to_string(),
+        etcd_servers: cluster.etcd_servers.clone(),
+        members,
+        writable: records.is_some(),
+        without_leader_seconds: match records {
+            Some(_) => 0,
+            None => last_contact.as_secs(),
+        },
+        etcd_problems: api.etcd_problems.borrow().all.clone(),
+        ..ClusterStatus::default()
+    }
+}
+
+/// Returns the members and their addresses, as far as this machine knows them.
+fn known_members(cluster: &ClusterHandle) -> Vec<Member> {
+    let list = cluster.access_list.subscribe();
+    let list = list.borrow();
+    let describe = |(id, member): (&MachineId, &MemberRecord)| Member {
+        machine_id: id.to_string(),
+        hostname: member.hostname.clone(),
+        address: host_and_port(member),
+        ..Member::default()
+    };
+    list.members.iter().map(describe).collect()
+}

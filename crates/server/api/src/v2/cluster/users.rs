@@ -1,0 +1,115 @@
+//! `/fleet/v2/cluster/users`: the people who may use the cluster from elsewhere.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use identity::{Authority, Fingerprint, Subject, check_user_name};
+use members::ClusterHandle;
+use model::v2::{Role, User, UserRequest, UserResponse};
+use records::UserRecord;
+
+use super::{read_authority, sign};
+use crate::Api;
+use crate::clock;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::read_json;
+
+/// Maximum validity of a certificate that expires: 100 years.
+const MAX_VALID_SECONDS: u64 = 36_525 * 24 * 60 * 60;
+
+/// `GET /fleet/v2/cluster/users`
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let list = api
+        .cluster()?
+        .records
+        .read_access_list()
+        .await
+        .map_err(|error| ApiError::registry("reading the users", &error))?;
+    let now = clock::unix_time().as_secs();
+    let users = list.users.iter().map(|(name, user)| User {
+        name: name.clone(),
+        role: user.role,
+        expires: user.expires.map(millis),
+        needs_certificate: user.expires.is_some_and(|expires| expires <= now)
+            || !list.accepts_authority(user.ca_generation),
+    });
+    Ok(json::response(&users.collect::<Vec<_>>()))
+}
+
+/// `PUT /fleet/v2/cluster/users/NAME` adds a user, or replaces the certificate and the role.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let cluster = api.cluster()?;
+    check_user_name(&name).map_err(ApiError::bad_request)?;
+    let request: UserRequest = read_json(body).await?;
+    let valid = request.valid_seconds;
+    if valid.is_some_and(|seconds| !(1..=MAX_VALID_SECONDS).contains(&seconds)) {
+        return Err(ApiError::bad_request(
+            "a certificate that expires is valid for at least one second and at most 100 years",
+        ));
+    }
+    let expires = valid.map(|seconds| clock::unix_time().as_secs() + seconds);
+    let authority = read_authority(cluster).await?;
+    let (role, request) = (request.role, request.certificate_request);
+    let (user, response) = issue(cluster, authority, request, &name, role, expires).await?;
+    cluster
+        .records
+        .put_user(&name, &user)
+        .await
+        .map_err(|error| ApiError::registry("adding a user", &error))?;
+    Ok(json::response(&response))
+}
+
+/// Signs a user's certificate. Returns the record that makes it count, and what the user needs.
+pub(super) async fn issue(
+    cluster: &ClusterHandle,
+    authority: Authority,
+    certificate_request: String,
+    name: &str,
+    role: Role,
+    expires: Option<u64>,
+) -> Result<(UserRecord, UserResponse), ApiError> {
+    let ca = authority.certificate().to_owned();
+    let ca_generation = authority.lineage().generation;
+    let subject = Subject::User(name.to_owned());
+    let certificate = sign(authority, certificate_request, subject, expires).await?;
+    let fingerprint = Fingerprint::of_pem(&certificate).map_err(ApiError::bad_request)?;
+    let record = UserRecord {
+        fingerprint: fingerprint.to_string(),
+        role,
+        expires,
+        ca_generation,
+        previous_fingerprint: None,
+    };
+    let response = UserResponse {
+        ca,
+        certificate,
+        members: cluster.access_list.addresses(),
+        expires: expires.map(millis),
+    };
+    Ok((record, response))
+}
+
+fn millis(seconds: u64) -> u64 {
+    seconds.saturating_mul(1000)
+}
+
+/// `DELETE /fleet/v2/cluster/users/NAME` removes a user and revokes the certificate.
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let removed = api.cluster()?.records.remove_user(&name).await;
+    if removed.map_err(|error| ApiError::registry("removing a user", &error))? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(ApiError::not_found("user does not exist"))
+    }
+}

@@ -1,0 +1,222 @@
+//! `/fleet/v2/contents`: uploads and downloads the files of units, and lists their copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use file_store::{Contents, Error};
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use model::content::{Content, Digest};
+use model::files::{Manifest, files_version};
+use model::protocol::FILES;
+use model::v2::{ManifestCopies, MissingContent};
+use model::{Cluster, Rollout};
+use records::RecordKind;
+use tokio::time::timeout;
+use unitfile::UnitFile;
+
+use crate::error::ApiError;
+use crate::request::{QueryParameters, read_body, read_json};
+use crate::{Api, json};
+
+/// How long a download waits while this machine fetches the contents. The next request continues.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// `GET /fleet/v2/contents` lists the manifests that unit files name, with their copies.
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    Ok(json::response(&api.manifest_copies().await?))
+}
+
+/// `PUT /fleet/v2/contents/{manifest}?size=N` begins or continues an upload.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    Path(digest): Path<String>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let digest = parse_digest(&digest)?;
+    let size = query.first("size").and_then(|size| size.parse().ok());
+    let size = size.ok_or_else(|| ApiError::bad_request("expected size=BYTES of the manifest"))?;
+    let records = api.read_records(&[RecordKind::Machines]).await?;
+    if let Some(machine) = records.machine_without(FILES) {
+        return Err(ApiError::conflict(format!(
+            "machine {} runs fleetd {}, which does not support Files=: upgrade all machines first",
+            machine.id.short(),
+            machine.version
+        )));
+    }
+    let upload = api.contents()?.upload(Content { digest, size }).await?;
+    Ok(json::response(&upload))
+}
+
+/// `POST /fleet/v2/contents/{manifest}/upload` stores parts of contents.
+pub(crate) async fn upload(
+    State(api): State<Arc<Api>>,
+    Path(digest): Path<String>,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let (digest, parts) = (parse_digest(&digest)?, read_body(body).await?);
+    api.contents()?.receive(digest, parts).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `GET /fleet/v2/contents/{manifest}` returns a manifest as parts.
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(digest): Path<String>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let (digest, contents) = (parse_digest(&digest)?, api.contents()?);
+    fetch_unless_local(&query, contents.fetch_manifest(digest)).await?;
+    let manifest = contents.find(digest).await;
+    let manifest =
+        manifest.ok_or_else(|| ApiError::not_found("manifest is not on this machine"))?;
+    Ok(parts(
+        &api,
+        contents,
+        vec![MissingContent::new(manifest, 0)],
+    ))
+}
+
+/// `POST /fleet/v2/contents/{manifest}/download` returns the contents in the body as parts.
+pub(crate) async fn download(
+    State(api): State<Arc<Api>>,
+    Path(digest): Path<String>,
+    query: QueryParameters,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (digest, contents) = (parse_digest(&digest)?, api.contents()?);
+    let wanted = read_json(body).await?;
+    fetch_unless_local(&query, contents.fetch(digest)).await?;
+    Ok(parts(&api, contents, wanted))
+}
+
+/// Machines ask each other with `local=1`, so that no two wait for one another.
+async fn fetch_unless_local(
+    query: &QueryParameters,
+    fetch: impl Future<Output = Result<Manifest, Error>>,
+) -> Result<(), ApiError> {
+    if !query.is_on("local") {
+        let message = "this machine is still fetching the files: try again";
+        let fetched = timeout(FETCH_TIMEOUT, Box::pin(fetch)).await;
+        fetched.map_err(|_| ApiError::new(StatusCode::GATEWAY_TIMEOUT, message))??;
+    }
+    Ok(())
+}
+
+fn parts(api: &Api, contents: &Contents, wanted: Vec<MissingContent>) -> Response {
+    let parts = contents.read(wanted).map(Ok::<_, Infallible>);
+    let body = Body::from_stream(parts.take_until(api.closing.clone().cancelled_owned()));
+    ([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response()
+}
+
+fn parse_digest(text: &str) -> Result<Digest, ApiError> {
+    text.parse().map_err(ApiError::bad_request)
+}
+
+/// The results of [`Api::require_files`], by manifest.
+pub(crate) struct CheckedFiles(BTreeMap<Digest, Result<(), ApiError>>);
+
+impl CheckedFiles {
+    /// Why one of the unit files may not be written.
+    pub(crate) fn refusal(&self, file: &UnitFile) -> Option<ApiError> {
+        self.0.get(&files_version(file)?)?.clone().err()
+    }
+}
+
+impl Api {
+    fn contents(&self) -> Result<&Contents, ApiError> {
+        let message = "this server keeps no files";
+        let contents = self.contents.as_ref();
+        contents.ok_or_else(|| ApiError::new(StatusCode::NOT_IMPLEMENTED, message))
+    }
+
+    /// Checks that the files of new versions are on enough machines, right before these are written.
+    pub(crate) async fn require_files<'a>(
+        &self,
+        files: impl Iterator<Item = &'a UnitFile>,
+    ) -> CheckedFiles {
+        let manifests: BTreeSet<Digest> = files.filter_map(files_version).collect();
+        let check = async |manifest| Ok(self.contents()?.require(manifest).await?);
+        let results = join_all(manifests.iter().copied().map(check)).await;
+        CheckedFiles(manifests.into_iter().zip(results).collect())
+    }
+
+    /// Returns the manifests that unit files name, with their copies.
+    pub(crate) async fn manifest_copies(&self) -> Result<Vec<ManifestCopies>, ApiError> {
+        let Some(contents) = &self.contents else {
+            return Ok(Vec::new());
+        };
+        // a cluster without files is spared the reading of its units
+        if self.list(&[RecordKind::Files], named).await?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let kinds = [RecordKind::Files, RecordKind::Units];
+        let mut manifests = self.list(&kinds, named).await?;
+        let copies = self.registry.copies().await;
+        let copies = copies.map_err(|error| ApiError::registry("reading copies", &error))?;
+        for entry in &mut manifests {
+            let (holders, problems) = (
+                copies.holders(&entry.manifest),
+                copies.problems(&entry.manifest),
+            );
+            entry.machines = holders.map(ToString::to_string).collect();
+            entry.problems = problems
+                .map(|(machine, problem)| (machine.to_string(), problem.to_owned()))
+                .collect();
+            entry.desired = contents.desired_copies(&copies);
+        }
+        Ok(manifests)
+    }
+}
+
+/// The manifests that unit files name, with their services and without their copies.
+fn named(cluster: &Cluster) -> Vec<ManifestCopies> {
+    let files = cluster.files.iter();
+    let manifests: BTreeMap<_, Digest> = files
+        .filter_map(|(hash, record)| Some((*hash, files_version(&record.file)?)))
+        .collect();
+    let mut services: BTreeMap<Digest, [BTreeSet<String>; 2]> = manifests
+        .values()
+        .map(|manifest| (*manifest, Default::default()))
+        .collect();
+    for unit in cluster.units.values().filter(|_| !manifests.is_empty()) {
+        let earlier = unit.versions.iter().flat_map(|versions| &versions.earlier);
+        let earlier = earlier.map(|version| version.hash);
+        for (age, hash) in std::iter::once(unit.hash).chain(earlier).enumerate() {
+            if let Some(manifest) = manifests.get(&hash) {
+                let services = &mut services.entry(*manifest).or_default()[age.min(1)];
+                services.insert(Rollout::service(&unit.name).to_string());
+            }
+        }
+    }
+    let describe = |(manifest, [present, earlier]): (_, [BTreeSet<_>; 2])| ManifestCopies {
+        manifest,
+        units: Vec::from_iter(present),
+        earlier_versions: Vec::from_iter(earlier),
+        machines: Vec::new(),
+        desired: 0,
+        problems: BTreeMap::new(),
+    };
+    services.into_iter().map(describe).collect()
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        let status = match &error {
+            _ if error.is_out_of_space() => StatusCode::INSUFFICIENT_STORAGE,
+            Error::Malformed(_) | Error::InvalidManifest { .. } => StatusCode::BAD_REQUEST,
+            Error::Mismatch(_) | Error::Gap(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Error::TooFewCopies { .. } => StatusCode::CONFLICT,
+            Error::Unavailable(_) => StatusCode::NOT_FOUND,
+            Error::NoRecords => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError::new(status, error)
+    }
+}

@@ -1,0 +1,109 @@
+//! `/fleet/v2/cordons` and `/fleet/v2/machines/ID/cordon`: machines that get no new units, or are
+//! drained.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::limits::CORDON_REASON;
+use model::{Cordon, MachineId, v2};
+use records::RecordKind;
+
+use crate::Api;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::read_json;
+
+/// `GET /fleet/v2/cordons`: the cordons by machine id.
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let cluster = api.read_records(&[RecordKind::Cordons]).await?;
+    let cordons: BTreeMap<&str, v2::Cordon> = cluster
+        .cordons
+        .iter()
+        .map(|(id, cordon)| (id.as_str(), cordon.into()))
+        .collect();
+    Ok(json::response(&cordons))
+}
+
+/// `PUT /fleet/v2/machines/ID/cordon` cordons or drains a machine, which may be lost.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+    author: Author,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let cordon = validate(read_json(body).await?)?;
+    let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
+    if !api.knows_machine(&machine).await? {
+        return Err(ApiError::no_such_machine());
+    }
+    write(&api, &machine, Some(&cordon), &author).await
+}
+
+/// `DELETE /fleet/v2/machines/ID/cordon` lets the machine take units again.
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+    author: Author,
+) -> Result<StatusCode, ApiError> {
+    let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
+    write(&api, &machine, None, &author).await
+}
+
+fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
+    if cordon.drain == Some(0) {
+        return Err(ApiError::bad_request("drain: must be 1 or more"));
+    }
+    let max_grace = Cordon::MAX_GRACE.as_secs();
+    if cordon.grace > max_grace {
+        let message = format!("grace: must be {max_grace} s or less");
+        return Err(ApiError::bad_request(message));
+    }
+    // the events of all units that leave the machine repeat the reason
+    let mut reason = cordon.reason;
+    while reason.len() > CORDON_REASON.max {
+        reason.pop();
+    }
+    Ok(Cordon {
+        reason,
+        drain: cordon.drain,
+        drain_sticky: cordon.sticky,
+        grace: Duration::from_secs(cordon.grace),
+    })
+}
+
+impl Api {
+    /// Whether a machine belongs to the cluster. It may be off or lost.
+    async fn knows_machine(&self, id: &MachineId) -> Result<bool, ApiError> {
+        if self.members().contains_key(id) {
+            return Ok(true);
+        }
+        let kinds = [
+            RecordKind::Cordons,
+            RecordKind::LostMachines,
+            RecordKind::Machines,
+        ];
+        let cluster = self.read_records(&kinds).await?;
+        Ok(cluster.machines.contains_key(id)
+            || cluster.lost_machines.contains_key(id)
+            || cluster.cordons.contains_key(id))
+    }
+}
+
+async fn write(
+    api: &Api,
+    id: &MachineId,
+    cordon: Option<&Cordon>,
+    author: &Author,
+) -> Result<StatusCode, ApiError> {
+    api.registry
+        .cordon(id, cordon, &author.0)
+        .await
+        .map_err(|error| ApiError::registry("cordoning a machine", &error))?;
+    Ok(StatusCode::NO_CONTENT)
+}

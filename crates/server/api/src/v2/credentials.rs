@@ -1,0 +1,298 @@
+//! `/fleet/v2/credentials`: configuration files and secrets that units read at their start. No
+//! request returns a value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use model::Cluster;
+use model::credentials::{UsedCredential, is_credential_name, used_credentials};
+use model::limits::{check_credential, check_credentials};
+use model::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
+use records::RecordKind;
+
+use super::units::parse_set;
+use crate::Api;
+use crate::author::Author;
+use crate::clock;
+use crate::credentials::{CredentialError, Credentials, NewValues};
+use crate::error::ApiError;
+use crate::json;
+use crate::request::{QueryParameters, read_body, read_json};
+use crate::worker;
+
+/// `GET /fleet/v2/credentials`
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let mut credentials = api.latest_credentials().await?;
+    if !credentials.is_empty() {
+        let mut users = api.credential_users().await?;
+        for credential in &mut credentials {
+            credential.units = users.remove(&credential.name).unwrap_or_default();
+        }
+    }
+    Ok(json::response(&credentials))
+}
+
+/// `PUT /fleet/v2/credentials/NAME?set=SET` stores the body as the latest value.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    query: QueryParameters,
+    author: Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    api.credentials()?;
+    check_name(&name)?;
+    let value = read_body(body).await?;
+    let set = query.first("set").unwrap_or_default();
+    let values = [(name, value.to_vec())];
+    let changes = api.put_credentials(&values, set, query.is_on("dry-run"), &author);
+    let change = changes.await?.into_iter().next();
+    Ok(json::response(&change.unwrap_or_default()))
+}
+
+/// `PUT /fleet/v2/credentials` stores several values.
+pub(crate) async fn put_all(
+    State(api): State<Arc<Api>>,
+    author: Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let PutCredentials {
+        credentials,
+        set,
+        dry_run,
+    } = read_json(body).await?;
+    let values = worker::decode(move || decode(credentials)).await??;
+    let changes = api.put_credentials(&values, &set, dry_run, &author);
+    Ok(json::response(&changes.await?))
+}
+
+fn decode(credentials: Vec<NewCredential>) -> Result<Vec<(String, Vec<u8>)>, ApiError> {
+    let mut names = BTreeSet::new();
+    let decode = |NewCredential { name, value }| {
+        check_name(&name)?;
+        if !names.insert(name.clone()) {
+            return Err(ApiError::bad_request(format!("{name} has two values")));
+        }
+        let value = STANDARD
+            .decode(value)
+            .map_err(|error| ApiError::bad_request(format!("{name}: {error}")))?;
+        Ok((name, value))
+    };
+    credentials.into_iter().map(decode).collect()
+}
+
+fn check_name(name: &str) -> Result<(), ApiError> {
+    if is_credential_name(name) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!(
+        "invalid name {name:?}: use up to 128 letters, digits, \".\", \"_\" and \"-\""
+    )))
+}
+
+/// `DELETE /fleet/v2/credentials/NAME`
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let credentials = api.credentials()?;
+    let mut users = api.credential_users().await?;
+    if let Some(units) = users.remove(&name) {
+        let message = format!("it is used by {}", units.join(", "));
+        return Err(ApiError::conflict(message));
+    }
+    let deleted = credentials.records.delete_credential(&name).await;
+    if deleted.map_err(|error| ApiError::registry("deleting a credential", &error))? {
+        Ok(StatusCode::NO_CONTENT)
+    } else {
+        Err(ApiError::not_found("credential does not exist"))
+    }
+}
+
+impl Api {
+    /// Returns the latest version of each credential, without its units.
+    pub(super) async fn latest_credentials(&self) -> Result<Vec<Credential>, ApiError> {
+        // without a certificate, the cluster has none
+        let Some(cluster) = &self.cluster else {
+            return Ok(Vec::new());
+        };
+        let records = cluster.records.credentials().await;
+        let records = records.map_err(|error| ApiError::registry("reading credentials", &error))?;
+        let credentials = records.into_iter().map(|(name, record)| Credential {
+            name,
+            version: record.version,
+            time: record.time,
+            author: record.author,
+            size: record.size,
+            set: record.set,
+            units: Vec::new(),
+        });
+        Ok(credentials.collect())
+    }
+
+    pub(super) fn credentials(&self) -> Result<Credentials, ApiError> {
+        let records = self.cluster()?.records.clone();
+        Ok(Credentials { records })
+    }
+
+    /// Stores values, or only compares them with the latest ones. Refuses all if one is refused.
+    async fn put_credentials(
+        &self,
+        values: &[(String, Vec<u8>)],
+        set: &str,
+        dry_run: bool,
+        author: &Author,
+    ) -> Result<Vec<CredentialChange>, ApiError> {
+        let credentials = self.credentials()?;
+        let set = parse_set(set)?;
+        for (name, value) in values {
+            check_credential(name, value.len()).map_err(ApiError::too_large)?;
+        }
+        self.check_units(values).await?;
+        if dry_run {
+            return credentials.compare(values).await.map_err(failed);
+        }
+        let new = NewValues {
+            values,
+            set: set.as_deref(),
+            author: &author.0,
+            now: clock::unix_time(),
+        };
+        let changes = credentials.set(new).await.map_err(failed)?;
+        self.delete_unkept_credentials().await?;
+        Ok(changes)
+    }
+
+    /// Checks that the units which use new values can still get all their credentials.
+    async fn check_units(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
+        let new: BTreeMap<&str, usize> = values
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.len()))
+            .collect();
+        let mut units = self.credential_uses().await?;
+        units.retain(|(_, used)| {
+            used.len() > 1 && used.iter().any(|it| new.contains_key(it.name.as_str()))
+        });
+        if units.is_empty() {
+            return Ok(());
+        }
+        let sizes = self.credential_sizes().await?;
+        for (unit, used) in units {
+            let size = |it: &UsedCredential| {
+                let new = new.get(it.name.as_str()).copied();
+                new.unwrap_or_else(|| sizes.get(&it.name).copied().unwrap_or(0))
+            };
+            let used = used.iter().map(|it| (it.name.as_str(), size(it)));
+            check_credentials(&unit, used).map_err(ApiError::too_large)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the latest value of each credential.
+    async fn credential_sizes(&self) -> Result<BTreeMap<String, usize>, ApiError> {
+        let all = self.cluster()?.records.credentials().await;
+        Ok(all
+            .map_err(|error| ApiError::registry("reading credentials", &error))?
+            .into_iter()
+            .map(|(name, record)| (name, usize::try_from(record.size).unwrap_or(usize::MAX)))
+            .collect())
+    }
+
+    /// Returns the sizes of the credentials that units with these files would get. Empty if they name
+    /// none.
+    pub(crate) async fn sizes_for<'a>(
+        &self,
+        mut files: impl Iterator<Item = &'a unitfile::UnitFile>,
+    ) -> Result<BTreeMap<String, usize>, ApiError> {
+        if self.cluster.is_none() || files.all(|file| used_credentials(file).is_empty()) {
+            return Ok(BTreeMap::new());
+        }
+        self.credential_sizes().await
+    }
+
+    /// Returns the units that name credentials, with these.
+    async fn credential_uses(&self) -> Result<Vec<(String, Vec<UsedCredential>)>, ApiError> {
+        let uses = |cluster: &Cluster| {
+            let units = cluster.units.values().filter_map(|unit| {
+                let used = used_credentials(&cluster.files.get(&unit.hash)?.file);
+                (!used.is_empty()).then(|| (unit.name.to_string(), used))
+            });
+            units.collect()
+        };
+        self.list(&[RecordKind::Units, RecordKind::Files], uses)
+            .await
+    }
+
+    /// Returns the units that name each credential.
+    async fn credential_users(&self) -> Result<BTreeMap<String, Vec<String>>, ApiError> {
+        let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (unit, used) in self.credential_uses().await? {
+            for credential in used {
+                users.entry(credential.name).or_default().push(unit.clone());
+            }
+        }
+        Ok(users)
+    }
+
+    /// Deletes the values of credentials that are not the latest ones, and that neither a unit file nor
+    /// a kept deployment names.
+    ///
+    /// The records also have the unit files to which a rollout or `fleetctl undo` may return.
+    pub(super) async fn delete_unkept_credentials(&self) -> Result<(), ApiError> {
+        let error = |error| ApiError::registry("deleting old versions of credentials", &error);
+        let Some(records) = self.cluster.as_ref().map(|cluster| &cluster.records) else {
+            return Ok(());
+        };
+        // first: a value is written after the deployment that names it, or together with its record
+        let versions = records.all_credential_versions().await.map_err(error)?;
+        let mut versions = BTreeSet::from_iter(versions);
+        if !versions.is_empty() {
+            for (name, latest) in records.credentials().await.map_err(error)? {
+                versions.remove(&(name, latest.version));
+            }
+        }
+        if versions.is_empty() {
+            return Ok(());
+        }
+        let kinds = [RecordKind::DeploymentParts, RecordKind::Files];
+        let cluster = self.read_records(&kinds).await?;
+        let parts = cluster.deployment_parts.iter();
+        let deployed = parts
+            .flat_map(|(_, part)| &part.credentials)
+            .map(|credential| (credential.name.clone(), credential.version.clone()));
+        let files = cluster.files.values();
+        let used: BTreeSet<(String, String)> = files
+            .flat_map(|record| used_credentials(&record.file))
+            .filter_map(|credential| Some((credential.name, credential.version?)))
+            .chain(deployed)
+            .collect();
+        for version in versions.iter().filter(|version| !used.contains(version)) {
+            let (name, version) = version;
+            records
+                .delete_credential_version(name, version)
+                .await
+                .map_err(error)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn failed(error: CredentialError) -> ApiError {
+    match error {
+        CredentialError::Records(error) if error.is_unreachable() || error.is_out_of_space() => {
+            ApiError::registry("accessing a credential", &error)
+        }
+        CredentialError::NoAuthority => ApiError::not_connected(),
+        other => {
+            let error = anyhow::Error::new(other);
+            tracing::error!("API: accessing a credential failed: {error:#}");
+            ApiError::conflict(format!("{error:#}"))
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! `GET /fleet/v2/duplicates`: machines that cannot join because another one has the same
+//! machine-id. Copies of members report themselves to each member, other machines in the records.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use model::v1;
+
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let duplicates = api.registry.duplicates().await;
+    let mut machines: Vec<v1::Machine> = duplicates
+        .map_err(|error| ApiError::registry("reading duplicates", &error))?
+        .into_iter()
+        .map(|machine| v1::Machine {
+            id: machine.id.to_string(),
+            primary_ip: machine.address,
+            metadata: machine.metadata,
+        })
+        .collect();
+    let members = api.cluster.iter();
+    for (id, address) in members.flat_map(|cluster| cluster.connector.instances().copies()) {
+        let (id, primary_ip) = (id.to_string(), address.to_string());
+        machines.retain(|it| (&it.id, &it.primary_ip) != (&id, &primary_ip));
+        machines.push(v1::Machine {
+            id,
+            primary_ip,
+            ..v1::Machine::default()
+        });
+    }
+    Ok(json::response(&machines))
+}

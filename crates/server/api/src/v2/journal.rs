@@ -1,0 +1,276 @@
+//! `POST /fleet/v2/journal`: journal entries of units from all machines, one line for each entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use futures_util::FutureExt;
+use members::{Caller, ClientLimits};
+use model::limits::JOURNAL_UNITS;
+use model::requirements::TemplateReference;
+use model::v2::JournalRequest;
+use model::{Cluster, MachineId, glob};
+use systemd::JournalQuery;
+use unitfile::UnitName;
+
+use super::stream::{LineSource, streaming_response};
+use crate::Api;
+use crate::error::ApiError;
+use crate::journal::{CLIENT_HEADER, Location, MachineJournal, Merge, Source};
+use crate::request::read_json;
+
+/// Size from which on lines are sent without waiting for further ones.
+const CHUNK_SIZE: usize = 32 << 10;
+
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Extension(caller): Extension<Caller>,
+    client: Option<Extension<Arc<ClientLimits>>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: JournalRequest = read_json(body).await?;
+    if request.until.is_some() && (request.lines.is_some() || request.follow) {
+        let message = "until cannot be combined with lines or follow";
+        return Err(ApiError::bad_request(message));
+    }
+    if request.lines == Some(0) {
+        // new entries are those after the last one
+        return Err(ApiError::bad_request("lines: expected at least 1"));
+    }
+    let sources = match caller {
+        // another member merges the journals, and has checked the request
+        Caller::Machine(_) => {
+            let client = headers.get(CLIENT_HEADER).and_then(|it| it.to_str().ok());
+            vec![own_source(&api, &request, client.unwrap_or_default())?]
+        }
+        _ => {
+            let client = client.map(|Extension(client)| client.name());
+            sources(&api, request, &client.unwrap_or_default()).await?
+        }
+    };
+    Ok(streaming_response(Merge::new(sources), api.closing.clone()))
+}
+
+/// The journal of this machine, for another member.
+fn own_source(api: &Api, request: &JournalRequest, client: &str) -> Result<Source, ApiError> {
+    let (machine, tools) = api.this_machine()?;
+    let units: Vec<UnitName> = request
+        .units
+        .iter()
+        .map(|unit| UnitName::parse(unit))
+        .collect::<Result<_, _>>()
+        .map_err(ApiError::bad_request)?;
+    if units.is_empty() || request.machines != [machine.as_str()] {
+        // a member that asked others in turn could be asked by them
+        let message = "a member answers other members only for itself";
+        return Err(ApiError::bad_request(message));
+    }
+    let query = query(units, request, machine);
+    let location = Location::Here(tools.clone(), api.unit_history.clone());
+    let journal = MachineJournal::new(machine.clone(), location, client.to_owned(), query, true);
+    Ok(Source {
+        machine: None,
+        items: journal.into_stream(),
+    })
+}
+
+/// The journals that a client asks for.
+async fn sources(
+    api: &Api,
+    request: JournalRequest,
+    client: &str,
+) -> Result<Vec<Source>, ApiError> {
+    let (this_machine, tools) = api.this_machine()?;
+    let members = api.members().into_keys().collect();
+    let (request, selection) = api
+        .query(move |snapshot| {
+            let selection = Selection::new(snapshot.cluster(), members, &request);
+            (request, selection)
+        })
+        .await?;
+    let Selection { units, machines } = selection?;
+    let mut sources = Vec::with_capacity(machines.len());
+    for (machine, is_online) in machines {
+        let on_machine: Vec<UnitName> = units
+            .iter()
+            .filter(|(_, place)| place.includes(&machine))
+            .map(|(unit, _)| unit.clone())
+            .collect();
+        if on_machine.is_empty() {
+            continue;
+        }
+        let query = query(on_machine, &request, &machine);
+        let location = match &api.cluster {
+            _ if machine == *this_machine => {
+                Location::Here(tools.clone(), api.unit_history.clone())
+            }
+            Some(cluster) => Location::Member(cluster.clone()),
+            None => return Err(ApiError::cannot_forward()),
+        };
+        let client = client.to_owned();
+        let journal = MachineJournal::new(machine.clone(), location, client, query, is_online);
+        sources.push(Source {
+            machine: Some(machine),
+            items: journal.into_stream(),
+        });
+    }
+    Ok(sources)
+}
+
+/// What to read from the journal of one machine.
+fn query(units: Vec<UnitName>, request: &JournalRequest, machine: &MachineId) -> JournalQuery {
+    JournalQuery {
+        units,
+        after: request.after.get(machine.as_str()).cloned(),
+        since: request.since.map(Duration::from_millis),
+        until: request.until.map(Duration::from_millis),
+        lines: request.lines,
+        fields: request.fields.clone(),
+        follow: request.follow,
+    }
+}
+
+/// The units and machines that a request selects.
+struct Selection {
+    units: BTreeMap<UnitName, Place>,
+    /// Whether each machine is online.
+    machines: BTreeMap<MachineId, bool>,
+}
+
+/// Whose journals have entries of a unit that belongs to the cluster.
+enum Place {
+    Anywhere,
+    /// A template, or an instance that systemd has started. Others may have their own.
+    Machines(BTreeSet<MachineId>),
+}
+
+impl Place {
+    fn includes(&self, machine: &MachineId) -> bool {
+        match self {
+            Place::Anywhere => true,
+            Place::Machines(machines) => machines.contains(machine),
+        }
+    }
+}
+
+impl Selection {
+    /// Selects only units of the cluster: the journals also have the entries of other services.
+    fn new(
+        cluster: &Cluster,
+        members: Vec<MachineId>,
+        request: &JournalRequest,
+    ) -> Result<Self, ApiError> {
+        let mut units = BTreeSet::new();
+        for pattern in &request.units {
+            let matching = matching_units(cluster, pattern);
+            if matching.is_empty() {
+                return Err(ApiError::not_found(&format!("no unit matches {pattern}")));
+            }
+            units.extend(matching);
+        }
+        if units.is_empty() {
+            return Err(ApiError::bad_request("units: expected at least one"));
+        }
+        JOURNAL_UNITS
+            .check(units.len())
+            .map_err(ApiError::bad_request)?;
+        let with_place = |unit: UnitName| {
+            let place = if is_unit(cluster, &unit) {
+                Place::Anywhere
+            } else {
+                Place::Machines(machines_with_template(cluster, &unit))
+            };
+            (unit, place)
+        };
+        Ok(Selection {
+            units: units.into_iter().map(with_place).collect(),
+            machines: select_machines(cluster, members, &request.machines)?,
+        })
+    }
+}
+
+/// The units with a name, the instances of a template, or the units that match a pattern, together
+/// with the instances that systemd starts for them.
+fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
+    let names = cluster.units.keys().filter(|name| !name.is_template());
+    // stand for all their instances
+    let mut templates = cluster.template_users.keys();
+    match UnitName::parse(pattern) {
+        Ok(name) if name.is_template() => names
+            .filter(|instance| instance.template().as_ref() == Some(&name))
+            .chain(templates.find(|template| **template == name))
+            .cloned()
+            .collect(),
+        Ok(name) => {
+            let unit = cluster.units.get(&name);
+            let requirements = unit.and_then(|unit| unit.requirements.as_ref());
+            let references = requirements.iter().flat_map(|it| &it.templates);
+            let started = references.map(|TemplateReference { template, instance }| {
+                instance.as_ref().unwrap_or(template).clone()
+            });
+            // an instance with a record is a unit like any other
+            let started = started.filter(|instance| !is_unit(cluster, instance));
+            unit.map(|unit| unit.name.clone())
+                .into_iter()
+                .chain(started)
+                .collect()
+        }
+        Err(_) => names
+            .chain(templates)
+            .filter(|name| glob::matches(pattern, name.as_str()))
+            .cloned()
+            .collect(),
+    }
+}
+
+fn is_unit(cluster: &Cluster, name: &UnitName) -> bool {
+    !name.is_template() && cluster.units.contains_key(name)
+}
+
+/// The machines that have a template, or that of an instance, from the cluster.
+fn machines_with_template(cluster: &Cluster, unit: &UnitName) -> BTreeSet<MachineId> {
+    let template = unit.template().unwrap_or_else(|| unit.clone());
+    cluster
+        .schedule
+        .iter()
+        .filter(|(_, units)| units.contains_key(&template))
+        .map(|(machine, _)| machine.clone())
+        .collect()
+}
+
+/// The machines with these IDs, or all if there are none. Members may be off.
+fn select_machines(
+    cluster: &Cluster,
+    members: Vec<MachineId>,
+    ids: &[String],
+) -> Result<BTreeMap<MachineId, bool>, ApiError> {
+    let mut all: BTreeMap<MachineId, bool> = members.into_iter().map(|id| (id, false)).collect();
+    all.extend(cluster.machines.keys().map(|id| (id.clone(), true)));
+    if ids.is_empty() {
+        return Ok(all);
+    }
+    ids.iter()
+        .map(|id| match all.get_key_value(id.as_str()) {
+            Some((id, is_online)) => Ok((id.clone(), *is_online)),
+            None => Err(ApiError::no_such_machine()),
+        })
+        .collect()
+}
+
+impl LineSource for Merge {
+    async fn next_lines(&mut self) -> Option<Bytes> {
+        let mut lines = self.next_line().await?;
+        while lines.len() < CHUNK_SIZE
+            && let Some(Some(line)) = self.next_line().now_or_never()
+        {
+            lines.extend(line);
+        }
+        Some(lines.into())
+    }
+}

@@ -1,0 +1,183 @@
+//! `POST /fleet/v2/orders`: restarts, reloads or stops units.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::protocol::ORDERS;
+use model::v2::{self, OrderResponse};
+use model::{Event, Verb};
+use records::{Precondition, RecordKind, UnitWrite, WriteOutcome};
+use unitfile::UnitName;
+
+use super::units::put_result;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::read_json;
+use crate::rules::{OrderPlan, OrderRequest};
+use crate::write_units::{Accepted, MAX_ATTEMPTS, keeps_changing};
+use crate::{Api, clock, json};
+
+/// The result for each unit that has one so far.
+type Results = BTreeMap<UnitName, Result<Accepted, ApiError>>;
+
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Author(author): Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let v2::OrderRequest { verb, units } = read_json(body).await?;
+    let verb: Verb = verb.parse().map_err(ApiError::bad_request)?;
+    let parsed: Result<Vec<UnitName>, _> = units.iter().map(|it| UnitName::parse(it)).collect();
+    let names = parsed.map_err(ApiError::bad_request)?;
+    let machines = api.read_records(&[RecordKind::Machines]).await?;
+    if let Some(machine) = machines.machine_without(ORDERS) {
+        return Err(ApiError::conflict(format!(
+            "not possible before all machines are upgraded: machine {} runs fleetd {}",
+            machine.id.short(),
+            machine.version
+        )));
+    }
+    let mut writer = OrderWriter {
+        api: &api,
+        verb,
+        author,
+        id: uuid::Uuid::new_v4().simple().to_string().into(),
+        serial: u64::MAX,
+        turns: 0,
+        results: Results::new(),
+    };
+    for _ in 0..MAX_ATTEMPTS {
+        let mut seen = BTreeSet::new();
+        let mut open = names.clone();
+        open.retain(|name| !writer.results.contains_key(name) && seen.insert(name.clone()));
+        if !open.is_empty() {
+            writer.write(&open).await?;
+        }
+    }
+    let results = names.iter().map(|name| {
+        let result = writer.results.get(name).cloned();
+        put_result(
+            name.to_string(),
+            result.unwrap_or_else(|| Err(keeps_changing())),
+        )
+    });
+    Ok(json::response(&OrderResponse {
+        serial: writer.serial,
+        results: results.collect(),
+    }))
+}
+
+/// Writes the orders of one request.
+struct OrderWriter<'a> {
+    api: &'a Api,
+    verb: Verb,
+    author: Arc<str>,
+    id: Arc<str>,
+    /// The lowest serial number of all attempts.
+    serial: u64,
+    /// The number of rollouts that were written.
+    turns: u32,
+    results: Results,
+}
+
+impl OrderWriter<'_> {
+    /// Decides on one snapshot, and writes. Units whose records have changed since get no result.
+    async fn write(&mut self, names: &[UnitName]) -> Result<(), ApiError> {
+        let previous = self.api.read_rollouts(names).await?;
+        let snapshot = self.api.read_units(names).await?;
+        let mut units = Vec::new();
+        for name in names {
+            match snapshot.cluster.units.get(name) {
+                Some(unit) => units.push(unit),
+                None => drop(
+                    self.results
+                        .insert(name.clone(), Err(ApiError::no_such_unit())),
+                ),
+            }
+        }
+        let request = OrderRequest {
+            verb: self.verb,
+            units: &units,
+            cluster: &snapshot.cluster,
+            rollouts: &previous,
+            id: &self.id,
+            author: &self.author,
+            now: clock::unix_time(),
+        };
+        let OrderPlan {
+            serial,
+            records,
+            rollouts,
+            refusals,
+        } = request.plan();
+        self.serial = self.serial.min(serial);
+        let refusals = refusals
+            .into_iter()
+            .map(|(name, it)| (name, Err(it.into())));
+        self.results.extend(refusals);
+        let writes = Vec::from_iter(records.into_iter().map(|(name, record)| {
+            let revision = snapshot.revisions.get(&name).copied().unwrap_or_default();
+            UnitWrite {
+                name,
+                record,
+                file: None,
+                precondition: Precondition::Revision(revision),
+                machine: None,
+            }
+        }));
+        if !self.write_units(&writes, serial).await? {
+            return Ok(());
+        }
+        for (service, mut rollout) in rollouts {
+            rollout.turn = self.turns;
+            let result = match rollout.check_size() {
+                Ok(()) => {
+                    let revision = previous.get(&service).map_or(0, |it| it.revision);
+                    let (registry, files) = (&self.api.registry, BTreeMap::new());
+                    let written = registry
+                        .put_rollout(&service, revision, &rollout, &files)
+                        .await;
+                    if !written.map_err(|it| ApiError::registry("writing a rollout", &it))? {
+                        return Ok(());
+                    }
+                    self.turns += 1;
+                    Ok(Accepted {
+                        status: StatusCode::ACCEPTED,
+                        rollout: Some(Arc::clone(&self.id)),
+                    })
+                }
+                Err(exceeded) => Err(ApiError::too_large(exceeded)),
+            };
+            for id in rollout.targets.into_keys() {
+                self.results
+                    .entry(id.unit)
+                    .or_insert_with(|| result.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether all records were written.
+    async fn write_units(
+        &mut self,
+        writes: &[UnitWrite<'_>],
+        serial: u64,
+    ) -> Result<bool, ApiError> {
+        let has_order = |it: &UnitWrite<'_>| it.record.order.is_some_and(|it| it.serial == serial);
+        let ordered = writes.iter().filter(|write| has_order(write));
+        let events = ordered.map(|it| Event::requested(&it.name, self.verb.as_str(), &self.author));
+        let outcomes = self.api.put_units(writes, events.collect()).await?;
+        for (write, outcome) in writes.iter().zip(&outcomes) {
+            if has_order(write) && *outcome != WriteOutcome::Conflict {
+                let (status, rollout) = (StatusCode::NO_CONTENT, None);
+                let accepted = Accepted { status, rollout };
+                self.results.insert(write.name.clone(), Ok(accepted));
+            }
+        }
+        Ok(!outcomes.contains(&WriteOutcome::Conflict))
+    }
+}

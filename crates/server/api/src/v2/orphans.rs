@@ -1,0 +1,42 @@
+//! `GET /fleet/v2/orphans`: units that machines run although the registry has no record of them.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use model::Cluster;
+use model::v2::Orphan;
+use records::RecordKind;
+
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+use crate::v1::convert;
+
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let kinds = [
+        RecordKind::Destroyed,
+        RecordKind::Files,
+        RecordKind::Schedule,
+        RecordKind::States,
+        RecordKind::Units,
+    ];
+    Ok(json::response(&api.list(&kinds, orphans).await?))
+}
+
+fn orphans(cluster: &Cluster) -> Vec<Orphan> {
+    cluster
+        .orphans()
+        .map(|(unit, machine, state)| {
+            let file = cluster.files.get(&state.hash);
+            Orphan {
+                name: unit.to_string(),
+                machine_id: machine.to_string(),
+                desired_state: state.current_state.into(),
+                options: file
+                    .map(|record| convert::options(&record.file))
+                    .unwrap_or_default(),
+            }
+        })
+        .collect()
+}

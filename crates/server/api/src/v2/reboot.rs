@@ -1,0 +1,161 @@
+//! `/fleet/v2/reboot`: reboots machines one at a time. The leader carries it out.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use members::{Caller, ClusterHandle};
+use model::maintenance::Reboot;
+use model::protocol::REBOOTS;
+use model::v2::{self, RebootRequest, Role};
+use model::{Cluster, Cordon, MachineId};
+use records::RecordKind;
+
+use super::cluster::status::describe_store;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::read_json;
+use crate::{Api, json};
+
+/// The time for each step of a machine.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Maximum length of a command. A longer one belongs into a script.
+const MAX_COMMAND_BYTES: usize = 4096;
+
+const KINDS: [RecordKind; 3] = [RecordKind::Leader, RecordKind::Machines, RecordKind::Reboot];
+
+pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let reboot = api.read_records(&[RecordKind::Reboot]).await?.reboot;
+    let reboot =
+        reboot.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "there was no reboot"))?;
+    Ok(json::response(&v2::Reboot::from(&reboot)))
+}
+
+/// A request that is repeated while its reboot is in progress gets that one.
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    caller: Option<Extension<Caller>>,
+    Author(author): Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: RebootRequest = read_json(body).await?;
+    check_command(&request.command, caller.as_deref())?;
+    loop {
+        let cluster = api.read_records(&KINDS).await?;
+        if let Some(active) = cluster.reboot.as_ref().filter(|it| it.machine().is_some()) {
+            return join(active, &request);
+        }
+        let reboot = Reboot {
+            id: uuid::Uuid::new_v4().to_string(),
+            author: author.to_string(),
+            command: request.command.clone(),
+            timeout: match request.timeout_seconds {
+                0 => DEFAULT_TIMEOUT,
+                seconds => Duration::from_secs(seconds).min(Cordon::MAX_GRACE),
+            },
+            machines: order(&cluster, &request.machine_ids)?,
+            revision: cluster.reboot.map_or(0, |it| it.revision),
+            ..Reboot::default()
+        };
+        if write(&api, &reboot).await? {
+            return Ok(json::response(&v2::Reboot::from(&reboot)));
+        }
+    }
+}
+
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Author(author): Author,
+) -> Result<Response, ApiError> {
+    loop {
+        let reboot = api.read_records(&[RecordKind::Reboot]).await?.reboot;
+        let Some(mut reboot) = reboot.filter(|it| it.machine().is_some()) else {
+            return Err(ApiError::new(
+                StatusCode::CONFLICT,
+                "no reboot is in progress",
+            ));
+        };
+        reboot.cancelled_by = Some(author.to_string());
+        if write(&api, &reboot).await? {
+            return Ok(json::response(&v2::Reboot::from(&reboot)));
+        }
+    }
+}
+
+/// Whether the store stays writable while any one machine reboots. Of two machines, the one that shuts
+/// down hands its vote over. Nothing is known about an external etcd.
+pub fn can_lose_machine(cluster: &ClusterHandle) -> bool {
+    let Some(store) = &cluster.store else {
+        return true;
+    };
+    let status = describe_store(cluster, store.as_ref());
+    match &status.members[..] {
+        few @ ([_] | [_, _]) => few.iter().all(|it| it.online == Some(true) && !it.behind),
+        _ => status.tolerated_failures().is_some_and(|it| it > 0),
+    }
+}
+
+fn check_command(command: &str, caller: Option<&Caller>) -> Result<(), ApiError> {
+    if !command.is_empty()
+        && matches!(caller, Some(Caller::User { role, .. }) if *role < Role::Admin)
+    {
+        let message = "a reboot with a command needs the role admin";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+    }
+    if command.len() > MAX_COMMAND_BYTES || command.contains('\0') {
+        return Err(ApiError::bad_request(format!(
+            "command: must be a text of up to {MAX_COMMAND_BYTES} bytes"
+        )));
+    }
+    Ok(())
+}
+
+fn join(active: &Reboot, request: &RebootRequest) -> Result<Response, ApiError> {
+    let has = |id: &String| active.machines.iter().any(|it| it.as_str() == id);
+    if active.command == request.command && request.machine_ids.iter().all(has) {
+        return Ok(json::response(&v2::Reboot::from(active)));
+    }
+    let message = format!(
+        "a reboot by {} is in progress; follow it with \"fleetctl reboot --status\", or end it with \
+         \"fleetctl reboot --cancel\"",
+        active.author
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, message))
+}
+
+/// Returns the machines in their order. The leader is last, so that the leadership moves only once.
+fn order(cluster: &Cluster, ids: &[String]) -> Result<Vec<MachineId>, ApiError> {
+    let conflict = |message| Err(ApiError::new(StatusCode::CONFLICT, message));
+    if let Some(machine) = cluster.machine_without(REBOOTS) {
+        let (id, version) = (machine.id.short(), &machine.version);
+        return conflict(format!(
+            "machine {id} runs fleetd {version}; upgrade it first"
+        ));
+    }
+    let mut machines = Vec::new();
+    for id in ids {
+        let id = MachineId::parse(id).map_err(ApiError::bad_request)?;
+        if !cluster.machines.contains_key(&id) {
+            return conflict(format!("machine {} is not online", id.short()));
+        }
+        if !machines.contains(&id) {
+            machines.push(id);
+        }
+    }
+    if machines.is_empty() {
+        return Err(ApiError::bad_request(
+            "machineIDs: name one machine or more",
+        ));
+    }
+    machines.sort_by_key(|machine| cluster.leader.as_ref() == Some(machine));
+    Ok(machines)
+}
+
+async fn write(api: &Api, reboot: &Reboot) -> Result<bool, ApiError> {
+    let written = api.registry.put_reboot(reboot).await;
+    written.map_err(|error| ApiError::registry("requesting a reboot", &error))
+}

@@ -1,0 +1,39 @@
+//! `GET /fleet/v2/runs`: the last runs of jobs, latest first.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use model::run::MAX_RUNS;
+use model::v2::UnitRun;
+
+use crate::error::ApiError;
+use crate::request::QueryParameters;
+use crate::selection::Selection;
+use crate::{Api, jobs, json};
+
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let limit = query.first("limit").map_or(Ok(MAX_RUNS), parse_limit)?;
+    let mut runs = Vec::new();
+    for history in jobs::histories(&api, Selection::parse(&query)?).await? {
+        let latest = history.runs.into_iter().take(limit);
+        runs.extend(latest.map(|(machine, run)| UnitRun {
+            unit: history.unit.to_string(),
+            machine_id: machine.to_string(),
+            run,
+        }));
+    }
+    runs.sort_by_key(|it| Reverse(it.run.started));
+    Ok(json::response(&runs))
+}
+
+fn parse_limit(text: &str) -> Result<usize, ApiError> {
+    let limit = text.parse().ok().filter(|it| (1..=MAX_RUNS).contains(it));
+    limit.ok_or_else(|| {
+        ApiError::bad_request(format!("invalid limit {text:?}: expected 1 to {MAX_RUNS}"))
+    })
+}

@@ -1,0 +1,199 @@
+//! `/fleet/v2/sets`: the sets, their deployments, and the differences between two of them.
+//!
+//! | file | content |
+//! |---|---|
+//! | `apply` | the requests that plan and record a deployment |
+//! | `follow` | the progress of a deployment as a stream |
+
+pub(crate) mod apply;
+mod follow;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::Cluster;
+use model::deployment::{Content, Deployment, SetRecord, UndoError, is_down};
+use model::v2::{self, Set, SetDiff};
+use records::{DEPLOYMENT_KINDS, RecordKind};
+
+use crate::error::ApiError;
+use crate::request::QueryParameters;
+use crate::{Api, json, worker};
+
+/// `GET /fleet/v2/sets`
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let kinds = [
+        RecordKind::Files,
+        RecordKind::Machines,
+        RecordKind::Sets,
+        RecordKind::States,
+        RecordKind::Targets,
+        RecordKind::Units,
+    ];
+    Ok(json::response(&api.list(&kinds, sets).await?))
+}
+
+fn sets(cluster: &Cluster) -> Vec<Set> {
+    let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
+    for (name, record) in &cluster.sets {
+        let set = sets.entry(name).or_default();
+        set.deployment = record.latest().map(|it| v2::Deployment::new(name, it));
+        set.refused = record.refused.as_ref().map_or(0, |refused| refused.time);
+    }
+    for unit in cluster.units.values() {
+        if let Some(name) = &unit.set {
+            let set = sets.entry(name).or_default();
+            set.units += usize::from(!unit.name.is_template());
+            let machine = cluster.targets.get(&unit.name);
+            let waits_for_machine = unit.desired == model::DesiredState::Launched
+                && machine.is_some_and(|it| !cluster.machines.contains_key(it));
+            set.down += usize::from(waits_for_machine || is_down(cluster, unit));
+        }
+    }
+    let named = |(name, set): (&str, Set)| Set {
+        name: name.to_owned(),
+        ..set
+    };
+    sets.into_iter().map(named).collect()
+}
+
+/// `DELETE /fleet/v2/sets/NAME`
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let cluster = api
+        .read_records(&[RecordKind::Sets, RecordKind::Units])
+        .await?;
+    let record = record(&cluster, &set)?;
+    let mut units = cluster.units.values();
+    if let Some(unit) = units.find(|unit| unit.set.as_deref() == Some(&set)) {
+        return Err(ApiError::conflict(format!(
+            "the set still has units, such as {}; \"fleetctl destroy --set\" removes them",
+            unit.name
+        )));
+    }
+    let failed = |error| ApiError::registry("deleting a set", &error);
+    if record.active().is_some()
+        || !api
+            .registry
+            .delete_set(&set, record)
+            .await
+            .map_err(failed)?
+    {
+        return Err(ApiError::conflict(
+            "the set is being deployed: try again when that has ended",
+        ));
+    }
+    // the error is logged, and the next deployment tries again
+    let _ = api.delete_unkept_credentials().await;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `GET /fleet/v2/sets/NAME/deployments`
+pub(crate) async fn history(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+) -> Result<Response, ApiError> {
+    let cluster = api.read_records(&[RecordKind::Sets]).await?;
+    let deployments = record(&cluster, &set)?.deployments.iter();
+    let deployments = deployments.map(|it| v2::Deployment::new(&set, it));
+    Ok(json::response(&deployments.collect::<Vec<_>>()))
+}
+
+/// `GET /fleet/v2/sets/NAME/deployments/NUMBER`
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    Path((set, number)): Path<(String, String)>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let number = parse_number(&number)?;
+    if query.is_on("follow") {
+        let cluster = api.read_records(&[RecordKind::Sets]).await?;
+        let deployment = deployment(&cluster, &set, number)?;
+        return Ok(follow::stream(&api, set, deployment));
+    }
+    let cluster = api.deployment_records().await?;
+    let described = worker::decode(move || {
+        let described =
+            unit_directory::describe(&cluster, &set, deployment(&cluster, &set, number)?);
+        described.ok_or_else(|| ApiError::from(UndoError::Incomplete(number)))
+    });
+    Ok(json::response(&described.await??))
+}
+
+/// `GET /fleet/v2/sets/NAME/diff?from=N&to=N`. By default, `to` is the latest deployment, and `from`
+/// the one before `to`.
+pub(crate) async fn diff(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let number = |name| query.first(name).map(parse_number).transpose();
+    let (from, to) = (number("from")?, number("to")?);
+    let cluster = api.deployment_records().await?;
+    let diff = worker::plan(move || {
+        let latest = record(&cluster, &set)?.latest().map_or(0, |it| it.number);
+        let to = to.unwrap_or(latest);
+        let from = from.unwrap_or(to.saturating_sub(1));
+        let (new, old) = (content(&cluster, &set, to)?, content(&cluster, &set, from)?);
+        let (units, credentials) = unit_directory::diff(&cluster, &old, &new);
+        Ok::<_, ApiError>(SetDiff {
+            from,
+            to,
+            units,
+            credentials,
+        })
+    });
+    Ok(json::response(&diff.await??))
+}
+
+impl Api {
+    /// Returns the records that deployments are planned with.
+    async fn deployment_records(&self) -> Result<Cluster, ApiError> {
+        let copy = self.list(DEPLOYMENT_KINDS, |cluster| vec![cluster.clone()]);
+        Ok(copy.await?.pop().unwrap_or_default())
+    }
+}
+
+fn parse_number(text: &str) -> Result<u64, ApiError> {
+    let invalid = |_| ApiError::bad_request(format!("{text:?} is not the number of a deployment"));
+    text.parse().map_err(invalid)
+}
+
+fn record<'a>(cluster: &'a Cluster, set: &str) -> Result<&'a SetRecord, UndoError> {
+    let record = cluster.sets.get(set);
+    record.ok_or_else(|| UndoError::UnknownSet(set.into()))
+}
+
+fn deployment<'a>(
+    cluster: &'a Cluster,
+    set: &str,
+    number: u64,
+) -> Result<&'a Deployment, UndoError> {
+    let deployment = record(cluster, set)?.get(number);
+    deployment.ok_or(UndoError::NotKept(number))
+}
+
+/// The content of a deployment. The number 0 stands for the empty set.
+fn content(cluster: &Cluster, set: &str, number: u64) -> Result<Content, UndoError> {
+    if number == 0 {
+        return Ok(Content::default());
+    }
+    let content = cluster.deployment_content(deployment(cluster, set, number)?);
+    content.ok_or(UndoError::Incomplete(number))
+}
+
+impl From<UndoError> for ApiError {
+    fn from(error: UndoError) -> Self {
+        match error {
+            UndoError::UnknownSet(_) | UndoError::NotKept(_) => {
+                ApiError::not_found(&error.to_string())
+            }
+            _ => ApiError::conflict(error),
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! The requests that plan the next deployment of a set, and record it.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use members::{Caller, Denied};
+use model::credentials::used_credentials;
+use model::deployment::{Effect, Origin, Refused, Request};
+use model::limits::DIRECTORY_REQUEST;
+use model::protocol::DEPLOYMENTS;
+use model::requirements::{ADDRESS, SECTION};
+use model::v2::{self, ApplyRequest, Role, UndoRequest};
+use model::{Cluster, DesiredState};
+use records::CredentialValue;
+use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
+
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::{read_json, read_up_to};
+use crate::rules::{ChangedUnit, UnitChange, check_addresses};
+use crate::v2::credentials::failed;
+use crate::v2::units::parse_set;
+use crate::{Api, clock, json, worker};
+
+/// How often a request is planned while other clients record deployments of the same set.
+const MAX_ATTEMPTS: usize = 5;
+
+/// What a deployment is to consist of.
+enum Source {
+    Directory(Arc<ApplyRequest>),
+    Earlier(UndoRequest),
+}
+
+/// A request for the next deployment of a set.
+struct Submission {
+    set: Arc<str>,
+    source: Source,
+    caller: Caller,
+}
+
+/// A plan with the records that it was made for.
+struct Planned {
+    plan: Plan,
+    described: v2::Plan,
+    cluster: Arc<Cluster>,
+    /// The values of its credentials that may not be stored yet.
+    values: Vec<CredentialValue>,
+}
+
+/// `POST /fleet/v2/sets/NAME/plan`
+pub(crate) async fn plan(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let submission = Submission::new(&set, read_directory(body).await?, caller)?;
+    let cluster = api.deployment_records().await?;
+    let unsupported = check_releases(&cluster).err();
+    let mut described = submission.plan(&api, cluster).await?.described;
+    if let Some(error) = unsupported {
+        described.without_deployment(&error.message);
+    }
+    Ok(json::response(&described))
+}
+
+/// `POST /fleet/v2/sets/NAME/deployments`
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let submission = Submission::new(&set, read_directory(body).await?, caller)?;
+    let recorded = submission.record(&api).await;
+    if let Err(error) = &recorded
+        && error.status == StatusCode::CONFLICT
+    {
+        note_refusal(&api, &submission.set, &submission.caller).await?;
+    }
+    Ok(json::response(&recorded?))
+}
+
+/// `POST /fleet/v2/sets/NAME/undo`
+pub(crate) async fn undo(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: UndoRequest = read_json(body).await?;
+    let dry_run = request.dry_run;
+    let submission = Submission::new(&set, Source::Earlier(request), caller)?;
+    let described = if dry_run {
+        let cluster = api.deployment_records().await?;
+        submission.plan(&api, cluster).await?.described
+    } else {
+        submission.record(&api).await?
+    };
+    Ok(json::response(&described))
+}
+
+/// `POST /fleet/v2/sets/NAME/refusal`
+pub(crate) async fn refuse(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    Extension(caller): Extension<Caller>,
+) -> Result<StatusCode, ApiError> {
+    note_refusal(&api, &set, &caller).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn note_refusal(api: &Api, set: &str, caller: &Caller) -> Result<(), ApiError> {
+    let refused = Refused {
+        time: clock::unix_time().as_secs(),
+        author: Author::of(Some(caller)).0,
+    };
+    let recorded = api.registry.record_refusal(set, refused).await;
+    recorded.map_err(|error| ApiError::registry("recording a refusal", &error))
+}
+
+async fn read_directory(body: Body) -> Result<Source, ApiError> {
+    let body = read_up_to(DIRECTORY_REQUEST.max, body).await?;
+    let request = worker::decode(move || serde_json::from_slice(&body)).await?;
+    let request = request.map_err(ApiError::undecodable_body)?;
+    Ok(Source::Directory(Arc::new(request)))
+}
+
+impl Submission {
+    fn new(set: &str, source: Source, caller: Caller) -> Result<Self, ApiError> {
+        let set = parse_set(set)?.ok_or_else(|| ApiError::bad_request("the set has no name"))?;
+        Ok(Submission {
+            set,
+            source,
+            caller,
+        })
+    }
+
+    /// Plans the request and records its deployment.
+    async fn record(&self, api: &Api) -> Result<v2::Plan, ApiError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let cluster = api.deployment_records().await?;
+            check_releases(&cluster)?;
+            let planned = self.plan(api, cluster).await?;
+            let plan = &planned.plan.deployment;
+            check_files(api, &planned).await?;
+            let recorded = api
+                .registry
+                .record_deployment(plan, &planned.cluster, &planned.values)
+                .await
+                .map_err(|error| ApiError::registry("recording a deployment", &error))?;
+            if recorded.is_some() {
+                if plan.effect == Effect::Record {
+                    // the error is logged, and the next deployment tries again
+                    let _ = api.delete_unkept_credentials().await;
+                }
+                return Ok(planned.described);
+            }
+        }
+        Err(ApiError::conflict(
+            "other clients keep deploying the set: try again",
+        ))
+    }
+
+    async fn plan(&self, api: &Api, cluster: Cluster) -> Result<Planned, ApiError> {
+        let cluster = Arc::new(cluster);
+        let mut credentials = KnownCredentials::new(api.latest_credentials().await?);
+        let origin = Origin {
+            id: uuid::Uuid::new_v4().simple().to_string().into(),
+            author: Author::of(Some(&self.caller)).0,
+            time: clock::unix_time(),
+            ..Origin::default()
+        };
+        let (set, records) = (Arc::clone(&self.set), Arc::clone(&cluster));
+        let mut values = Vec::new();
+        let plan = match &self.source {
+            Source::Directory(request) => {
+                let (files, request) = (Arc::clone(request), Arc::clone(request));
+                let read = worker::decode(move || UnitDirectory::from_request(&files.files));
+                let mut directory = read.await??;
+                values = self.compare(api, &directory, &mut credentials).await?;
+                let plan = worker::decode(move || {
+                    let directory = &mut directory;
+                    Plan::apply(&set, directory, &request, origin, &records, &credentials)
+                });
+                plan.await??
+            }
+            Source::Earlier(UndoRequest { to, message, .. }) => {
+                let message = message.clone();
+                let request = Request::undo(&cluster, &set, *to, Origin { message, ..origin })?;
+                check_values_exist(api, &request).await?;
+                worker::decode(move || Plan::new(request, &records, &credentials)).await??
+            }
+        };
+        check_new_addresses(api, &plan, &cluster)?;
+        worker::decode(move || Planned {
+            described: plan.describe(&cluster),
+            plan,
+            cluster,
+            values,
+        })
+        .await
+    }
+
+    /// Finds the versions of the directory's values, and returns the values to store. A viewer could
+    /// guess a value by comparing, so its values are never looked at.
+    async fn compare(
+        &self,
+        api: &Api,
+        directory: &UnitDirectory,
+        known: &mut KnownCredentials,
+    ) -> Result<Vec<CredentialValue>, ApiError> {
+        match self.caller {
+            _ if directory.credentials.is_empty() => return Ok(Vec::new()),
+            Caller::Local | Caller::Machine(_) => {}
+            Caller::User { role, .. } if role >= Role::Operator => {}
+            Caller::User { .. } | Caller::Anonymous => return Ok(Vec::new()),
+            Caller::Unencrypted => return Err(ApiError::denied(&Denied::Unencrypted)),
+        }
+        let values: Vec<(String, Vec<u8>)> = directory.credentials.clone().into_iter().collect();
+        let (versions, values) = api.credentials()?.prepare(&values).await.map_err(failed)?;
+        known.versions = Some(versions);
+        Ok(values)
+    }
+}
+
+/// Refuses a deployment while a machine of an earlier release may become the leader.
+fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
+    let Some(machine) = cluster.machine_without(DEPLOYMENTS) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the cluster takes no deployments before all machines are upgraded: machine {} runs \
+         fleetd {}",
+        machine.id.short(),
+        machine.version
+    );
+    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message))
+}
+
+/// Refuses new versions whose files are not on enough machines.
+async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
+    let plan = &planned.plan.deployment;
+    let changed = plan.content.units.iter().filter(|it| it.has_new_version());
+    let files = Vec::from_iter(changed.filter_map(|unit| plan.files.get(&unit.hash)));
+    let checked = api.require_files(files.iter().map(|file| &***file)).await;
+    files
+        .iter()
+        .find_map(|file| checked.refusal(file))
+        .map_or(Ok(()), Err)
+}
+
+/// Refuses the return to a deployment if one of its credentials was deleted with all values.
+async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError> {
+    let used = request.units.values();
+    let used = used.flat_map(|unit| used_credentials(&unit.file));
+    let used = used.filter_map(|it| Some((it.name, it.version?)));
+    let own = request.credentials.iter();
+    let own = own.map(|it| (it.name.clone(), it.version.clone()));
+    let needed: Vec<(String, String)> = used.chain(own).collect();
+    if needed.is_empty() {
+        return Ok(());
+    }
+    let stored = api.credentials()?.stored_versions().await.map_err(failed)?;
+    let is_lost = |(name, version): &&(String, String)| {
+        stored.get(name).is_none_or(|it| !it.contains(version))
+    };
+    match needed.iter().find(is_lost) {
+        Some((name, _)) => Err(ApiError::conflict(format!(
+            "credential {name} was deleted since that deployment; apply its directory again"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses addresses that belong to a machine, or to a unit that stays.
+fn check_new_addresses(api: &Api, plan: &Plan, cluster: &Cluster) -> Result<(), Refusal> {
+    let plan = &plan.deployment;
+    let mut files = plan.files.values();
+    if files.all(|file| file.values(SECTION, ADDRESS).next().is_none()) {
+        return Ok(());
+    }
+    let changed = plan.content.units.iter().filter_map(|unit| {
+        let change = if unit.action.is_removal() {
+            UnitChange::SetState(unit.hash, DesiredState::Inactive)
+        } else if unit.has_new_version() {
+            let file = (**plan.files.get(&unit.hash)?).clone();
+            UnitChange::PutFile(unit.hash, file, unit.desired())
+        } else if unit.action.is_change() {
+            UnitChange::SetState(unit.hash, unit.desired())
+        } else {
+            return None;
+        };
+        Some((&unit.name, ChangedUnit::new(&unit.name, &change, cluster)))
+    });
+    let (names, changes): (Vec<_>, Vec<_>) = changed.unzip();
+    let results = check_addresses(&changes, cluster, &api.machine_addresses(cluster));
+    let refused = names.into_iter().zip(results).filter_map(|(name, result)| {
+        let error = ApiError::from(result.err()?);
+        Some(format!("{name}: {}", error.message))
+    });
+    let reasons: Vec<String> = refused.collect();
+    if reasons.is_empty() {
+        Ok(())
+    } else {
+        Err(Refusal(reasons))
+    }
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        ApiError::conflict(refusal)
+    }
+}

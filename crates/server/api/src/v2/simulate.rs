@@ -1,0 +1,222 @@
+//! `POST /fleet/v2/simulate`: what the leader would do if machines were lost, drained or added, or
+//! if units were submitted. Nothing is changed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use model::v2::{PlannedMove, RetainedUnit, Simulation, SimulationRequest};
+use model::{Change, Cluster, MachineId, RecordChange};
+use scheduler::{Explainer, Hypothesis, Plan, PlanContext, Retention};
+use unitfile::UnitName;
+
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::read_body;
+use crate::rules::{UnitChange, UnitRequest};
+use crate::worker;
+
+pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+    let body = read_body(body).await?;
+    let hypotheses = worker::decode(move || {
+        let request = json::decode(&body).map_err(ApiError::undecodable_body)?;
+        hypotheses(request)
+    })
+    .await??;
+    let (cluster, context) = api.planner_input().await?;
+    let simulation = worker::plan(move || {
+        check_machines(&cluster, &hypotheses).map_err(ApiError::bad_request)?;
+        Ok::<_, ApiError>(simulate(&cluster, &hypotheses, &context))
+    });
+    Ok(json::response(&simulation.await??))
+}
+
+/// Translates a request. Units are validated like those of a `PUT`.
+fn hypotheses(request: SimulationRequest) -> Result<Vec<Hypothesis>, ApiError> {
+    let max_machines = SimulationRequest::MAX_ADDED_MACHINES;
+    if request.add > max_machines {
+        let message = format!("add: must be {max_machines} or less");
+        return Err(ApiError::bad_request(message));
+    }
+    let mut hypotheses = Vec::new();
+    for id in &request.lose {
+        hypotheses.push(Hypothesis::Lost(parse_machine(id)?));
+    }
+    for id in &request.drain {
+        hypotheses.push(Hypothesis::Drained(parse_machine(id)?, request.sticky));
+    }
+    for number in 1..=request.add {
+        let id = parse_machine(&format!("new-{number}"))?;
+        hypotheses.push(Hypothesis::Added(id, parse_machine(&request.like)?));
+    }
+    for unit in request.units {
+        let name = unit.name.clone();
+        let request = UnitRequest::new(&name, unit)?;
+        if let UnitChange::PutFile(_, file, desired) = request.to_change(None)? {
+            hypotheses.push(Hypothesis::Submitted(request.name, file, desired));
+        }
+    }
+    Ok(hypotheses)
+}
+
+fn parse_machine(id: &str) -> Result<MachineId, ApiError> {
+    MachineId::parse(id).map_err(ApiError::bad_request)
+}
+
+/// Checks that the machines of the hypotheses exist. Losing a machine that is already lost means
+/// forgetting it.
+fn check_machines(cluster: &Cluster, hypotheses: &[Hypothesis]) -> Result<(), String> {
+    for hypothesis in hypotheses {
+        match hypothesis {
+            Hypothesis::Lost(id)
+                if !cluster.machines.contains_key(id)
+                    && !cluster.lost_machines.contains_key(id) =>
+            {
+                return Err(format!("machine {id} is neither a member nor lost"));
+            }
+            Hypothesis::Drained(id, _) | Hypothesis::Added(_, id)
+                if !cluster.machines.contains_key(id) =>
+            {
+                return Err(format!("machine {id} does not exist"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn simulate(cluster: &Cluster, hypotheses: &[Hypothesis], context: &PlanContext) -> Simulation {
+    let (simulated, plan) = scheduler::simulate(cluster, hypotheses, context);
+    let explainer = Explainer::new(&simulated, context);
+    let pending = plan.pending.iter().map(|unit| {
+        let refusals = explainer.refusals(unit);
+        let reason = model::pending_reason(&refusals, simulated.machines.len());
+        (unit.to_string(), reason)
+    });
+    let current_plan = scheduler::plan(cluster, context);
+    let pending_now: BTreeSet<&UnitName> = current_plan.pending.iter().collect();
+    let already_pending = plan
+        .pending
+        .iter()
+        .filter(|unit| pending_now.contains(unit));
+    let drain_blocked = hypotheses
+        .iter()
+        .filter_map(|hypothesis| match hypothesis {
+            Hypothesis::Drained(id, _) => Some(explainer.drain_blocked(id)),
+            _ => None,
+        })
+        .flatten();
+    Simulation {
+        moves: planned_moves(&plan),
+        pending: pending.collect(),
+        already_pending: already_pending.map(ToString::to_string).collect(),
+        retained: retained_units(cluster, hypotheses, context),
+        drain_blocked: drain_blocked
+            .map(|(unit, reason)| (unit.to_string(), reason))
+            .collect(),
+    }
+}
+
+fn planned_moves(plan: &Plan) -> Vec<PlannedMove> {
+    let planned_move = |change: &Change| {
+        let unit = change.unit()?.to_string();
+        let (from, to, reason) = match change {
+            Change::Assign { machine, .. } => (String::new(), machine.to_string(), String::new()),
+            Change::Move {
+                from, to, reason, ..
+            } => (from.to_string(), to.to_string(), reason.to_string()),
+            Change::Unassign {
+                machine, reason, ..
+            } => (machine.to_string(), String::new(), reason.to_string()),
+            _ => return None,
+        };
+        Some(PlannedMove {
+            unit,
+            from,
+            to,
+            reason,
+        })
+    };
+    plan.changes.iter().filter_map(planned_move).collect()
+}
+
+/// The units that would wait for the machines that are supposed to be lost. Machines that are lost
+/// already are forgotten in the simulation, so that no unit waits for them.
+fn retained_units(
+    cluster: &Cluster,
+    hypotheses: &[Hypothesis],
+    context: &PlanContext,
+) -> Vec<RetainedUnit> {
+    let newly_lost: BTreeSet<&MachineId> = hypotheses
+        .iter()
+        .filter_map(|hypothesis| match hypothesis {
+            Hypothesis::Lost(id) if cluster.machines.contains_key(id) => Some(id),
+            _ => None,
+        })
+        .collect();
+    if newly_lost.is_empty() {
+        return Vec::new();
+    }
+    let after_loss = without_machines(cluster, &newly_lost, context);
+    let mut retained = Vec::new();
+    for machine in newly_lost {
+        for unit in cluster
+            .schedule
+            .get(machine)
+            .into_iter()
+            .flat_map(|units| units.keys())
+        {
+            // global units are assigned to no single machine, and wait for none
+            if cluster.targets.get(unit) != Some(machine) {
+                continue;
+            }
+            let retention = scheduler::retention(&after_loss, unit.as_str(), machine, context.now);
+            if let Some(retention) = retention {
+                retained.push(retained_unit(machine, unit, retention, context));
+            }
+        }
+    }
+    retained
+}
+
+/// The cluster as the leader sees it when it has marked the machines as lost, and has done nothing
+/// else yet.
+fn without_machines(
+    cluster: &Cluster,
+    machines: &BTreeSet<&MachineId>,
+    context: &PlanContext,
+) -> Cluster {
+    let mut after_loss = cluster.clone();
+    for id in machines {
+        after_loss.apply(RecordChange::Machine((*id).clone(), None));
+    }
+    for change in scheduler::plan(&after_loss, context).changes {
+        if let Change::MarkLost { machine, record } = change {
+            after_loss.apply(RecordChange::Lost(machine, Some(record)));
+        }
+    }
+    after_loss
+}
+
+fn retained_unit(
+    machine: &MachineId,
+    unit: &UnitName,
+    retention: Retention,
+    context: &PlanContext,
+) -> RetainedUnit {
+    let (end, reason) = match retention {
+        Retention::MoveDelay(end) => (Some(end), "MoveDelaySec="),
+        Retention::Grace(end) => (Some(end), "announced absence"),
+        Retention::Sticky => (None, "Sticky="),
+        Retention::MassFailure(end) => (end, "mass-failure protection"),
+    };
+    RetainedUnit {
+        unit: unit.to_string(),
+        machine_id: machine.to_string(),
+        remaining_seconds: end.map(|end| end.saturating_sub(context.now).as_secs()),
+        reason: reason.to_owned(),
+    }
+}

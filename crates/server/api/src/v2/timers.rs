@@ -1,0 +1,61 @@
+//! `GET /fleet/v2/timers`: when timers elapse next. The machines ask their systemd for each request;
+//! nothing is stored.
+
+use std::io;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use model::v2::{Timer, Timers};
+use unitfile::{UnitName, UnitType};
+
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
+use crate::error::ApiError;
+use crate::request::QueryParameters;
+use crate::selection::Selection;
+use crate::{Api, json};
+
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let selection = Selection::parse(&query)?;
+    let is_timer = |unit: &UnitName| unit.unit_type() == UnitType::Timer;
+    let machines = selected_machines(&api, &selection, is_timer).await?;
+    let all: Timers = ask_machines(&api, machines, &uri, list_here(&api, &selection)).await?;
+    Ok(json::response(&all))
+}
+
+impl Answer for Timers {
+    const ROUTE: &str = "timers";
+    type Item = Timer;
+
+    fn new(timers: Vec<Timer>, errors: Errors) -> Self {
+        Timers { timers, errors }
+    }
+
+    fn into_parts(self) -> (Vec<Timer>, Errors) {
+        (self.timers, self.errors)
+    }
+
+    fn machine_of(item: &Timer) -> &str {
+        &item.machine_id
+    }
+}
+
+/// Lists the selected timers of this machine. The machine's own are left out.
+async fn list_here(api: &Api, selection: &Selection) -> io::Result<Vec<Timer>> {
+    let (machine, tools) = api
+        .this_machine()
+        .map_err(|it| io::Error::other(it.message))?;
+    let mut times = tools.next_elapses().await?;
+    times.retain(|unit, _| api.unit_history.has_file(unit.as_str()) && selection.has_unit(unit));
+    let timers = times.into_iter().map(|(unit, next)| Timer {
+        next: next.as_millis().try_into().unwrap_or(u64::MAX),
+        unit: unit.to_string(),
+        machine_id: machine.to_string(),
+    });
+    Ok(timers.collect())
+}

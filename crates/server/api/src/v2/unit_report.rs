@@ -1,0 +1,90 @@
+//! `GET /fleet/v2/units/NAME/status?machine=ID`: what `systemctl status` prints on a machine.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::Output;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::{Request, StatusCode, Uri};
+use axum::response::Response;
+use members::{Caller, ClusterHandle};
+use model::MachineId;
+use model::v2::UnitReport;
+use unitfile::UnitName;
+
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+use crate::request::QueryParameters;
+
+/// Maximum size of the report of another machine.
+const MAX_BYTES: usize = 4 << 20;
+
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    query: QueryParameters,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
+    let machine = MachineId::parse(query.first("machine").unwrap_or_default())
+        .map_err(ApiError::bad_request)?;
+    let is_member = matches!(caller, Caller::Machine(_));
+    // a member has checked the request: it answers other members only for itself
+    if !is_member && !api.has_unit(&unit).await? {
+        return Err(ApiError::no_such_unit());
+    }
+    let (this_machine, tools) = api.this_machine()?;
+    let report = if machine == *this_machine && !api.unit_history.is_present(unit.as_str()) {
+        // the machine may have a unit of its own with this name
+        Ok(not_found(&unit))
+    } else if machine == *this_machine {
+        let output = tools.status(&unit, query.is_on("color")).await;
+        output.map(report)
+    } else if is_member {
+        return Err(ApiError::no_such_machine());
+    } else {
+        let cluster = api.cluster.as_ref().ok_or_else(ApiError::cannot_forward)?;
+        ask_member(cluster, &machine, uri).await
+    };
+    let report = report.map_err(|error| {
+        let message = format!("machine {machine}: {error}");
+        ApiError::new(StatusCode::BAD_GATEWAY, message)
+    })?;
+    Ok(json::response(&report))
+}
+
+/// What `systemctl status` prints about a unit that the machine does not have.
+fn not_found(unit: &UnitName) -> UnitReport {
+    UnitReport {
+        exit_code: 4,
+        stdout: String::new(),
+        stderr: format!("Unit {unit} could not be found.\n"),
+    }
+}
+
+fn report(output: Output) -> UnitReport {
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    let status = output.status;
+    let exit_code = status.code().or_else(|| Some(128 + status.signal()?));
+    UnitReport {
+        exit_code: exit_code.and_then(|code| code.try_into().ok()).unwrap_or(1),
+        stdout: text(output.stdout),
+        stderr: text(output.stderr),
+    }
+}
+
+/// Sends the same request to the machine.
+async fn ask_member(
+    cluster: &ClusterHandle,
+    machine: &MachineId,
+    uri: Uri,
+) -> io::Result<UnitReport> {
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let request = Request::get(path);
+    let response = cluster.request(machine, request, Vec::new()).await?;
+    response.json(MAX_BYTES).await
+}

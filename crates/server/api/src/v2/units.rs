@@ -1,0 +1,204 @@
+//! `/fleet/v2/units`: lists all units, creates and changes many at once, and moves a unit to another
+//! machine.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::limits::SET_NAME;
+use model::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
+use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState, v1};
+use records::RecordKind;
+use unitfile::UnitName;
+
+use super::unit_status::next_hash;
+use crate::Api;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::json::{self, Object, from_fields};
+use crate::request::{read_body, read_json};
+use crate::rules::{RequestError, UnitRequest, WriteMode};
+use crate::snapshot::Snapshot;
+use crate::worker;
+use crate::write_units::Accepted;
+
+from_fields! {
+    PutUnits {
+        "units" => units (unwrap_units),
+        "set" => set,
+        "rollout" => rollout,
+        "start" => start,
+    }
+}
+
+fn unwrap_units<E>(units: Vec<Object<v1::Unit>>) -> Result<Vec<v1::Unit>, E> {
+    Ok(units.into_iter().map(|Object(unit)| unit).collect())
+}
+
+/// `GET /fleet/v2/units` lists all units without their files.
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let kinds = [
+        RecordKind::Files,
+        RecordKind::Rollouts,
+        RecordKind::States,
+        RecordKind::Targets,
+        RecordKind::Units,
+    ];
+    Ok(json::response(&api.list(&kinds, summaries).await?))
+}
+
+fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
+    let is_down = |state: &UnitState| {
+        let is_stuck = state.rejected_hash.is_some() && !state.starting;
+        is_stuck || state.is_down_unexpectedly() || state.activity() == Activity::Restarting
+    };
+    let summary = |unit: &Unit| {
+        let target = cluster.targets.get(&unit.name);
+        let states = cluster.unit_states.get(&unit.name).into_iter().flatten();
+        let mut states = states.map(|(_, state)| state);
+        UnitSummary {
+            name: unit.name.to_string(),
+            hash: unit.hash.to_string(),
+            next_hash: next_hash(cluster, unit),
+            desired_state: unit.desired.into(),
+            machine_id: target.map(ToString::to_string).unwrap_or_default(),
+            global: unit.is_global(target.is_some()),
+            failed: states
+                .clone()
+                .any(|state| state.activity() == Activity::Failed),
+            down: unit.desired == DesiredState::Launched && states.clone().any(is_down),
+            running: states.any(UnitState::occupies_machine),
+            set: unit.set.as_deref().unwrap_or_default().to_owned(),
+            addresses: unit
+                .requirements
+                .iter()
+                .flat_map(|requirements| &requirements.addresses)
+                .map(ToString::to_string)
+                .collect(),
+        }
+    };
+    cluster.units.values().map(summary).collect()
+}
+
+/// `PUT /fleet/v2/units` applies the rules of API v1 to every unit. An error of one does not affect
+/// the others.
+pub(crate) async fn put(
+    State(api): State<Arc<Api>>,
+    author: Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let body = read_body(body).await?;
+    let Object(PutUnits {
+        units,
+        set,
+        rollout,
+        start,
+    }) = worker::decode(move || json::decode(&body))
+        .await?
+        .map_err(ApiError::undecodable_body)?;
+    let set = parse_set(&set)?;
+    let names: Vec<String> = units.iter().map(|unit| unit.name.clone()).collect();
+    let requests: Vec<Result<UnitRequest, RequestError>> = units
+        .into_iter()
+        .map(|unit| UnitRequest::new_v2(unit, set.clone()))
+        .collect();
+    let valid_requests = requests.iter().flatten().cloned().collect();
+    let mode = WriteMode {
+        author: author.0,
+        rollout,
+        start,
+    };
+    let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
+    let mut results = Vec::new();
+    for (name, request) in names.into_iter().zip(requests) {
+        let result = match request {
+            Ok(_) => written
+                .next()
+                .unwrap_or_else(|| Err(ApiError::no_such_unit())),
+            Err(error) => Err(error.into()),
+        };
+        results.push(put_result(name, result));
+    }
+    Ok(json::response(&PutResults { results }))
+}
+
+/// Parses the name of a set. Empty: the units keep their sets.
+pub(super) fn parse_set(name: &str) -> Result<Option<Arc<str>>, ApiError> {
+    let max_length = SET_NAME.max;
+    if name.len() > max_length || name.chars().any(char::is_control) {
+        let message =
+            format!("invalid set {name:?}: expected at most {max_length} printable bytes");
+        return Err(ApiError::bad_request(message));
+    }
+    Ok((!name.is_empty()).then(|| name.into()))
+}
+
+pub(super) fn put_result(name: String, result: Result<Accepted, ApiError>) -> PutResult {
+    match result {
+        Ok(Accepted { status, rollout }) => PutResult {
+            name,
+            code: status.as_u16(),
+            message: String::new(),
+            rollout: rollout.unwrap_or_default().to_string(),
+        },
+        Err(error) => PutResult {
+            name,
+            code: error.status.as_u16(),
+            message: error.message,
+            rollout: String::new(),
+        },
+    }
+}
+
+/// `PUT /fleet/v2/units/NAME/machine` moves a unit to another machine.
+pub(crate) async fn put_machine(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    Author(author): Author,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let MoveRequest { machine_id } = read_json(body).await?;
+    let machine = MachineId::parse(&machine_id).map_err(ApiError::bad_request)?;
+    let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
+    let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
+    api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine))
+        .await??;
+    api.registry
+        .request_move(&unit, &machine, &author)
+        .await
+        .map_err(|error| ApiError::registry("moving a unit", &error))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses a move that the leader would not make.
+fn check_move(
+    snapshot: &mut Snapshot,
+    unit: &UnitName,
+    machine: &MachineId,
+) -> Result<(), ApiError> {
+    let (cluster, explainer) = snapshot.explain();
+    if !cluster.units.contains_key(unit) {
+        return Err(ApiError::no_such_unit());
+    }
+    if !cluster.targets.contains_key(unit) {
+        let message = "only a unit that is assigned to one machine can be moved";
+        return Err(ApiError::conflict(message));
+    }
+    let (_, refusals) = explainer
+        .all_refusals(unit)
+        .into_iter()
+        .find(|(id, _)| id == machine)
+        .ok_or_else(ApiError::no_such_machine)?;
+    // the leader moves the units that this one follows together with it
+    let refusal = refusals
+        .iter()
+        .find(|refusal| !matches!(refusal, Refusal::MissingPeer(_)));
+    match refusal {
+        Some(refusal) => Err(ApiError::conflict(format!(
+            "the machine may not take it: {refusal}"
+        ))),
+        None => Ok(()),
+    }
+}

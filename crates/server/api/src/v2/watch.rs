@@ -1,0 +1,108 @@
+//! `GET /fleet/v2/state`: the status of all units. `POST /fleet/v2/watch`: streams the status of units:
+//! one line for each at first, then one for every change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::response::Response;
+use model::limits::WATCHED_UNITS;
+use model::v2::{UnitStatus, WatchUnits};
+use tokio::time::sleep;
+use unitfile::UnitName;
+
+use super::stream::{LineSource, streaming_response};
+use super::unit_status::unit_status;
+use crate::Api;
+use crate::error::ApiError;
+use crate::json;
+use crate::mirror::{MirrorClosed, MirrorHandle};
+use crate::request::read_json;
+use crate::snapshot::Snapshot;
+
+/// Time to wait after a change, for each unit of the watch. Every change costs a few microseconds
+/// per unit, and while many units start there are hundreds of changes a second.
+const DEBOUNCE_PER_UNIT: Duration = Duration::from_micros(50);
+const MAX_DEBOUNCE: Duration = Duration::from_millis(500);
+
+/// Lists the status of all units.
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let statuses = |snapshot: &mut Snapshot| {
+        let units: Vec<UnitName> = snapshot.cluster().units.keys().cloned().collect();
+        let statuses = units
+            .iter()
+            .map(|unit| unit_status(snapshot, unit.as_str()));
+        statuses.collect::<Vec<_>>()
+    };
+    Ok(json::response(&api.query(statuses).await?))
+}
+
+pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+    let WatchUnits { units } = read_json(body).await?;
+    WATCHED_UNITS
+        .check(units.len())
+        .map_err(ApiError::bad_request)?;
+    let watch = UnitWatch {
+        // a command decides from the first status whether it has anything to request
+        mirror: api.current_mirror().await?,
+        units: units.into(),
+        sent: BTreeMap::new(),
+    };
+    Ok(streaming_response(watch, api.closing.clone()))
+}
+
+struct UnitWatch {
+    mirror: MirrorHandle,
+    units: Arc<[String]>,
+    /// The last status sent for each unit.
+    sent: BTreeMap<String, UnitStatus>,
+}
+
+impl LineSource for UnitWatch {
+    async fn next_lines(&mut self) -> Option<Bytes> {
+        self.next_changes().await.ok().map(Bytes::from)
+    }
+}
+
+impl UnitWatch {
+    /// Waits until the status of a unit differs from the last one sent. Cancel safe.
+    async fn next_changes(&mut self) -> Result<String, MirrorClosed> {
+        loop {
+            let units = self.units.clone();
+            let statuses = self
+                .mirror
+                .query(move |snapshot| {
+                    let statuses = units.iter().map(|unit| unit_status(snapshot, unit));
+                    statuses.collect::<Vec<_>>()
+                })
+                .await?;
+            let lines = self.take_changed(statuses);
+            if !lines.is_empty() {
+                return Ok(lines);
+            }
+            self.mirror.changed().await?;
+            let debounce = self.debounce();
+            if debounce >= Duration::from_millis(1) {
+                sleep(debounce).await;
+            }
+        }
+    }
+
+    fn debounce(&self) -> Duration {
+        let units = u32::try_from(self.units.len()).unwrap_or(u32::MAX);
+        DEBOUNCE_PER_UNIT.saturating_mul(units).min(MAX_DEBOUNCE)
+    }
+
+    /// Encodes the statuses that differ from the last ones sent, and records them as sent.
+    fn take_changed(&mut self, mut statuses: Vec<UnitStatus>) -> String {
+        statuses.retain(|status| self.sent.get(&status.name) != Some(status));
+        let lines = json::encode_lines(statuses.iter());
+        let changed = statuses
+            .into_iter()
+            .map(|status| (status.name.clone(), status));
+        self.sent.extend(changed);
+        lines
+    }
+}

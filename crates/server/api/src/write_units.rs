@@ -1,0 +1,385 @@
+//! Writes units to the registry.
+//!
+//! Several clients may change a unit at the same time. Every write therefore expects the revision
+//! that its decision is based on; if the unit has changed since, the request is decided again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use model::protocol::{LARGE_ROLLOUTS, START_AGAIN};
+use model::rollout::MAX_LISTED_TARGETS;
+use model::{Event, Machine, MachineId, Rollout};
+use records::{RecordKind, StoredRollout, UnitEvents, UnitSnapshot, UnitWrite, WriteOutcome};
+use unitfile::{Hash, UnitName};
+
+use super::Api;
+use super::error::ApiError;
+use super::rules::{
+    ChangedUnit, IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange,
+    UnitRequest, WriteMode, check_addresses, check_credentials, check_machine, check_start,
+    leaves_job_unchanged, shutdown_event, split_updates, unit_write,
+};
+use super::worker;
+use crate::clock;
+
+/// Maximum number of attempts when other clients keep changing the same units.
+pub(super) const MAX_ATTEMPTS: usize = 10;
+
+type UnitResult = Result<Accepted, ApiError>;
+
+/// A request that was carried out or, as part of a rollout, will be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Accepted {
+    pub(super) status: StatusCode,
+    /// The id of the rollout that updates the unit.
+    pub(super) rollout: Option<Arc<str>>,
+}
+
+/// The outcome for one request. Requests without an outcome are decided again.
+type RolloutOutcome = (usize, Result<Arc<str>, ApiError>);
+
+impl Api {
+    /// Carries out `requests` and returns one result for each, in order. If several requests are
+    /// for the same unit, each sees the result of the previous one.
+    ///
+    /// # Errors
+    /// The registry is unreachable. Some requests may have been carried out.
+    pub(super) async fn write_units(
+        &self,
+        requests: Vec<UnitRequest>,
+        mode: &WriteMode,
+    ) -> Result<Vec<UnitResult>, ApiError> {
+        let requests: Arc<[UnitRequest]> = requests.into();
+        let mut results: Vec<Option<UnitResult>> = vec![None; requests.len()];
+        for _ in 0..MAX_ATTEMPTS + requests.len() {
+            let batch = next_batch(&requests, &results);
+            if batch.is_empty() {
+                break;
+            }
+            self.write_batch(&requests, &batch, mode, &mut results)
+                .await?;
+        }
+        let gave_up = || Err(keeps_changing());
+        Ok(results
+            .into_iter()
+            .map(|result| result.unwrap_or_else(gave_up))
+            .collect())
+    }
+
+    /// Decides the requests with these indices on one snapshot, and writes their changes. Requests
+    /// whose unit has changed since the snapshot get no result.
+    async fn write_batch(
+        &self,
+        requests: &Arc<[UnitRequest]>,
+        batch: &[usize],
+        mode: &WriteMode,
+        results: &mut [Option<UnitResult>],
+    ) -> Result<(), ApiError> {
+        let names: Vec<UnitName> = batch.iter().map(|&i| requests[i].name.clone()).collect();
+        // before the units: a rollout that ends in between is noticed when it is written
+        let rollouts = if mode.rollout {
+            self.read_rollouts(&names).await?
+        } else {
+            BTreeMap::new()
+        };
+        let snapshot = self.read_units(&names).await?;
+        let members = self.members_for(requests).await?;
+        let earlier_release = self.earlier_release(mode).await?;
+        let mut writes: Vec<(usize, UnitChange)> = Vec::new();
+        for (i, change) in decide(requests, batch, &snapshot).await? {
+            let is_new = !snapshot.revisions.contains_key(&requests[i].name);
+            let checked = change.and_then(|change| {
+                if is_new {
+                    check_machine(&requests[i], &change, &members)?;
+                } else if let Some(machine) = &earlier_release {
+                    check_start(&requests[i].name, &snapshot.cluster, machine)?;
+                }
+                Ok(change)
+            });
+            match checked {
+                Ok(change) => writes.push((i, change)),
+                Err(error) => results[i] = Some(Err(error.into())),
+            }
+        }
+        let changed = writes
+            .iter()
+            .map(|(i, change)| ChangedUnit::new(&requests[*i].name, change, &snapshot.cluster));
+        let mut checked = self.check_addresses(changed.collect()).await?.into_iter();
+        writes.retain(|(i, _)| {
+            let refusal = checked.next().and_then(Result::err);
+            results[*i] = refusal.map(|error| Err(error.into()));
+            results[*i].is_none()
+        });
+        let files = writes.iter().filter_map(|(_, change)| change.file());
+        let sizes = self.sizes_for(files).await?;
+        writes.retain(|(i, change)| {
+            let checked = check_credentials(&requests[*i].name, change, &sizes);
+            results[*i] = checked.err().map(|error| Err(error.into()));
+            results[*i].is_none()
+        });
+        let files = writes.iter().filter_map(|(_, change)| change.file());
+        let checked_files = self.require_files(files).await;
+        writes.retain(|(i, change)| {
+            let refusal = change.file().and_then(|file| checked_files.refusal(file));
+            results[*i] = refusal.map(Err);
+            results[*i].is_none()
+        });
+        let (updates, writes) = if mode.rollout {
+            split_updates(requests, &writes, &snapshot, &rollouts)
+        } else {
+            (Vec::new(), writes.iter().collect())
+        };
+        let updates = self.put_sets(requests, updates, &snapshot, mode).await?;
+        let updates = self.put_rollouts(updates, &snapshot, &rollouts, &mode.author);
+        for (i, outcome) in updates.await? {
+            results[i] = Some(outcome.map(|id| Accepted {
+                status: StatusCode::ACCEPTED,
+                rollout: Some(id),
+            }));
+        }
+        for (i, status) in self.put_changes(requests, &writes, &snapshot, mode).await? {
+            results[i] = Some(Ok(Accepted {
+                status,
+                rollout: None,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Returns for each change whether the unit may have its addresses; nothing if no unit asks for one.
+    async fn check_addresses(
+        &self,
+        changes: Vec<ChangedUnit<'_>>,
+    ) -> Result<Vec<Result<(), RequestError>>, ApiError> {
+        if !changes.iter().any(ChangedUnit::needs_check) {
+            return Ok(Vec::new());
+        }
+        let kinds = [RecordKind::Machines, RecordKind::Units, RecordKind::Files];
+        let cluster = self.read_records(&kinds).await?;
+        let machines = self.machine_addresses(&cluster);
+        Ok(check_addresses(&changes, &cluster, &machines))
+    }
+
+    /// Adds the units of these updates to the sets that their requests name: a rollout only replaces
+    /// unit files. Returns the updates whose units have not changed since the snapshot.
+    async fn put_sets<'a>(
+        &self,
+        requests: &[UnitRequest],
+        mut updates: Vec<RolloutChange<'a>>,
+        snapshot: &UnitSnapshot,
+        mode: &WriteMode,
+    ) -> Result<Vec<RolloutChange<'a>>, ApiError> {
+        let new_set = |update: &RolloutChange<'_>| {
+            let unit = snapshot.cluster.units.get(&update.request.name)?;
+            let is_new = update.request.set.is_some() && update.request.set != unit.set;
+            is_new.then_some((update.index, UnitChange::SetState(unit.hash, unit.desired)))
+        };
+        let changes: Vec<IndexedChange> = updates.iter().filter_map(new_set).collect();
+        if changes.is_empty() {
+            return Ok(updates);
+        }
+        let written = self
+            .put_changes(
+                requests,
+                &changes.iter().collect::<Vec<_>>(),
+                snapshot,
+                mode,
+            )
+            .await?;
+        let written: BTreeSet<usize> = written.into_iter().map(|(index, _)| index).collect();
+        let failed = |index| changes.iter().any(|(i, _)| *i == index) && !written.contains(&index);
+        updates.retain(|update| !failed(update.index));
+        Ok(updates)
+    }
+
+    /// Reads the rollouts of the services to which these units belong.
+    pub(super) async fn read_rollouts(
+        &self,
+        units: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, StoredRollout>, ApiError> {
+        let services: BTreeSet<UnitName> = units.iter().map(Rollout::service).collect();
+        self.registry
+            .rollouts(services)
+            .await
+            .map_err(|error| ApiError::registry("reading rollouts", &error))
+    }
+
+    /// Requests a rollout for each service. Returns the id of the rollout for each change.
+    async fn put_rollouts(
+        &self,
+        changes: Vec<RolloutChange<'_>>,
+        snapshot: &UnitSnapshot,
+        rollouts: &BTreeMap<UnitName, StoredRollout>,
+        author: &Arc<str>,
+    ) -> Result<Vec<RolloutOutcome>, ApiError> {
+        let mut by_service: BTreeMap<UnitName, Vec<RolloutChange<'_>>> = BTreeMap::new();
+        for change in changes {
+            let service = Rollout::service(&change.request.name);
+            by_service.entry(service).or_default().push(change);
+        }
+        let now = clock::unix_time();
+        let mut outcomes = Vec::new();
+        for (service, changes) in by_service {
+            let previous = rollouts.get(&service).cloned().unwrap_or_default();
+            let id = uuid::Uuid::new_v4().simple().to_string().into();
+            let rollout = previous.rollout.as_ref();
+            let request = RolloutRequest::new(id, author, now, &changes, snapshot, rollout);
+            let request = match self.check_large_rollout(request).await? {
+                Ok(request) => request,
+                Err(error) => {
+                    let refused = changes.iter();
+                    outcomes.extend(refused.map(|it| (it.index, Err(error.clone().into()))));
+                    continue;
+                }
+            };
+            let written = self
+                .registry
+                .put_rollout(
+                    &service,
+                    previous.revision,
+                    &request.rollout,
+                    &request.files,
+                )
+                .await
+                .map_err(|error| ApiError::registry("writing a rollout", &error))?;
+            if written {
+                let id = &request.rollout.id;
+                let added = request.added.iter();
+                outcomes.extend(added.map(|&index| (index, Ok(Arc::clone(id)))));
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Refuses a rollout that a machine of an earlier release could not read.
+    async fn check_large_rollout<'a>(
+        &self,
+        request: Result<RolloutRequest<'a>, RequestError>,
+    ) -> Result<Result<RolloutRequest<'a>, RequestError>, ApiError> {
+        if !request.as_ref().is_ok_and(RolloutRequest::is_large) {
+            return Ok(request);
+        }
+        let cluster = self.read_records(&[RecordKind::Machines]).await?;
+        Ok(match cluster.machine_without(LARGE_ROLLOUTS) {
+            Some(machine) => Err(RequestError::TooLarge(format!(
+                "a rollout can have at most {MAX_LISTED_TARGETS} units and machines before all machines \
+                 are upgraded: machine {} runs fleetd {}",
+                machine.id.short(),
+                machine.version
+            ))),
+            None => request,
+        })
+    }
+
+    /// Writes the records of units, with events about those that are written.
+    pub(super) async fn put_units(
+        &self,
+        writes: &[UnitWrite<'_>],
+        events: Vec<Event>,
+    ) -> Result<Vec<WriteOutcome>, ApiError> {
+        let events = events
+            .into_iter()
+            .filter_map(|it| Some((it.unit.clone()?, it)));
+        let events = self.this_machine().ok().map(|(writer, _)| UnitEvents {
+            writer,
+            events: events.collect(),
+        });
+        self.registry
+            .put_units_with_events(writes, events.as_ref())
+            .await
+            .map_err(|error| ApiError::registry("writing units", &error))
+    }
+
+    /// Writes the records of units. Returns the status for each request that was carried out.
+    async fn put_changes(
+        &self,
+        requests: &[UnitRequest],
+        changes: &[&IndexedChange],
+        snapshot: &UnitSnapshot,
+        mode: &WriteMode,
+    ) -> Result<Vec<(usize, StatusCode)>, ApiError> {
+        let now = clock::unix_time();
+        let (mut statuses, mut changed, mut records) = (Vec::new(), Vec::new(), Vec::new());
+        for (i, change) in changes {
+            let write = unit_write(&requests[*i], change, snapshot, mode, now);
+            if leaves_job_unchanged(&write, snapshot) {
+                statuses.push((*i, status(change)));
+            } else {
+                changed.push((*i, status(change)));
+                records.push(write);
+            }
+        }
+        let events = records
+            .iter()
+            .filter_map(|it| shutdown_event(it, snapshot, &mode.author));
+        let outcomes = self.put_units(&records, events.collect()).await?;
+        let written = changed
+            .into_iter()
+            .zip(outcomes)
+            .filter(|(_, outcome)| matches!(outcome, WriteOutcome::Written(_)));
+        statuses.extend(written.map(|(status, _)| status));
+        Ok(statuses)
+    }
+
+    /// Returns a machine that cannot start launched units again, if the requests ask for that. The leader
+    /// may be such a machine, too.
+    async fn earlier_release(&self, mode: &WriteMode) -> Result<Option<Machine>, ApiError> {
+        if !mode.start {
+            return Ok(None);
+        }
+        let cluster = self.read_records(&[RecordKind::Machines]).await?;
+        Ok(cluster.machine_without(START_AGAIN).cloned())
+    }
+
+    /// Returns the members of the cluster if one of the requests names a machine.
+    async fn members_for(&self, requests: &[UnitRequest]) -> Result<BTreeSet<MachineId>, ApiError> {
+        if requests.iter().all(|request| request.machine.is_none()) {
+            return Ok(BTreeSet::new());
+        }
+        let cluster = self.read_records(&[RecordKind::Machines]).await?;
+        Ok(cluster.machines.into_keys().collect())
+    }
+}
+
+/// The error after the last attempt.
+pub(super) fn keeps_changing() -> ApiError {
+    ApiError::conflict("other clients keep changing the unit: try again")
+}
+
+/// The response status when a change has been written.
+fn status(change: &UnitChange) -> StatusCode {
+    match change {
+        UnitChange::PutFile(..) => StatusCode::CREATED,
+        UnitChange::SetState(..) => StatusCode::NO_CONTENT,
+    }
+}
+
+/// Returns the indices of the requests without a result; only the first one for each unit.
+fn next_batch(requests: &[UnitRequest], results: &[Option<UnitResult>]) -> Vec<usize> {
+    let mut names: BTreeSet<&UnitName> = BTreeSet::new();
+    (0..requests.len())
+        .filter(|&i| results[i].is_none() && names.insert(&requests[i].name))
+        .collect()
+}
+
+/// Decides what each request of the batch changes.
+async fn decide(
+    requests: &Arc<[UnitRequest]>,
+    batch: &[usize],
+    snapshot: &UnitSnapshot,
+) -> Result<Vec<(usize, Result<UnitChange, RequestError>)>, ApiError> {
+    let requests = requests.clone();
+    let units = &snapshot.cluster.units;
+    let stored_files: Vec<(usize, Option<Hash>)> = batch
+        .iter()
+        .map(|&i| (i, units.get(&requests[i].name).map(|unit| unit.hash)))
+        .collect();
+    worker::decode(move || {
+        stored_files
+            .into_iter()
+            .map(|(i, stored_file)| (i, requests[i].to_change(stored_file)))
+            .collect()
+    })
+    .await
+}

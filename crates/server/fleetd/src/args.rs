@@ -1,0 +1,177 @@
+//! The command line: `fleetd [--config FILE] [--check-config] [--version]`.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use dns::Role;
+
+/// What the command line requests.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Run the daemon.
+    Run {
+        /// The value of `--config`.
+        config: Option<PathBuf>,
+    },
+    /// Check the configuration.
+    CheckConfig {
+        /// The value of `--config`.
+        config: Option<PathBuf>,
+    },
+    /// Give this machine an address. Only systemd runs this command, for units with `Address=`.
+    HoldAddress {
+        /// The directory with the addresses that this machine may have.
+        directory: PathBuf,
+        /// The address.
+        ip: IpAddr,
+    },
+    /// Answer DNS queries. Only systemd runs this command.
+    ServeNames {
+        /// The directory with the zone.
+        directory: PathBuf,
+        /// What becomes of queries for other names.
+        role: Role,
+    },
+    /// Print the version.
+    Version,
+    /// Print the usage.
+    Help,
+}
+
+/// An invalid command line. The messages are those of fleet 1.0.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UsageError {
+    /// An argument that is not a flag.
+    #[error("{0} takes no arguments. Did you mean to invoke fleetctl instead?\n{usage}", usage = usage(.0))]
+    Argument(String),
+    /// An unknown flag.
+    #[error("flag provided but not defined: -{flag}\n{usage}", usage = usage(.program))]
+    UnknownFlag {
+        /// The flag, without dashes.
+        flag: String,
+        /// The name of the program.
+        program: String,
+    },
+    /// `--config` without a value.
+    #[error("flag needs an argument: -config\n{usage}", usage = usage(.0))]
+    MissingValue(String),
+    /// A flag with a value that is not a boolean.
+    #[error("invalid boolean value {value:?} for -{flag}: expected true or false\n{usage}", usage = usage(.program))]
+    InvalidBoolean {
+        /// The flag, without dashes.
+        flag: &'static str,
+        /// The value.
+        value: String,
+        /// The name of the program.
+        program: String,
+    },
+}
+
+impl UsageError {
+    /// The exit code: 2 for an invalid flag, otherwise 1.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            UsageError::Argument(_) => 1,
+            _ => 2,
+        }
+    }
+}
+
+/// Returns the usage.
+pub fn usage(program: &str) -> String {
+    format!(
+        "Usage of {program}:\n  \
+         -check-config\n    \tCheck the config file, print its problems and exit\n  \
+         -config string\n    \tPath to the config file (default {DEFAULT_CONFIG}, if it exists)\n  \
+         -version\n    \tPrint the version and exit\n\n\
+         Environment variables override the config file: FLEET_PUBLIC_IP sets the option public_ip."
+    )
+}
+
+/// The configuration file that is used without `--config`, if it exists.
+pub const DEFAULT_CONFIG: &str = "/etc/fleet/fleet.conf";
+
+/// Parses the command line, which starts with the name of the program.
+///
+/// # Errors
+/// An argument or a flag is invalid.
+pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, UsageError> {
+    let mut arguments = arguments.into_iter();
+    let program = arguments.next().unwrap_or_else(|| "fleetd".into());
+    let (mut config, mut check, mut version) = (String::new(), false, false);
+    while let Some(argument) = arguments.next() {
+        let Some((flag, value)) = split_flag(&argument) else {
+            return match argument.as_str() {
+                "version" => Ok(Command::Version),
+                "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
+                "serve-names" => serve_names(arguments.next(), Role::Authority)
+                    .ok_or(UsageError::Argument(program)),
+                "resolve-names" => serve_names(arguments.next(), Role::Resolver)
+                    .ok_or(UsageError::Argument(program)),
+                _ => Err(UsageError::Argument(program)),
+            };
+        };
+        match (flag, value.map(str::to_owned)) {
+            ("config", value) => match value.or_else(|| arguments.next()) {
+                Some(path) => config = path,
+                None => return Err(UsageError::MissingValue(program)),
+            },
+            ("check-config", value) => {
+                check = boolean("check-config", value.as_deref(), &program)?;
+            }
+            ("version", value) => version = boolean("version", value.as_deref(), &program)?,
+            ("h" | "help", _) => return Ok(Command::Help),
+            (flag, _) => {
+                return Err(UsageError::UnknownFlag {
+                    flag: flag.into(),
+                    program,
+                });
+            }
+        }
+    }
+    let config = Some(config)
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from);
+    Ok(if version {
+        Command::Version
+    } else if check {
+        Command::CheckConfig { config }
+    } else {
+        Command::Run { config }
+    })
+}
+
+fn hold_address(arguments: &mut impl Iterator<Item = String>) -> Option<Command> {
+    Some(Command::HoldAddress {
+        directory: arguments.next()?.into(),
+        ip: arguments.next()?.parse().ok()?,
+    })
+}
+
+fn serve_names(directory: Option<String>, role: Role) -> Option<Command> {
+    let directory = directory?.into();
+    Some(Command::ServeNames { directory, role })
+}
+
+/// Splits `--name=value` or `-name=value`. Returns `None` for arguments that are not flags.
+fn split_flag(argument: &str) -> Option<(&str, Option<&str>)> {
+    let flag = argument
+        .strip_prefix("--")
+        .or_else(|| argument.strip_prefix('-'))?;
+    Some(match flag.split_once('=') {
+        Some((name, value)) => (name, Some(value)),
+        None => (flag, None),
+    })
+}
+
+fn boolean(flag: &'static str, value: Option<&str>, program: &str) -> Result<bool, UsageError> {
+    match value {
+        None | Some("true" | "1" | "t") => Ok(true),
+        Some("false" | "0" | "f") => Ok(false),
+        Some(value) => Err(UsageError::InvalidBoolean {
+            flag,
+            value: value.into(),
+            program: program.into(),
+        }),
+    }
+}

@@ -1,0 +1,514 @@
+//! The components of one machine: membership, engine, agent and API.
+//!
+//! They start and stop together, but none waits for another one, and failed ones are restarted.
+//! While etcd is unreachable, the API answers 503 and the units keep running.
+
+mod agent;
+mod contents;
+mod engine;
+mod liveness;
+mod membership;
+mod state_dump;
+mod task_group;
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
+use ::file_store::Contents;
+use api::{Api, Credentials, EtcdProblems, Listener};
+use fencing::{FenceAgent, Fencer};
+use futures_util::FutureExt;
+use members::{
+    ClusterHandle, ClusterPort, OwnAddress, detect_failures, follow_ca_replacements,
+    follow_identity_records,
+};
+use model::Machine;
+use records::{Membership, Registry};
+use systemd::{Systemd, Tools};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use unitfile::UnitName;
+
+use self::agent::{release_stopped_units, run_agent};
+use self::contents::AgentContents;
+use self::engine::EngineRunner;
+use self::liveness::Liveness;
+use self::membership::{MembershipKeeper, MembershipReceiver, Registration};
+pub(crate) use self::task_group::TaskGroup;
+use crate::config::Config;
+use crate::external_etcd::EtcdMonitor;
+use crate::metrics::ComponentMetrics;
+use crate::notify::LivenessCheck;
+
+/// Maximum time for the units to stop when the machine leaves. systemd stops fleetd after 90 s.
+const UNIT_STOP_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Maximum time for the engine to give up its leadership.
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum time to delete the machine's registration.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum time for clients to read their last responses.
+const API_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a daemon needs.
+pub struct Parts<S> {
+    /// The configuration.
+    pub config: Config,
+    /// The machine as it will be registered.
+    pub machine: Machine,
+    /// The cluster's records.
+    pub registry: Registry,
+    /// The machine's systemd.
+    pub systemd: S,
+    /// The programs that show this machine's units and journal.
+    pub tools: Tools,
+    /// The agent's directories.
+    pub directories: Directories,
+    /// The directory for the contents of files. `None` for a simulated machine, which keeps none.
+    pub content_dir: Option<PathBuf>,
+    /// The sockets of the API.
+    pub listeners: Vec<Listener>,
+    /// The cluster that gave this machine its certificate. `None` if the machine has none.
+    pub cluster: Option<ClusterParts>,
+}
+
+/// What a daemon needs to be a member of a cluster with certificates.
+pub struct ClusterParts {
+    /// The cluster.
+    pub cluster: ClusterHandle,
+    /// The open port for members and users. It is closed after the daemon has stopped.
+    pub port: Arc<ClusterPort>,
+    /// The directory of the machine's identity.
+    pub directory: PathBuf,
+    /// The address at which other machines reach this one.
+    pub address: watch::Receiver<OwnAddress>,
+}
+
+/// What happens to this machine's units when fleetd stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shutdown {
+    /// They keep running, and the next fleetd takes over. The machine stays a member until its
+    /// lease expires.
+    KeepUnits,
+    /// They stop and move to other machines. The machine leaves the cluster.
+    HandOver,
+    /// As [`Shutdown::HandOver`], before the machine shuts down: running jobs may end first.
+    MachineShutdown,
+}
+
+/// A running daemon.
+pub struct Daemon<S> {
+    agent: Arc<Agent<S>>,
+    registry: Registry,
+    registration: watch::Sender<Registration>,
+    memberships: MembershipReceiver,
+    engine_status: watch::Sender<::leader::Status>,
+    /// Cancelled when the engine must give up its leadership.
+    resign: CancellationToken,
+    components: Components,
+    liveness: Arc<Liveness<S>>,
+}
+
+/// The tasks of each component, which stop one after the other.
+#[derive(Default)]
+struct Components {
+    engine: TaskGroup,
+    agent: TaskGroup,
+    membership: TaskGroup,
+    api: TaskGroup,
+}
+
+impl<S: Systemd> Daemon<S> {
+    /// Starts all components. The API answers when this returns.
+    ///
+    /// # Errors
+    /// The agent's directories are unusable, or systemd does not answer.
+    pub async fn start(parts: Parts<S>) -> Result<Self, AgentError> {
+        let credentials = parts.cluster.as_ref().map(|parts| {
+            let records = parts.cluster.records.clone();
+            Arc::new(Credentials { records }) as Arc<dyn CredentialSource>
+        });
+        Daemon::start_with_credentials(parts, credentials).await
+    }
+
+    /// Starts all components like [`Daemon::start`], with another source of credentials.
+    ///
+    /// # Errors
+    /// As for [`Daemon::start`].
+    pub async fn start_with_credentials(
+        parts: Parts<S>,
+        credentials: Option<Arc<dyn CredentialSource>>,
+    ) -> Result<Self, AgentError> {
+        let Parts {
+            config,
+            machine,
+            registry,
+            systemd,
+            tools,
+            directories,
+            content_dir,
+            listeners,
+            cluster,
+        } = parts;
+        let membership = watch::Sender::new(None);
+        let contents = content_dir.map(|directory| {
+            Contents::new(::file_store::Options {
+                machine: machine.id.clone(),
+                directory,
+                quota: config.content_quota_bytes,
+                voters: config.store_voters,
+                registry: registry.clone(),
+                cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
+            })
+        });
+        let source = contents.clone().map(|it| Arc::new(AgentContents(it)) as _);
+        let agent = Agent::new(registry.clone(), systemd, directories, credentials, source).await?;
+        let components = Components::default();
+        let liveness = Liveness {
+            agent: agent.clone(),
+            memberships: membership.subscribe(),
+            registry: registry.clone(),
+            api_socket: listeners.iter().find_map(Listener::path),
+            api_closing: components.api.closing(),
+        };
+        let registration = Registration::new(machine, config.agent_ttl, &registry);
+        let daemon = Daemon {
+            agent,
+            registration: watch::Sender::new(registration),
+            registry: registry.clone(),
+            memberships: membership.subscribe(),
+            engine_status: watch::Sender::default(),
+            resign: CancellationToken::new(),
+            components,
+            liveness: Arc::new(liveness),
+        };
+        let etcd_problems = daemon.start_etcd_monitor(&config);
+        let fence_agent = daemon.start_fencer(&config, cluster.as_ref());
+        let api = daemon
+            .api(&config, tools, cluster.as_ref())
+            .with_contents(contents.clone())
+            .with_fence_agent(fence_agent)
+            .with_etcd_problems(etcd_problems);
+        daemon.serve_api(&api, listeners, cluster.as_ref());
+        let handle = cluster.as_ref().map(|parts| parts.cluster.clone());
+        if let Some(cluster) = cluster {
+            daemon.start_failure_detector(cluster.cluster.clone());
+            daemon.follow_identity_records(cluster);
+        }
+        if let Some(contents) = contents {
+            daemon.start_contents(contents);
+        }
+        daemon.start_membership(&config, membership);
+        daemon.start_agent();
+        daemon.start_engine(&config, handle);
+        Ok(daemon)
+    }
+
+    /// Registers the machine again, with what has changed in the configuration.
+    pub fn reload(&self, machine: Machine, agent_ttl: Option<Duration>) {
+        self.registration
+            .send_replace(Registration::new(machine, agent_ttl, &self.registry));
+    }
+
+    /// Waits until this machine is a member of the cluster.
+    pub async fn joined(&self) {
+        let mut memberships = self.memberships.clone();
+        // fails only while the daemon stops
+        let _ = memberships.wait_for(Option::is_some).await;
+    }
+
+    /// Returns the check whether the components still work.
+    pub fn liveness_check(&self) -> LivenessCheck {
+        let liveness = self.liveness.clone();
+        Arc::new(move || {
+            let liveness = liveness.clone();
+            Box::pin(async move { liveness.check().await })
+        })
+    }
+
+    /// Returns the state of all components in one line of JSON.
+    pub fn dump_state(&self) -> String {
+        state_dump::dump(
+            &self.agent,
+            self.memberships.borrow().as_ref(),
+            &self.engine_status.borrow(),
+        )
+    }
+
+    /// This machine's systemd.
+    pub fn systemd(&self) -> &S {
+        self.agent.systemd()
+    }
+
+    /// Stops all components. Unless its units keep running, the machine stops them and leaves the
+    /// cluster.
+    pub async fn stop(self, shutdown: Shutdown) {
+        let limits = match shutdown {
+            Shutdown::KeepUnits => None,
+            Shutdown::HandOver => Some(LeaveLimits::within(UNIT_STOP_TIMEOUT)),
+            Shutdown::MachineShutdown => Some(LeaveLimits::before_shutdown()),
+        };
+        if limits.is_some() {
+            self.resign.cancel();
+            // without an answer from etcd, the leadership ends with the lease
+            let _ = timeout(RESIGN_TIMEOUT, self.components.engine.join()).await;
+        }
+        self.components.engine.stop().await;
+        self.components.agent.stop().await;
+        let may_leave = match limits {
+            Some(limits) => self.hand_over_units(limits).await,
+            None => false,
+        };
+        self.components.membership.stop().await;
+        if may_leave {
+            self.leave_cluster().await;
+        }
+        if timeout(API_STOP_TIMEOUT, self.components.api.stop())
+            .await
+            .is_err()
+        {
+            tracing::debug!("closing API connections whose clients do not read");
+        }
+    }
+
+    /// Announces that the machine leaves, and stops its units. Each unit may start on another
+    /// machine as soon as it has stopped here.
+    ///
+    /// Returns false if fenced units may still be running, or units may have their addresses. The
+    /// machine must then stay a member until its lease expires, because other machines take them over
+    /// soon afterwards.
+    async fn hand_over_units(&self, limits: LeaveLimits) -> bool {
+        self.registration
+            .send_modify(|registration| registration.machine.leaving = true);
+        let membership = self.memberships.borrow().clone();
+        let machine_id = membership.as_ref().map(|membership| &membership.machine.id);
+        let (stopped_sender, stopped_receiver) = mpsc::unbounded_channel();
+        let stop_units = async move {
+            let on_stopped = |unit: &UnitName| drop(stopped_sender.send(unit.clone()));
+            self.agent.leave(machine_id, limits, on_stopped).await
+        };
+        let release_units = release_stopped_units(&self.memberships, stopped_receiver);
+        let (still_running, ()) = tokio::join!(stop_units, release_units);
+        match still_running {
+            Ok(units) if units.is_empty() => {}
+            Ok(units) => tracing::warn!(?units, "units did not stop in time"),
+            Err(error) => {
+                let error: &dyn Error = &error;
+                tracing::error!(error, "stopping the units failed");
+            }
+        }
+        if self.agent.may_run_fenced() {
+            tracing::warn!(
+                "fenced units may still be running: staying a member until the lease expires"
+            );
+            return false;
+        }
+        if self.agent.may_have_addresses() {
+            tracing::warn!("units still have addresses: staying a member until the lease expires");
+            return false;
+        }
+        true
+    }
+
+    /// Deletes the machine's registration. Retries for a while if etcd does not answer.
+    async fn leave_cluster(&self) {
+        let Some(membership) = self.memberships.borrow().clone() else {
+            return;
+        };
+        let started = Instant::now();
+        while let Err(error) = membership.leave().await {
+            if started.elapsed() > LEAVE_TIMEOUT {
+                let error: &dyn Error = &error;
+                tracing::warn!(
+                    error,
+                    "leaving the cluster failed: the machine stays a member until its lease expires"
+                );
+                return;
+            }
+        }
+    }
+
+    fn api(&self, config: &Config, tools: Tools, cluster: Option<&ClusterParts>) -> Api {
+        let machine_id = self.registration.borrow().machine.id.clone();
+        let memberships = self.memberships.clone();
+        let engine = self.engine_status.subscribe();
+        let metrics = ComponentMetrics {
+            agent: self.agent.clone(),
+            engine: self.engine_status.subscribe(),
+            memberships: self.memberships.clone(),
+            registry: self.registry.clone(),
+        };
+        Api::new(
+            self.registry.clone(),
+            config.token_limit,
+            move || memberships.borrow().is_some(),
+            self.components.api.closing(),
+        )
+        .with_brake_percent(config.brake_percent)
+        .with_cluster(cluster.map(|parts| parts.cluster.clone()))
+        .with_tools(machine_id, tools, self.agent.unit_history())
+        .with_containers(self.agent.containers().clone())
+        .with_leadership(move || engine.borrow().leader_since_time.is_some())
+        .with_metrics(move |page| metrics.write(page))
+    }
+
+    fn serve_api(&self, api: &Api, listeners: Vec<Listener>, cluster: Option<&ClusterParts>) {
+        for listener in listeners {
+            self.components
+                .api
+                .spawn("API", api.clone().serve(listener));
+        }
+        if let Some(parts) = cluster {
+            parts.port.serve_api(api.clone().router());
+        }
+    }
+
+    /// Watches over an external etcd. Returns what is wrong with it.
+    fn start_etcd_monitor(&self, config: &Config) -> watch::Receiver<EtcdProblems> {
+        let problems = watch::Sender::default();
+        let receiver = problems.subscribe();
+        if self.registry.is_external() {
+            let monitor = EtcdMonitor {
+                registry: self.registry.clone(),
+                servers: config.etcd_servers.clone(),
+                retention: config.etcd_compaction_retention,
+                engine_status: self.engine_status.subscribe(),
+                problems,
+            };
+            self.components
+                .membership
+                .spawn_supervised("etcd monitor", move || monitor.clone().run());
+        }
+        receiver
+    }
+
+    /// Keeps the records of members and users in agreement with this machine.
+    fn follow_identity_records(&self, parts: ClusterParts) {
+        let (cluster, registry) = (parts.cluster.clone(), self.registry.clone());
+        let replace =
+            move || follow_ca_replacements(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("CA replacement", replace);
+        let (parts, memberships) = (Arc::new(parts), self.memberships.clone());
+        let run = move || {
+            let (parts, memberships) = (parts.clone(), memberships.clone());
+            async move {
+                follow_identity_records(
+                    &parts.cluster,
+                    &parts.directory,
+                    &parts.address,
+                    &memberships,
+                )
+                .await
+                .map(|never| match never {})
+            }
+        };
+        self.components.membership.spawn_supervised("identity", run);
+    }
+
+    fn start_membership(&self, config: &Config, membership: watch::Sender<Option<Membership>>) {
+        let (servers, remedy) = if config.embedded_store {
+            (
+                "the embedded store".to_owned(),
+                "run \"fleetctl cluster status\" to see which machines must be online",
+            )
+        } else {
+            (
+                format!("etcd at {}", config.etcd_servers.join(", ")),
+                "run \"fleetctl cluster init\" or \"join\", or start etcd there, or set etcd_servers",
+            )
+        };
+        let keeper = MembershipKeeper {
+            registry: self.registry.clone(),
+            servers,
+            remedy,
+            may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
+            registration: self.registration.subscribe(),
+            own_units: self.agent.own_units(),
+            podman: self.agent.containers().version(),
+            membership,
+        };
+        self.components
+            .membership
+            .spawn_supervised("membership", move || keeper.clone().run());
+    }
+
+    fn start_failure_detector(&self, cluster: ClusterHandle) {
+        let registry = self.registry.clone();
+        let run = move || detect_failures(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("failure detector", run);
+    }
+
+    /// Maintains this machine's copies of files, for as long as it is a member.
+    fn start_contents(&self, contents: Contents) {
+        let memberships = self.memberships.clone();
+        let run = move || contents.clone().run(memberships.clone()).map(Err::<(), _>);
+        self.components.membership.spawn_supervised("contents", run);
+    }
+
+    fn start_agent(&self) {
+        let (agent, memberships) = (self.agent.clone(), self.memberships.clone());
+        let machine = self.registration.borrow().machine.id.clone();
+        self.components.agent.spawn_supervised("agent", move || {
+            run_agent(agent.clone(), machine.clone(), memberships.clone())
+        });
+    }
+
+    /// Switches lost machines off if `fence_command` is set. Returns the fence agent.
+    fn start_fencer(
+        &self,
+        config: &Config,
+        cluster: Option<&ClusterParts>,
+    ) -> Option<Arc<FenceAgent>> {
+        let program = config.fence_command.clone()?;
+        let directory = config.fence_directory.clone();
+        let cluster = cluster.map(|parts| parts.cluster.clone());
+        let agent = Arc::new(FenceAgent::new(
+            program,
+            directory,
+            config.fence_timeout,
+            cluster,
+        ));
+        let fencer = Fencer {
+            registry: self.registry.clone(),
+            memberships: self.memberships.clone(),
+            agent: agent.clone(),
+        };
+        let run = move || fencer.clone().run();
+        self.components.agent.spawn_supervised("fencer", run);
+        Some(agent)
+    }
+
+    fn start_engine(&self, config: &Config, cluster: Option<ClusterHandle>) {
+        if config.disable_engine {
+            // the text of fleet 1.0, which operators' alerts look for
+            tracing::info!("Not starting engine; disable-engine is set");
+            return;
+        }
+        let runner = EngineRunner {
+            registry: self.registry.clone(),
+            memberships: self.memberships.clone(),
+            options: ::leader::Options {
+                reconcile_interval: config.engine_reconcile_interval,
+                brake_percent: config.brake_percent,
+                can_lose_machine: Arc::new(move || {
+                    cluster.as_ref().is_none_or(api::can_lose_machine)
+                }),
+            },
+            status: self.engine_status.clone(),
+            resign: self.resign.clone(),
+        };
+        self.components
+            .engine
+            .spawn_supervised("engine", move || runner.clone().run());
+    }
+}

@@ -1,0 +1,45 @@
+//! Runs the engine, which campaigns for the cluster's leadership while the machine is a member.
+
+use std::convert::Infallible;
+
+use records::Registry;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::membership::{MembershipReceiver, membership_changed, next_membership};
+
+/// Restarts the engine for each membership.
+#[derive(Clone)]
+pub(crate) struct EngineRunner {
+    pub(crate) registry: Registry,
+    pub(crate) memberships: MembershipReceiver,
+    pub(crate) options: leader::Options,
+    pub(crate) status: watch::Sender<leader::Status>,
+    /// Cancelled when the engine must give up its leadership.
+    pub(crate) resign: CancellationToken,
+}
+
+impl EngineRunner {
+    /// Returns when the engine has resigned.
+    pub(crate) async fn run(mut self) -> Result<(), Infallible> {
+        loop {
+            let membership = next_membership(&mut self.memberships).await;
+            let mut changes = self.memberships.clone();
+            let engine = leader::run(
+                &self.registry,
+                &membership,
+                &self.options,
+                &self.status,
+                &self.resign,
+            );
+            tokio::select! {
+                result = engine => match result {
+                    Ok(()) => return Ok(()),
+                    Err(error) => tracing::debug!(%error, "engine waits for the next membership"),
+                },
+                () = membership_changed(&mut changes) => continue,
+            }
+            membership_changed(&mut self.memberships).await;
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Provides the cluster's DNS names on this machine. No failure here keeps fleetd from running units.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::path::PathBuf;
+
+use dns::{NameFiles, NameUnits, follow_resolv_conf, publish_zone, wait_until_used};
+use futures_util::FutureExt as _;
+use records::Registry;
+use systemd::{Bus, Systemd, Tools};
+
+use crate::config::Config;
+use crate::daemon::TaskGroup;
+use crate::paths::Paths;
+
+/// Installs the name servers, and keeps their files up to date until `tasks` are stopped. Removes the
+/// servers if the option `dns` is off.
+///
+/// Returns the resolv.conf for the services that use the names.
+pub(crate) async fn provide(
+    config: &Config,
+    paths: &Paths,
+    registry: &Registry,
+    systemd: &impl Systemd,
+    tasks: &TaskGroup,
+) -> Option<PathBuf> {
+    let files = NameFiles::new(paths.names.as_ref()?);
+    let units = NameUnits {
+        directory: paths.runtime_units.clone(),
+        program: agent::own_program(),
+        files: files.clone(),
+        addresses: config.dns_listen.clone(),
+    };
+    let result = if config.dns {
+        units.install(systemd).await
+    } else {
+        units.uninstall(systemd).await
+    };
+    if let Err(error) = result {
+        let error: &dyn Error = &error;
+        tracing::error!(error, "cannot set up the name servers");
+    }
+    if !config.dns {
+        return None;
+    }
+    let (registry, zone_files, conf_files) = (registry.clone(), files.clone(), files.clone());
+    let serves_others = !config.dns_listen.is_empty();
+    tasks.spawn_supervised("DNS zone", move || {
+        keep_zone(registry.clone(), zone_files.clone(), serves_others).map(Err::<(), _>)
+    });
+    tasks.spawn_supervised("resolv.conf", move || {
+        let follow = follow_resolv_conf(Tools::new(Bus::System), conf_files.clone());
+        follow.map(|result| result.map(|never| match never {}))
+    });
+    Some(files.resolv_conf())
+}
+
+/// Writes the zone from the first use of the names on. Other machines may ask at any time.
+async fn keep_zone(registry: Registry, files: NameFiles, serves_others: bool) -> Infallible {
+    if !serves_others && let Err(error) = wait_until_used(&files).await {
+        tracing::warn!(%error, "cannot find out whether the names are used: following them at once");
+    }
+    publish_zone(registry, files).await
+}

@@ -1,0 +1,276 @@
+//! Backs up the records at fixed intervals.
+//!
+//! The clock of a machine may be wrong, and be corrected at any time. So the pauses between backups
+//! are measured without it, and a backup that is dated in the future counts as the oldest.
+//!
+//! With `backup_recipients`, the directory may be copied anywhere at any time, so it never receives
+//! plaintext.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::{Output, Recipient};
+use jiff::Timestamp;
+use jiff::civil::{Date, DateTime};
+use jiff::tz::Offset;
+use model::ca_replacement::Phase;
+use records::AccessList;
+use store::Store;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use super::EmbeddedStore;
+use crate::config::Config;
+
+/// The interval between two backups.
+const INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
+/// The delay after a failure, for instance because the disk is full.
+const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
+/// The number of backups to keep.
+const KEEP: usize = 5;
+/// The last backup of each day is kept for so many days with backups.
+const KEEP_DAYS: usize = 7;
+/// The name of a complete backup: when it was made.
+const NAME: &str = "%Y-%m-%dT%H%M%SZ.backup";
+/// Follows the name of an encrypted backup.
+const ENCRYPTED: &str = ".age";
+/// The name of a backup that is being written.
+const INCOMPLETE_NAME: &str = "incomplete.new";
+
+/// Where and how backups are written.
+pub(super) struct Target {
+    directory: PathBuf,
+    recipients: Vec<Recipient>,
+    /// Holds a backup until it is encrypted. It is beside the store, which has the same plaintext.
+    plaintext: PathBuf,
+}
+
+impl Target {
+    pub(super) fn new(config: &Config) -> Self {
+        Target {
+            directory: directory(&config.store_dir),
+            recipients: config.backup_recipients.clone(),
+            plaintext: config.store_dir.with_extension("unencrypted"),
+        }
+    }
+
+    fn incomplete(&self) -> PathBuf {
+        self.directory.join(INCOMPLETE_NAME)
+    }
+
+    fn remove_temporary_files(&self) {
+        _ = fs::remove_file(self.incomplete());
+        _ = fs::remove_file(&self.plaintext);
+    }
+
+    /// Writes the backup `path`, or its encrypted form. Returns the name of the file.
+    async fn write(&self, store: &Store, path: PathBuf) -> anyhow::Result<PathBuf> {
+        if self.recipients.is_empty() {
+            write_and_check(store, &self.incomplete()).await?;
+            self.complete(&path).await?;
+            return Ok(path);
+        }
+        write_and_check(store, &self.plaintext).await?;
+        self.encrypt(&self.plaintext, &path).await
+    }
+
+    /// Writes `source` as the encrypted form of the backup `path`, and removes `source`.
+    async fn encrypt(&self, source: &Path, path: &Path) -> anyhow::Result<PathBuf> {
+        let mut plaintext = fs::File::open(source)?;
+        let mut options = fs::OpenOptions::new();
+        let options = options.write(true).create_new(true).mode(0o600);
+        let (file, recipients) = (options.open(self.incomplete())?, self.recipients.clone());
+        let encrypt = move || {
+            let mut output = Output::new(&file, &recipients)?;
+            io::copy(&mut plaintext, &mut output)?;
+            output.finish()?;
+            file.sync_all()
+        };
+        tokio::task::spawn_blocking(encrypt).await??;
+        let path = path.with_extension(format!("backup{ENCRYPTED}"));
+        self.complete(&path).await?;
+        fs::remove_file(source)?;
+        Ok(path)
+    }
+
+    /// Gives the incomplete backup its name.
+    async fn complete(&self, path: &Path) -> io::Result<()> {
+        tokio::fs::rename(self.incomplete(), path).await?;
+        tokio::fs::File::open(&self.directory)
+            .await?
+            .sync_all()
+            .await
+    }
+
+    /// Encrypts the backups that were made before there were recipients.
+    async fn encrypt_earlier(&self) {
+        if self.recipients.is_empty() {
+            return;
+        }
+        let backups = list(&self.directory, Timestamp::now());
+        for Backup { path, .. } in backups.iter().filter(|it| !it.is_encrypted) {
+            if let Err(error) = self.encrypt(path, path).await {
+                self.remove_temporary_files();
+                tracing::error!(path = %path.display(), error = &*error, "cannot encrypt an earlier backup");
+            }
+        }
+    }
+}
+
+impl Drop for Target {
+    /// fleetd may stop during a backup.
+    fn drop(&mut self) {
+        _ = fs::remove_file(&self.plaintext);
+    }
+}
+
+async fn write_and_check(store: &Store, path: &Path) -> Result<(), store::Error> {
+    store.backup(path).await?;
+    store::check_backup(path).await
+}
+
+/// Backs up a store, whenever the last backup is old enough or one is `due`.
+pub(super) async fn run(store: Store, target: Target, due: Arc<Notify>) {
+    // fleetd may have crashed during a backup
+    target.remove_temporary_files();
+    let mut pause = time_left(&list(&target.directory, Timestamp::now()), Timestamp::now());
+    loop {
+        target.encrypt_earlier().await;
+        _ = timeout(pause, due.notified()).await;
+        // all records would have to be sent to each client
+        store.wait_for_copy().await;
+        pause = match back_up(&store, &target, Timestamp::now()).await {
+            Ok(path) => {
+                tracing::info!(path = %path.display(), "backed up the cluster's store");
+                INTERVAL
+            }
+            Err(error) => {
+                tracing::error!(
+                    error = &*error,
+                    "backing up the cluster's store failed: retrying"
+                );
+                RETRY_DELAY
+            }
+        }
+    }
+}
+
+impl EmbeddedStore {
+    /// Backs up the store whenever the CA has been replaced: a new cluster would get the old one from
+    /// an earlier backup.
+    pub fn back_up_new_authorities(&self, mut lists: watch::Receiver<AccessList>) {
+        let finished = |list: &AccessList| {
+            let replacement = list.ca_replacement.as_ref()?;
+            (replacement.phase == Phase::Finished).then_some(replacement.generation)
+        };
+        let (due, mut latest) = (self.backup_due.clone(), finished(&lists.borrow()));
+        let follow = async move {
+            while let Ok(list) = lists.wait_for(|list| finished(list) > latest).await {
+                latest = finished(&list);
+                due.notify_one();
+            }
+        };
+        tokio::spawn(self.closing.clone().run_until_cancelled_owned(follow));
+    }
+}
+
+/// The directory for the backups of the store in `store_dir`.
+pub(super) fn directory(store_dir: &Path) -> PathBuf {
+    store_dir.with_file_name("backups")
+}
+
+/// The age of the latest backup in a directory.
+pub(super) fn latest_age(directory: &Path) -> Option<Duration> {
+    let now = Timestamp::now();
+    list(directory, now).last()?.age(now)
+}
+
+/// A complete backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Backup {
+    /// When it was made, according to the clock of that time.
+    time: Timestamp,
+    path: PathBuf,
+    is_encrypted: bool,
+}
+
+impl Backup {
+    /// Returns `None` for a file that fleetd has not made.
+    fn parse(path: PathBuf) -> Option<Backup> {
+        let name = path.file_name()?.to_str()?;
+        let is_encrypted = name.ends_with(ENCRYPTED);
+        let name = name.strip_suffix(ENCRYPTED).unwrap_or(name);
+        let time = DateTime::strptime(NAME, name).ok()?;
+        let time = Offset::UTC.to_timestamp(time).ok()?;
+        Some(Backup {
+            time,
+            path,
+            is_encrypted,
+        })
+    }
+
+    /// Returns `None` for a backup that is dated in the future.
+    fn age(&self, now: Timestamp) -> Option<Duration> {
+        now.duration_since(self.time).try_into().ok()
+    }
+
+    fn day(&self) -> Date {
+        Offset::UTC.to_datetime(self.time).date()
+    }
+}
+
+/// The time until the next backup: the interval at most, whatever the clock says.
+fn time_left(backups: &[Backup], now: Timestamp) -> Duration {
+    let age = backups.last().and_then(|last| last.age(now));
+    age.map_or(Duration::ZERO, |age| INTERVAL.saturating_sub(age))
+}
+
+/// Writes a backup. Removes old ones when it is complete.
+async fn back_up(store: &Store, target: &Target, now: Timestamp) -> anyhow::Result<PathBuf> {
+    let directory = &target.directory;
+    fs::create_dir_all(directory)?;
+    let path = directory.join(now.strftime(NAME).to_string());
+    // they may have filled the disk
+    let path = target
+        .write(store, path)
+        .await
+        .inspect_err(|_| target.remove_temporary_files())?;
+    for old in surplus(&list(directory, now)) {
+        if let Err(error) = fs::remove_file(&old.path) {
+            tracing::warn!(path = %old.path.display(), %error, "cannot remove an old backup");
+        }
+    }
+    Ok(path)
+}
+
+/// The complete backups, oldest first.
+fn list(directory: &Path, now: Timestamp) -> Vec<Backup> {
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let paths = entries.unwrap_or_default().into_iter();
+    let mut backups: Vec<Backup> = paths
+        .filter_map(|entry| Backup::parse(entry.path()))
+        .collect();
+    backups.sort_by_key(|backup| (backup.time <= now, backup.time));
+    backups
+}
+
+/// The backups that are not needed any more.
+fn surplus(backups: &[Backup]) -> Vec<&Backup> {
+    let mut days = BTreeSet::new();
+    let is_surplus = |(newer, backup): &(usize, &Backup)| {
+        let is_last_of_day = days.insert(backup.day());
+        let is_needed = *newer < KEEP || (is_last_of_day && days.len() <= KEEP_DAYS);
+        !is_needed
+    };
+    let latest_first = backups.iter().rev().enumerate();
+    let surplus = latest_first.filter(is_surplus);
+    surplus.map(|(_, backup)| backup).collect()
+}

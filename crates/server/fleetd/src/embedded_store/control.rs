@@ -1,0 +1,203 @@
+//! The embedded store as the cluster API shows and controls it.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use axum::body::Body;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use members::{StoreControl, StoreMember, StoreStatus, keep_present_authority};
+use model::MachineId;
+use model::v2::{DiskState, StoreRole};
+use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
+use tempfile::{NamedTempFile, TempDir, TempPath};
+use tokio::fs::File;
+use tokio::io::{AsyncWriteExt, BufWriter};
+use tokio::sync::{Mutex, watch};
+use tokio_util::io::ReaderStream;
+use tokio_util::sync::CancellationToken;
+
+use super::{EmbeddedStore, automatic_backups};
+
+/// Access to a running store.
+struct Control {
+    store: Store,
+    dir: PathBuf,
+    max_copies: usize,
+    has_new_records: CancellationToken,
+    previous_records: Option<PathBuf>,
+    /// Held while a backup is written: all have the same temporary name.
+    backup_file: Mutex<()>,
+}
+
+impl EmbeddedStore {
+    /// Lets the cluster API control this store.
+    pub fn control(&self) -> impl StoreControl + 'static {
+        Control {
+            store: self.store.clone(),
+            dir: self.dir.clone(),
+            max_copies: self.max_copies,
+            has_new_records: self.has_new_records.clone(),
+            backup_file: Mutex::default(),
+            previous_records: self.previous_records.clone(),
+        }
+    }
+}
+
+impl StoreControl for Control {
+    fn status(&self) -> StoreStatus {
+        let status = self.store.cluster_status();
+        let parse = |name: &String| MachineId::parse(name).ok();
+        let members = status.members.iter();
+        StoreStatus {
+            leader: status.leader.as_ref().and_then(parse),
+            is_writable: status.is_writable,
+            without_leader: status.without_leader,
+            members: members
+                .filter_map(|member| Some((parse(&member.name)?, describe(member))))
+                .collect(),
+            max_copies: self.max_copies,
+            removed_by: status.superseded_by,
+            previous_records: self.previous_records.clone(),
+        }
+    }
+
+    fn has_copy(&self) -> bool {
+        self.store.has_copy()
+    }
+
+    fn silent_members(&self) -> watch::Receiver<Vec<String>> {
+        self.store.silent_members()
+    }
+
+    fn test_disk(&self, limit: Duration) -> BoxFuture<'_, Option<DiskState>> {
+        Box::pin(async move {
+            Some(match self.store.test_disk(limit).await? {
+                DiskTest::Written => DiskState::Works,
+                DiskTest::Pending(duration) => DiskState::Pending {
+                    seconds: duration.as_secs(),
+                },
+                DiskTest::Failed(error) => DiskState::Failed {
+                    error: format!("{:#}", anyhow::Error::new(error)),
+                },
+            })
+        })
+    }
+
+    fn remove_member<'a>(&'a self, id: &'a MachineId) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            self.store
+                .remove_member(id.as_str())
+                .await
+                .map_err(|status| refusal(status.message()))
+        })
+    }
+
+    fn backup(&self) -> BoxFuture<'_, anyhow::Result<Body>> {
+        Box::pin(async move {
+            let _exclusive = self.backup_file.lock().await;
+            let path = self.dir.with_extension("backup");
+            self.store.backup(&path).await?;
+            let file = File::open(&path).await?;
+            // the file stays readable until it is closed
+            tokio::fs::remove_file(&path).await?;
+            Ok(Body::from_stream(ReaderStream::new(file)))
+        })
+    }
+
+    fn backup_age(&self) -> Option<Duration> {
+        automatic_backups::latest_age(&automatic_backups::directory(&self.dir))
+    }
+
+    fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            let directory = self.dir.parent().unwrap_or(&self.dir);
+            let path = receive(backup, directory).await?;
+            store::check_backup(&path)
+                .await
+                .map_err(|error| match error {
+                    store::Error::Damaged { reason, .. } => {
+                        anyhow!("the file is damaged, or not a backup ({reason})")
+                    }
+                    other => other.into(),
+                })?;
+            if let Some(ca) = new_ca {
+                let scratch = TempDir::with_prefix_in("upload-", directory)?;
+                Box::pin(keep_present_authority(
+                    &self.store,
+                    &ca,
+                    &path,
+                    scratch.path(),
+                ))
+                .await?;
+            }
+            // otherwise they would go on with the present records; they join again by themselves
+            self.store
+                .remove_others()
+                .await
+                .map_err(|status| refusal(status.message()))?;
+            self.replace(store::restore(&path, &self.dir)).await
+        })
+    }
+
+    fn recover(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(self.replace(store::recover(&self.dir)))
+    }
+
+    fn find_new_cluster(&self) -> BoxFuture<'_, Option<NewCluster>> {
+        Box::pin(self.store.find_new_cluster())
+    }
+
+    fn restart(&self) {
+        self.has_new_records.cancel();
+    }
+}
+
+impl Control {
+    /// Closes the store, puts another one in its place, and lets fleetd start again.
+    async fn replace(
+        &self,
+        replace: impl Future<Output = Result<Option<PathBuf>, store::Error>>,
+    ) -> anyhow::Result<()> {
+        // the directory is usable even if the store has failed
+        _ = self.store.close().await;
+        let replaced = replace.await;
+        self.has_new_records.cancel();
+        if let Some(kept) = replaced? {
+            tracing::warn!(kept = %kept.display(), "the previous store is kept");
+        }
+        Ok(())
+    }
+}
+
+/// Writes an upload to a file that only this user can read. The file is removed with its path.
+async fn receive(body: Body, directory: &Path) -> anyhow::Result<TempPath> {
+    let (file, path) = NamedTempFile::with_prefix_in("upload-", directory)?.into_parts();
+    let mut file = BufWriter::new(File::from_std(file));
+    let mut parts = body.into_data_stream();
+    while let Some(part) = parts.next().await {
+        let part = part.context("receiving the backup")?;
+        file.write_all(&part).await?;
+    }
+    file.flush().await?;
+    Ok(path)
+}
+
+/// The message of a failed request, without the prefix that etcd's clients expect.
+fn refusal(message: &str) -> anyhow::Error {
+    anyhow!("{}", message.trim_start_matches("etcdserver: "))
+}
+
+fn describe(member: &MemberStatus) -> StoreMember {
+    StoreMember {
+        role: match member.role {
+            Role::Voter => StoreRole::Voter,
+            Role::Standby => StoreRole::Standby,
+            Role::Joining => StoreRole::Joining,
+        },
+        online: member.online,
+        is_behind: member.is_behind,
+        lag: member.lag,
+    }
+}

@@ -1,0 +1,60 @@
+//! What fleetd does on a copy of a member: it runs neither the store nor units, and says why.
+
+use std::path::Path;
+
+use api::Listener;
+use axum::Router;
+use axum::http::StatusCode;
+use members::{ThisMember, first_address};
+use model::MachineId;
+use model::v1::{ErrorBody, ErrorDetail};
+use tokio::task::JoinSet;
+
+use crate::signals::{Signal, Signals};
+use crate::{notify, sockets};
+
+/// Refuses all requests and reports this machine to the members, until a signal stops fleetd.
+/// `original` is the address of the member.
+///
+/// # Errors
+/// The sockets of the API cannot be used.
+pub(crate) async fn run(
+    member: &ThisMember,
+    machine: &MachineId,
+    original: &str,
+    api_socket: &Path,
+    signals: &mut Signals,
+) -> anyhow::Result<()> {
+    member.port.stop().await;
+    let unit_addresses = member.own_address.borrow().unit_addresses.clone();
+    let address =
+        first_address(&unit_addresses).map_or_else(String::new, |address| format!(" ({address})"));
+    let message = format!(
+        "this machine{address} is a copy of member {} at {original}, and is kept out of the cluster. To add it, \
+         run \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token. If it replaces \
+         the member, switch that off and run \"fleetctl cluster join ADDRESS\"",
+        machine.short()
+    );
+    tracing::error!("{message}");
+    notify::status(&format!("Kept out: a copy of the member at {original}"));
+    let router = Router::new().fallback(async move || {
+        let code = StatusCode::CONFLICT;
+        let error = ErrorDetail {
+            code: code.as_u16(),
+            message,
+        };
+        (code, axum::Json(ErrorBody { error }))
+    });
+    let mut servers = JoinSet::new();
+    for listener in sockets::listeners(api_socket).await? {
+        match listener {
+            Listener::Unix(it) => servers.spawn(axum::serve(it, router.clone()).into_future()),
+            Listener::Tcp(it) => servers.spawn(axum::serve(it, router.clone()).into_future()),
+        };
+    }
+    notify::ready();
+    tokio::select! {
+        never = member.report_as_copy() => match never {},
+        () = async { while signals.next().await != Signal::Stop {} } => Ok(()),
+    }
+}

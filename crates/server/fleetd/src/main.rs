@@ -1,0 +1,116 @@
+//! `fleetd`: reads the command line and the configuration, and runs the daemon.
+
+use std::ffi::CStr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use address::AddressFiles;
+use dns::NameFiles;
+use fleetd::lock::MachineLock;
+use fleetd::machine::VERSION;
+use fleetd::paths::{self, Paths};
+use fleetd::process::Process;
+use fleetd::{args, config, log};
+
+fn main() -> ExitCode {
+    match args::parse(std::env::args()) {
+        Ok(args::Command::Run { config }) => {
+            if let Err(error) = run(config) {
+                report(&error);
+                return ExitCode::FAILURE;
+            }
+        }
+        Ok(args::Command::CheckConfig { config }) => return check_config(config),
+        Ok(args::Command::HoldAddress { directory, ip }) => {
+            return run_service(
+                c"fleet-address",
+                address::hold(AddressFiles::new(directory), ip),
+            );
+        }
+        Ok(args::Command::ServeNames { directory, role }) => {
+            return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
+        }
+        Ok(args::Command::Version) => println!("fleetd version {VERSION}"),
+        Ok(args::Command::Help) => println!("{}", args::usage("fleetd")),
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::from(error.exit_code());
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// Prints the problems of the configuration. Fails if fleetd would not start with it.
+fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
+    let config_file = config_argument.or_else(default_config_file);
+    match config::load(config_file.as_deref(), std::env::vars()) {
+        Ok(loaded) => {
+            for warning in &loaded.warnings {
+                eprintln!("{warning}");
+            }
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("{:#}", anyhow::Error::from(error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs one of the services that work without fleetd, until systemd stops the process. `name` tells it
+/// from fleetd in lists of processes.
+fn run_service(name: &CStr, service: impl Future<Output = std::io::Result<()>>) -> ExitCode {
+    let run = || {
+        nix::sys::prctl::set_name(name)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(service)
+    };
+    match run() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Logs an error, or prints it if it occurred before the log was started.
+fn report(error: &anyhow::Error) {
+    if tracing::dispatcher::has_been_set() {
+        tracing::error!("{error:#}");
+    } else {
+        eprintln!("fleetd: {error:#}");
+    }
+}
+
+fn run(config_argument: Option<PathBuf>) -> anyhow::Result<()> {
+    let config_file = config_argument.or_else(default_config_file);
+    let mut loaded = config::load(config_file.as_deref(), std::env::vars())?;
+    let paths = Paths::resolve(&mut loaded.config, paths::from_environment)?;
+    let log_level = log::start(loaded.config.verbosity);
+    // these texts are those of fleet 1.0
+    tracing::info!("Starting fleetd version {VERSION}");
+    match &config_file {
+        Some(path) => tracing::info!("Using config file {}", path.display()),
+        None => tracing::info!("No provided or default config file found - proceeding without"),
+    }
+    let _lock = MachineLock::acquire(&paths.lock)?;
+    // with two threads, the lease is renewed while one of them is busy
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
+    let process = Process {
+        config_file,
+        log_level,
+        paths,
+    };
+    runtime.block_on(process.run(loaded))
+}
+
+fn default_config_file() -> Option<PathBuf> {
+    let path = PathBuf::from(args::DEFAULT_CONFIG);
+    path.exists().then_some(path)
+}

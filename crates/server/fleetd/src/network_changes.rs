@@ -1,0 +1,114 @@
+//! Notices when this machine's address or networks differ from what it has registered.
+
+use std::io;
+use std::time::Duration;
+
+use address::{Interfaces, NetworkWatch};
+use members::{OwnAddress, ThisMember, first_address};
+use model::Machine;
+use tokio::time::{Instant, sleep_until};
+
+use crate::config::Config;
+use crate::machine::{MachineFacts, set_networks};
+
+/// Interval between checks whether the machine's address has changed. A check at each change of an
+/// interface would publish what a network manager leaves for a moment.
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Follows the address and the networks of this machine.
+pub(crate) struct NetworkChanges {
+    facts: MachineFacts,
+    watch: NetworkWatch,
+    next_address_check: Instant,
+}
+
+impl NetworkChanges {
+    pub(crate) fn start(facts: MachineFacts) -> io::Result<Self> {
+        Ok(NetworkChanges {
+            watch: NetworkWatch::start(facts.unit_addresses.clone())?,
+            facts,
+            next_address_check: Instant::now() + ADDRESS_CHECK_INTERVAL,
+        })
+    }
+
+    /// Waits until this machine has another address or network than in `registered`. Returns the machine
+    /// as it is now. Meanwhile, tells the member about its address.
+    pub(crate) async fn next(
+        &mut self,
+        config: &Config,
+        registered: &Machine,
+        member: Option<&ThisMember>,
+    ) -> Machine {
+        let mut machine = registered.clone();
+        self.check_networks(&mut machine, member);
+        while machine == *registered {
+            tokio::select! {
+                () = self.watch.changed() => {}
+                () = sleep_until(self.next_address_check) => {
+                    self.next_address_check = Instant::now() + ADDRESS_CHECK_INTERVAL;
+                    self.check_address(config, &mut machine, member);
+                }
+            }
+            self.check_networks(&mut machine, member);
+        }
+        machine
+    }
+
+    fn check_address(&self, config: &Config, machine: &mut Machine, member: Option<&ThisMember>) {
+        // without a network, the machine has no address for a while
+        if let Ok(found) = self
+            .facts
+            .describe(&config.public_ip, config.metadata.clone())
+            && !found.address.is_empty()
+        {
+            machine.address = found.address;
+        }
+        if let Some(member) = member {
+            set_member_address(member, config, machine, &self.facts);
+        }
+    }
+
+    fn check_networks(&mut self, machine: &mut Machine, member: Option<&ThisMember>) {
+        let Ok(interfaces) = Interfaces::read(&self.facts.unit_addresses) else {
+            return;
+        };
+        let source = member.and_then(|member| member.connector.addresses().own());
+        if interfaces.is_cut_off(source.or_else(|| machine.address.parse().ok())) {
+            // the registration would arrive when it is wrong again, and move units for nothing
+            return self.watch.reset();
+        }
+        set_networks(machine, &interfaces);
+        machine.unusable_addresses = self.watch.unusable_addresses(&interfaces);
+    }
+}
+
+/// Tells the member at which address the others reach it, if that has changed.
+pub(crate) fn set_member_address(
+    member: &ThisMember,
+    config: &Config,
+    machine: &Machine,
+    facts: &MachineFacts,
+) {
+    let mut address = OwnAddress {
+        configured: config.public_ip.clone(),
+        detected: String::new(),
+        port: member.port.number(),
+        hostname: machine.hostname.clone(),
+        zone: config
+            .metadata
+            .get(&config.store_zone_key)
+            .cloned()
+            .unwrap_or_default(),
+        unit_addresses: facts.unit_addresses.clone(),
+    };
+    let towards_members = member.connector.addresses().own().map(|it| it.to_string());
+    let detected = towards_members.filter(|it| address.is_own(it));
+    let detected = detected.or_else(|| match machine.address.as_str() {
+        "" => first_address(&facts.unit_addresses).map(|it| it.to_string()),
+        address => Some(address.to_owned()),
+    });
+    address.detected = detected.unwrap_or_default();
+    if *member.own_address.borrow() != address {
+        member.own_address.send_replace(address);
+    }
+}

@@ -1,0 +1,162 @@
+//! The paths that no option sets: those of the machine, or of the user whose systemd fleetd works
+//! with.
+//!
+//! A user's paths follow the XDG base directory specification, next to those of systemd.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, bail};
+use podman::Podman;
+
+use crate::config::Config;
+
+/// Paths that no option sets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Paths {
+    /// The lock that allows one fleetd on each machine, or for each user.
+    pub lock: PathBuf,
+    /// The API's socket if systemd passes none.
+    pub api_socket: PathBuf,
+    /// The machine's certificate, from `fleetctl cluster init` or `join`.
+    pub identity: PathBuf,
+    /// The embedded store's socket, for `etcdctl`.
+    pub store_socket: PathBuf,
+    /// The units that have been launched since the machine booted.
+    pub launched_units: PathBuf,
+    /// The unit directory that systemd reads and a reboot empties.
+    pub runtime_units: PathBuf,
+    /// Copies of the credentials that this machine's units read.
+    pub credentials: PathBuf,
+    /// The addresses that this machine may have.
+    pub addresses: PathBuf,
+    /// The files that travel with units (`Files=`).
+    pub files: PathBuf,
+    /// The podman for Quadlets. A user has none.
+    pub podman: Podman,
+    /// The files of the name servers. A user has none: they need port 53 and mounts.
+    pub names: Option<PathBuf>,
+}
+
+impl Paths {
+    /// Returns the paths for a configuration. With `systemd_user`, it also moves the directories
+    /// that are at their defaults to the user's.
+    ///
+    /// # Errors
+    /// `XDG_RUNTIME_DIR` or `HOME` is not set.
+    pub fn resolve(
+        config: &mut Config,
+        environment: impl Fn(&str) -> Option<PathBuf>,
+    ) -> anyhow::Result<Paths> {
+        if !config.systemd_user {
+            return Ok(Paths {
+                lock: "/run/fleet/fleetd.lock".into(),
+                api_socket: crate::sockets::DEFAULT_SOCKET.into(),
+                identity: "/var/lib/fleet/identity".into(),
+                store_socket: "/run/fleet/store.sock".into(),
+                launched_units: "/run/fleet/launched".into(),
+                runtime_units: "/run/systemd/system".into(),
+                credentials: "/run/fleet/credentials".into(),
+                addresses: "/run/fleet/addresses".into(),
+                files: model::files::DIRECTORY.into(),
+                podman: Podman::default(),
+                names: Some("/run/fleet/names".into()),
+            });
+        }
+        let Some(runtime_dir) = environment("XDG_RUNTIME_DIR") else {
+            bail!(
+                "option systemd_user: XDG_RUNTIME_DIR is not set: run fleetd as a service of the user's systemd"
+            );
+        };
+        let home = environment("HOME").context("option systemd_user: HOME is not set")?;
+        let config_home = environment("XDG_CONFIG_HOME").unwrap_or_else(|| home.join(".config"));
+        let state_home = environment("XDG_STATE_HOME").unwrap_or_else(|| home.join(".local/state"));
+        let defaults = Config::default();
+        if config.units_directory == defaults.units_directory {
+            config.units_directory = config_home.join("systemd/user");
+        }
+        if config.state_directory == defaults.state_directory {
+            config.state_directory = state_home.join("fleet/units");
+        }
+        if config.store_dir == defaults.store_dir {
+            config.store_dir = state_home.join("fleet/store");
+        }
+        if config.content_dir == defaults.content_dir {
+            config.content_dir = state_home.join("fleet/contents");
+        }
+        Ok(Paths {
+            lock: runtime_dir.join("fleet/fleetd.lock"),
+            api_socket: runtime_dir.join("fleet.sock"),
+            identity: state_home.join("fleet/identity"),
+            store_socket: runtime_dir.join("fleet/store.sock"),
+            launched_units: runtime_dir.join("fleet/launched"),
+            runtime_units: runtime_dir.join("systemd/user"),
+            credentials: runtime_dir.join("fleet/credentials"),
+            addresses: runtime_dir.join("fleet/addresses"),
+            files: state_home.join("fleet/files"),
+            podman: Podman::in_directory(&state_home.join("fleet")),
+            names: None,
+        })
+    }
+}
+
+/// Reads a path from the environment. The specification says to ignore relative ones.
+pub fn from_environment(variable: &str) -> Option<PathBuf> {
+    let path = PathBuf::from(std::env::var_os(variable)?);
+    path.is_absolute().then_some(path)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::path::Path;
+
+    use super::*;
+
+    fn environment(variable: &str) -> Option<PathBuf> {
+        match variable {
+            "XDG_RUNTIME_DIR" => Some("/run/user/500".into()),
+            "HOME" => Some("/home/core".into()),
+            "XDG_STATE_HOME" => Some("/srv/state".into()),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn system_service_uses_the_paths_of_fleet_1_0() {
+        let mut config = Config::default();
+        let paths = Paths::resolve(&mut config, |_| None).unwrap();
+        assert_eq!(config, Config::default());
+        assert_eq!(paths.api_socket, Path::new("/var/run/fleet.sock"));
+    }
+
+    #[test]
+    fn user_service_uses_the_directories_of_the_user_unless_options_set_others() {
+        let mut config = Config {
+            systemd_user: true,
+            store_dir: "/data/store".into(),
+            ..Config::default()
+        };
+        let paths = Paths::resolve(&mut config, environment).unwrap();
+        assert_eq!(
+            config.units_directory,
+            Path::new("/home/core/.config/systemd/user")
+        );
+        assert_eq!(config.state_directory, Path::new("/srv/state/fleet/units"));
+        assert_eq!(config.store_dir, Path::new("/data/store"));
+        assert_eq!(paths.lock, Path::new("/run/user/500/fleet/fleetd.lock"));
+        assert_eq!(paths.identity, Path::new("/srv/state/fleet/identity"));
+        let store_socket = Path::new("/run/user/500/fleet/store.sock");
+        assert_eq!(paths.store_socket, store_socket);
+    }
+
+    #[test]
+    fn user_service_without_a_runtime_directory_is_refused() {
+        let mut config = Config {
+            systemd_user: true,
+            ..Config::default()
+        };
+        let error = Paths::resolve(&mut config, |_| None).unwrap_err();
+        let expected = "XDG_RUNTIME_DIR is not set";
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,444 @@
+//! The life of the process: starts the daemon, handles signals, and stops the daemon as systemd
+//! intends.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use address::AddressFiles;
+use agent::Directories;
+use anyhow::Context;
+use identity::MachineIdentity;
+use members::{ClusterHandle, CurrentIdentity, StoreServices, ThisMember, memory, repair_identity};
+use model::{Machine, MachineId};
+use records::Registry;
+use systemd::{Bus, DbusSystemd, OwnJob, ShutdownInhibitor, Tools};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::config::{self, Config, LoadedConfig};
+use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
+use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
+use crate::log::LogLevel;
+use crate::machine::{IdentityError, MachineFacts};
+use crate::network_changes::{NetworkChanges, set_member_address};
+use crate::paths::{self, Paths};
+use crate::signals::{Signal, Signals};
+use crate::{dns, kept_out, notify, registry_connection, sockets};
+
+/// Interval between checks whether the machine-id has changed.
+const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Maximum time for other members to tell whether the cluster was recovered without this machine,
+/// before it votes. After a power failure, they boot at the same time. When fleetd restarts, its
+/// units need the records soon.
+const BOOT_PATIENCE: Duration = Duration::from_secs(10);
+const RESTART_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What stays the same when the configuration is reloaded.
+pub struct Process {
+    /// The configuration file, if there is one.
+    pub config_file: Option<PathBuf>,
+    /// The level of the log.
+    pub log_level: LogLevel,
+    /// The paths that no option sets.
+    pub paths: Paths,
+}
+
+impl Process {
+    /// Runs the daemon until a signal or a shutdown of the machine stops it.
+    ///
+    /// # Errors
+    /// The machine-id, the directories, systemd, the sockets or the embedded store cannot be used.
+    pub async fn run(self, loaded: LoadedConfig) -> anyhow::Result<()> {
+        loaded.log_warnings();
+        let mut config = loaded.config;
+        let mut signals = Signals::new()?;
+        let liveness = watch::Sender::new(None);
+        let _watchdog =
+            AbortOnDropHandle::new(tokio::spawn(notify::watchdog(liveness.subscribe())));
+        // the start of the store or the first membership may have to wait for other machines
+        let _ready = AbortOnDropHandle::new(tokio::spawn(notify::ready_after_timeout()));
+        let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
+        let mut network =
+            NetworkChanges::start(self.facts()).context("following the interfaces")?;
+        let machine = self
+            .describe_machine(&config)
+            .context("unable to determine local machine ID")?;
+        let machine_id = machine.id.clone();
+        let (identity, store_dir) = (&self.paths.identity, &config.store_dir);
+        repair_identity(identity, store_dir, &machine_id)
+            .await
+            .context("using the machine's identity")?;
+        let member = ThisMember::open(&self.paths.identity, &machine_id, config.cluster_port)?;
+        if let Some(member) = &member {
+            set_member_address(member, &config, &machine, &self.facts());
+            if self.is_first_start() {
+                member.look_for_original(&machine_id).await;
+            }
+            if let Some(original) = member.connector.instances().original() {
+                let socket = &self.paths.api_socket;
+                return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
+            }
+        }
+        if let Some(member) = member.as_ref().filter(|it| it.identity.get().is_new_member) {
+            EmbeddedStore::discard_records(&config.store_dir)?;
+            MachineIdentity::remove_new_member_mark(&member.directory)?;
+        }
+        let _left_out = member.as_ref().map(|member| {
+            AbortOnDropHandle::new(tokio::spawn(ready_if_left_out(member.identity.clone())))
+        });
+        let embedded_store =
+            config.embedded_store || (member.is_some() && !config.etcd_servers_set);
+        // the store of a new member starts when it has found another one
+        let _search = match member.as_ref().filter(|_| embedded_store) {
+            Some(member) => Some(member.search_members().await),
+            None => None,
+        };
+        let store = if embedded_store {
+            tokio::select! {
+                store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),
+                () = found_original(member.as_ref()) => return Ok(()),
+            }
+        } else {
+            None
+        };
+        // they end with the process: services resolve names until the last one has stopped
+        let dns_tasks = TaskGroup::default();
+        let daemon = self
+            .start_daemon(
+                &config,
+                machine.clone(),
+                store.as_ref(),
+                member.as_ref(),
+                &dns_tasks,
+            )
+            .await?;
+        let servers = Servers { store, member };
+        liveness.send_replace(Some(daemon.liveness_check()));
+        tokio::select! {
+            () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
+                notify::stopping();
+                let shutdown = requested_shutdown(daemon.systemd()).await;
+                stop(daemon, servers, shutdown).await?;
+            }
+            error = store_end(servers.store.as_ref()) => {
+                if error.discards_records() {
+                    // the next start repairs it: "systemctl start" and "cluster join" have not failed
+                    notify::ready();
+                }
+                // systemd restarts fleetd
+                notify::stopping();
+                // the store reports its failure once more
+                _ = stop(daemon, servers, Shutdown::KeepUnits).await;
+                if error.discards_records() {
+                    EmbeddedStore::discard_records(&config.store_dir)?;
+                }
+                return Err(error.into());
+            }
+            () = found_original(servers.member.as_ref()) => {
+                notify::stopping();
+                stop(daemon, servers, Shutdown::HandOver).await?;
+            }
+            () = machine_id_changed(&machine_id) => {
+                tracing::info!("machine-id changed: restarting");
+                stop(daemon, servers, Shutdown::KeepUnits).await?;
+            }
+            inhibitor = ShutdownInhibitor::wait_for_shutdown() => {
+                tracing::info!("machine shuts down: handing over its units");
+                stop(daemon, servers, Shutdown::MachineShutdown).await?;
+                wait_for_machine_shutdown(&mut signals, inhibitor).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether fleetd has not run since the machine booted.
+    fn is_first_start(&self) -> bool {
+        // the agent creates the directory, and a reboot deletes it
+        !self.paths.launched_units.exists()
+    }
+
+    /// Opens the store. With an identity, it replicates the records with the other members.
+    async fn start_store(
+        &self,
+        config: &Config,
+        machine: &Machine,
+        member: Option<&ThisMember>,
+    ) -> anyhow::Result<EmbeddedStore> {
+        let cluster = member.map(|member| {
+            let patience = if self.is_first_start() {
+                BOOT_PATIENCE
+            } else {
+                RESTART_PATIENCE
+            };
+            cluster_options(member, &machine.id, config.store_voters, patience)
+        });
+        let socket = &self.paths.store_socket;
+        let embedded_store = EmbeddedStore::start(config, &machine.id, socket, cluster).await?;
+        if let Some(member) = member {
+            let store = embedded_store.store();
+            member.port.serve_store(StoreServices {
+                etcd: store.public_service(),
+                peers: store.peer_service(),
+            });
+            embedded_store.follow_addresses(member, &machine.id);
+            embedded_store.back_up_new_authorities(member.access_list.subscribe());
+        }
+        Ok(embedded_store)
+    }
+
+    async fn start_daemon(
+        &self,
+        config: &Config,
+        machine: Machine,
+        store: Option<&EmbeddedStore>,
+        member: Option<&ThisMember>,
+        dns_tasks: &TaskGroup,
+    ) -> anyhow::Result<Daemon<DbusSystemd>> {
+        let bus = if config.systemd_user {
+            Bus::User
+        } else {
+            Bus::System
+        };
+        let registry = registry_connection::connect(config, store).await?;
+        let cluster =
+            member.map(|member| cluster_parts(config, &machine.id, &registry, store, member));
+        let systemd = DbusSystemd::connect(bus)
+            .await
+            .context("connecting to systemd")?;
+        let resolv_conf = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
+        let parts = Parts {
+            config: Config {
+                embedded_store: store.is_some(),
+                ..config.clone()
+            },
+            machine,
+            registry,
+            systemd,
+            tools: Tools::new(bus),
+            directories: Directories {
+                units: config.units_directory.clone(),
+                receipts: config.state_directory.clone(),
+                marks: self.paths.launched_units.clone(),
+                runtime_units: self.paths.runtime_units.clone(),
+                credentials: self.paths.credentials.clone(),
+                addresses: self.paths.addresses.clone(),
+                files: self.paths.files.clone(),
+                podman: self.paths.podman.clone(),
+                resolv_conf,
+            },
+            content_dir: Some(config.content_dir.clone()),
+            listeners: sockets::listeners(&self.paths.api_socket).await?,
+            cluster,
+        };
+        Ok(Daemon::start(parts).await?)
+    }
+
+    /// Handles signals, and changes of this machine's address, until a signal asks fleetd to stop.
+    async fn handle_changes(
+        &self,
+        signals: &mut Signals,
+        network: &mut NetworkChanges,
+        config: &mut Config,
+        mut machine: Machine,
+        daemon: &Daemon<DbusSystemd>,
+        member: Option<&ThisMember>,
+    ) {
+        loop {
+            let signal = tokio::select! {
+                signal = signals.next() => signal,
+                moved = network.next(config, &machine, member) => {
+                    if moved.address != machine.address {
+                        tracing::info!(address = moved.address, "this machine has another address");
+                    }
+                    machine = moved;
+                    daemon.reload(machine.clone(), config.agent_ttl);
+                    continue;
+                }
+            };
+            match signal {
+                Signal::Stop => return,
+                Signal::Reload => {
+                    if let Some(reloaded) = self.reload(config) {
+                        machine = reloaded;
+                        daemon.reload(machine.clone(), config.agent_ttl);
+                        if let Some(member) = member {
+                            set_member_address(member, config, &machine, &self.facts());
+                        }
+                    }
+                }
+                Signal::DumpState => {
+                    // fleet 1.0 prints to standard output as well
+                    tracing::info!("Dumping server state");
+                    println!("{}", daemon.dump_state());
+                }
+            }
+        }
+    }
+
+    /// Reads the configuration again, and describes the machine with it. An invalid configuration
+    /// changes nothing.
+    fn reload(&self, config: &mut Config) -> Option<Machine> {
+        // the text of fleet 1.0, which operators' alerts look for
+        tracing::info!("Reloading configuration");
+        match self.read_config() {
+            Ok((machine, loaded)) => {
+                loaded.log_warnings();
+                self.log_level.set(loaded.config.verbosity);
+                config.apply_reloadable(&loaded.config);
+                Some(machine)
+            }
+            Err(error) => {
+                tracing::error!("invalid configuration, keeping the previous one: {error:#}");
+                None
+            }
+        }
+    }
+
+    fn read_config(&self) -> anyhow::Result<(Machine, LoadedConfig)> {
+        let mut loaded = config::load(self.config_file.as_deref(), std::env::vars())?;
+        Paths::resolve(&mut loaded.config, paths::from_environment)?;
+        Ok((self.describe_machine(&loaded.config)?, loaded))
+    }
+
+    fn describe_machine(&self, config: &Config) -> Result<Machine, IdentityError> {
+        let machine = self
+            .facts()
+            .describe(&config.public_ip, config.metadata.clone())?;
+        let witness = config.witness;
+        Ok(Machine { witness, ..machine })
+    }
+
+    fn facts(&self) -> MachineFacts {
+        MachineFacts {
+            unit_addresses: AddressFiles::new(&self.paths.addresses),
+            ..MachineFacts::default()
+        }
+    }
+}
+
+/// Describes the cluster that gave this machine its certificate.
+fn cluster_parts(
+    config: &Config,
+    machine: &MachineId,
+    registry: &Registry,
+    store: Option<&EmbeddedStore>,
+    member: &ThisMember,
+) -> ClusterParts {
+    let (records, etcd_servers) = match store {
+        Some(_) => (registry.hidden_identity_records(), Vec::new()),
+        None => (registry.identity_records(), config.etcd_servers.clone()),
+    };
+    ClusterParts {
+        cluster: ClusterHandle {
+            machine: machine.clone(),
+            identity: member.identity.clone(),
+            access_list: member.access_list.clone(),
+            connector: member.connector.clone(),
+            records,
+            store: store.map(|store| Arc::new(store.control()) as _),
+            etcd_servers,
+        },
+        port: member.port.clone(),
+        directory: member.directory.clone(),
+        address: member.own_address.subscribe(),
+    }
+}
+
+/// Waits until the machine-id is no longer `id`. Operators change it when two machines have the
+/// same one.
+async fn machine_id_changed(id: &MachineId) {
+    let facts = MachineFacts::default();
+    while !facts.machine_id().is_ok_and(|current| current != *id) {
+        sleep(MACHINE_ID_CHECK_INTERVAL).await;
+    }
+}
+
+/// Lets the boot continue if the cluster has replaced its CA without this machine: only an operator can
+/// return it.
+async fn ready_if_left_out(identity: Arc<CurrentIdentity>) {
+    identity.met_later_authority().await;
+    notify::ready();
+}
+
+/// Waits until a member has told this machine that it is a copy. fleetd must restart then, to stay out.
+async fn found_original(member: Option<&ThisMember>) {
+    match member {
+        Some(member) => member.connector.instances().found_original().await,
+        None => std::future::pending().await,
+    }
+    tracing::error!("this machine is a copy of a member: stopping its units and restarting");
+}
+
+/// Waits until the embedded store cannot be used any more. Never returns without one.
+async fn store_end(store: Option<&EmbeddedStore>) -> StoreError {
+    match store {
+        Some(store) => store.ended().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// What other machines use while the daemon stops.
+struct Servers {
+    store: Option<EmbeddedStore>,
+    member: Option<ThisMember>,
+}
+
+async fn stop(
+    daemon: Daemon<DbusSystemd>,
+    servers: Servers,
+    shutdown: Shutdown,
+) -> Result<(), StoreError> {
+    // the text of fleet 1.0, which operators' alerts look for
+    tracing::info!(?shutdown, "Gracefully shutting down");
+    let leaves = shutdown != Shutdown::KeepUnits;
+    let leaving_store = servers.store.as_ref().filter(|_| leaves);
+    if let Some(store) = leaving_store {
+        store.store().announce_departure();
+    }
+    daemon.stop(shutdown).await;
+    if let Some(store) = leaving_store {
+        store.store().hand_over_vote().await;
+    }
+    let closed = match servers.store {
+        Some(store) => store.close().await,
+        None => Ok(()),
+    };
+    if let Some(member) = servers.member {
+        member.port.stop().await;
+    }
+    closed
+}
+
+/// Decides what happens to the units: a restart of fleetd keeps them, everything else hands them
+/// over.
+async fn requested_shutdown(systemd: &DbusSystemd) -> Shutdown {
+    match systemd.own_job().await {
+        Ok(Some(OwnJob::Restart)) => Shutdown::KeepUnits,
+        Ok(Some(OwnJob::Stop | OwnJob::Shutdown) | None) => Shutdown::HandOver,
+        Err(error) => {
+            // stopping the units needs systemd as well
+            let error: &dyn std::error::Error = &error;
+            tracing::warn!(
+                error,
+                "cannot determine why fleetd stops: units keep running"
+            );
+            Shutdown::KeepUnits
+        }
+    }
+}
+
+/// Waits after the units were handed over, until systemd stops fleetd. If the process ended
+/// earlier, systemd would restart it.
+///
+/// Returns as well when the shutdown was cancelled: the restarted fleetd then joins the cluster
+/// again.
+async fn wait_for_machine_shutdown(signals: &mut Signals, inhibitor: ShutdownInhibitor) {
+    let stop_signal = async { while signals.next().await != Signal::Stop {} };
+    tokio::select! {
+        () = stop_signal => {}
+        () = inhibitor.release() => tracing::info!("shutdown of the machine was cancelled: restarting"),
+    }
+}

@@ -1,0 +1,49 @@
+//! Connects to the registry: to etcd, or to the embedded store of this fleetd.
+
+use std::time::Duration;
+
+use records::{Channel, Options, Registry};
+
+use crate::config::Config;
+use crate::embedded_store::EmbeddedStore;
+
+/// The timeout for `etcd_request_timeout=0`, which means "no limit".
+const NO_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The least timeout for the embedded store: its members need up to two seconds to elect a leader.
+const MIN_STORE_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Creates a registry client. It connects with its first request.
+///
+/// # Errors
+/// A URL is invalid, or a certificate cannot be used.
+pub async fn connect(
+    config: &Config,
+    store: Option<&EmbeddedStore>,
+) -> Result<Registry, records::Error> {
+    let request_timeout = match config.etcd_request_timeout {
+        Duration::ZERO => NO_LIMIT,
+        timeout => timeout,
+    };
+    let Some(store) = store else {
+        let options = Options {
+            endpoints: config.etcd_servers.clone(),
+            username: config.etcd_username.clone(),
+            password: config.etcd_password.clone(),
+            ca_file: config.etcd_cafile.clone(),
+            cert_file: config.etcd_certfile.clone(),
+            key_file: config.etcd_keyfile.clone(),
+            request_timeout,
+        };
+        return Registry::connect(&options, &config.etcd_key_prefix).await;
+    };
+    let channel = Channel::Custom(store.store().service());
+    let registry = Registry::from_channel(
+        channel,
+        &config.etcd_key_prefix,
+        request_timeout.max(MIN_STORE_TIMEOUT),
+    )
+    .await?;
+    registry.observe_revision(store.initial_revision(), 0);
+    Ok(registry)
+}

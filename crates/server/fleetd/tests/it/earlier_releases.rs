@@ -1,0 +1,218 @@
+//! What earlier releases have stored opens with its whole content. `tests/releases/README.md` describes
+//! the files.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use identity::{UserFile, tls};
+use members::ThisMember;
+use model::v2::{MachineSummary, UnitSummary};
+use records::{AccessList, DEFAULT_PREFIX};
+use store::{DEFAULT_QUOTA_BYTES, Options, Store};
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+use crate::http;
+use crate::test_cluster::TestMachine;
+use crate::test_member::{connect_to, decode};
+
+/// The files of a release, and what differs between those of all releases.
+struct Release {
+    version: &'static str,
+    /// The machine that has written the files, and its boot.
+    machine: &'static str,
+    boot: &'static str,
+    /// When the versions of `web@1.service` were submitted, latest first.
+    submitted: [u64; 2],
+    /// The units that use what the release has added, beside [`UNITS`].
+    new_units: &'static [(&'static str, &'static str, &'static str)],
+    /// The last lines of the recorded runs.
+    runs: &'static [&'static str],
+}
+
+const V1_0: Release = Release {
+    version: "1.0.0",
+    machine: "e9a5c02765a33091c5ae3988fc16a7cd",
+    boot: "58233fe9-4055-4754-8adf-dc1640d87f1b/1362648",
+    submitted: [1_797_878_538, 1_797_878_526],
+    new_units: &[],
+    runs: &[],
+};
+
+/// `site.service` has an address and refers to the template, and `web@2.service` was started again.
+const V1_1: Release = Release {
+    version: "1.1.0",
+    machine: "b53261d6ec27d65719b445e3be783c18",
+    boot: "f617b061-f2b0-4692-88f4-38443d91e181/194527",
+    submitted: [1_798_270_277, 1_798_270_265],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("job.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+    ],
+    runs: &["migrated"],
+};
+
+/// The units with their desired states and their sets.
+const UNITS: [(&str, &str, &str); 8] = [
+    ("agent.service", "launched", ""),
+    ("db.service", "launched", "shop"),
+    ("loaded.service", "loaded", ""),
+    ("pending.service", "launched", ""),
+    ("stored.service", "inactive", ""),
+    ("web@.service", "inactive", "shop"),
+    ("web@1.service", "launched", "shop"),
+    ("web@2.service", "launched", "shop"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_store_of_each_release_opens() {
+    for release in [V1_0, V1_1] {
+        let dir = tempfile::tempdir().unwrap();
+        let store_dir = dir.path().join("store");
+        std::fs::create_dir(&store_dir).unwrap();
+        unpack(
+            &release.file("store.redb.gz"),
+            &store_dir.join("store.redb"),
+        );
+        check_content(&release, &store_dir).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_each_release_is_restored() {
+    for release in [V1_0, V1_1] {
+        let dir = tempfile::tempdir().unwrap();
+        let backup = dir.path().join("records.backup");
+        unpack(&release.file("records.backup.gz"), &backup);
+        store::check_backup(&backup).await.unwrap();
+        let store_dir = dir.path().join("store");
+        store::restore(&backup, &store_dir).await.unwrap();
+        check_content(&release, &store_dir).await;
+    }
+}
+
+/// Starts the machine with its identity and this store, and compares everything that users had stored.
+async fn check_content(release: &Release, store_dir: &Path) {
+    let store = open(release, store_dir).await;
+    let mut machine = TestMachine::new(release.machine, release.boot);
+    machine.key_prefix = DEFAULT_PREFIX;
+    copy_identity(release, &machine.dir);
+    let member = ThisMember::open(&machine.identity_directory(), &machine.id, 0);
+    machine.member = member.unwrap();
+    machine.start(&store).await;
+    machine.daemon.as_ref().unwrap().joined().await;
+
+    let units: Vec<UnitSummary> = decode(&machine.get("/fleet/v2/units").await);
+    let units: Vec<_> = units
+        .iter()
+        .map(|unit| {
+            (
+                unit.name.as_str(),
+                unit.desired_state.known().unwrap().as_str(),
+                unit.set.as_str(),
+            )
+        })
+        .collect();
+    let mut expected = [&UNITS, release.new_units].concat();
+    expected.sort_unstable();
+    assert_eq!(units, expected);
+    let versions = machine.get("/fleet/v2/units/web@1.service/versions").await;
+    let versions: Vec<serde_json::Value> = decode(&versions);
+    let authors: Vec<_> = versions
+        .iter()
+        .map(|version| (&version["author"], &version["time"]))
+        .collect();
+    assert_eq!(
+        serde_json::json!(authors),
+        serde_json::json!(release.submitted.map(|time| ("root@m1", time)))
+    );
+    let machines: Vec<MachineSummary> = decode(&machine.get("/fleet/v2/machines").await);
+    let cordon = machines[0].cordon.as_ref().unwrap();
+    assert_eq!(cordon.reason, "kernel update");
+    let runs: Vec<serde_json::Value> = decode(&machine.get("/fleet/v2/runs").await);
+    assert_eq!(
+        Vec::from_iter(runs.iter().map(|run| run["lastLine"].as_str().unwrap())),
+        release.runs
+    );
+
+    // the running units get their files and credentials again
+    eventually("web@1.service runs", || machine.runs("web@1.service")).await;
+    let web = unitfile::UnitName::parse("web@1.service").unwrap();
+    let text = machine.systemd.running_text(&web).unwrap();
+    assert!(text.contains("Environment=GREETING=second\n"), "{text}");
+    let credential = machine
+        .dir
+        .path()
+        .join("credentials/db.service/db-password");
+    let is_written =
+        || std::fs::read_to_string(&credential).is_ok_and(|text| text == "secret of the fixture");
+    eventually("the credential is decrypted", is_written).await;
+
+    check_user(release, &machine).await;
+    store.close().await.unwrap();
+}
+
+/// The user connects with the certificate of that time.
+async fn check_user(release: &Release, machine: &TestMachine) {
+    let member = machine.member.as_ref().unwrap();
+    let mut access_list = member.access_list.subscribe();
+    let has_alice = |list: &AccessList| list.users.contains_key("alice");
+    access_list.wait_for(has_alice).await.unwrap();
+    let alice = UserFile::load(&release.file("alice.json")).unwrap();
+    assert_eq!(alice.members, ["10.99.0.11:7443"]);
+    let credentials = Some((alice.certificate.as_str(), alice.key.as_str()));
+    let config = tls::client_config(&alice.ca, credentials, &[]).unwrap();
+    let stream = connect_to(member.port.number(), config).await.unwrap();
+    let response = http::send_on(stream, "GET /fleet/v2/units", &[], b"").await;
+    assert_eq!(response.status, 200, "{response:?}");
+}
+
+async fn open(release: &Release, dir: &Path) -> Store {
+    let options = Options {
+        dir: dir.to_owned(),
+        name: release.machine.to_owned(),
+        client_urls: Vec::new(),
+        quota_bytes: DEFAULT_QUOTA_BYTES,
+        cluster: None,
+    };
+    Store::open(options).await.unwrap()
+}
+
+impl Release {
+    fn file(&self, name: &str) -> PathBuf {
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
+        releases.join(self.version).join(name)
+    }
+}
+
+fn unpack(file: &Path, to: &Path) {
+    let output = Command::new("gzip")
+        .args(["--decompress", "--stdout"])
+        .arg(file)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    std::fs::write(to, output.stdout).unwrap();
+}
+
+fn copy_identity(release: &Release, machine: &TempDir) {
+    let target = machine.path().join("identity");
+    std::fs::create_dir(&target).unwrap();
+    let files = std::fs::read_dir(release.file("identity")).unwrap();
+    for file in files.map(Result::unwrap) {
+        std::fs::copy(file.path(), target.join(file.file_name())).unwrap();
+    }
+}
+
+async fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let outcome = timeout(Duration::from_secs(120), waiting).await;
+    outcome.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+}

@@ -1,0 +1,163 @@
+//! `/sets/NAME`: an application with its units, one deployment in detail, and its history.
+
+use std::collections::HashSet;
+
+use axum::Extension;
+use axum::extract::{Path, Query};
+use maud::{Markup, Render, html};
+use model::deployment::{Phase, Progress};
+use model::v2::{Deployment, DeploymentUnit};
+use serde::Deserialize;
+
+use super::{jobs, sets};
+use crate::actions::{self, Action};
+use crate::error::{Error, Result};
+use crate::links::{set_path, unit_link, unit_path};
+use crate::machine_index::MachineIndex;
+use crate::page::{Page, Section};
+use crate::paging::more;
+use crate::unit_row::{self, is_template, natural_order};
+use crate::widgets::{Health, ago, excerpt, table};
+use crate::{Visit, diff};
+
+/// Units that a table lists, problems first.
+const LISTED: usize = 50;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Parameters {
+    /// The deployment to show; by default the latest one.
+    deployment: Option<u64>,
+}
+
+pub(crate) async fn get(
+    Extension(visit): Extension<Visit>,
+    Path(name): Path<String>,
+    Query(parameters): Query<Parameters>,
+) -> Result<Page> {
+    let Visit { client, now, .. } = &visit;
+    let (sets, summaries, statuses, machines) = tokio::try_join!(
+        client.sets(),
+        client.unit_summaries(),
+        client.unit_statuses(),
+        MachineIndex::read(client)
+    )?;
+    let set = sets.into_iter().find(|set| set.name == name);
+    let set = set.ok_or_else(|| Error::not_found("set", &name))?;
+    let own = summaries.iter().filter(|unit| unit.set == name);
+    let (templates, own): (Vec<&str>, Vec<&str>) = own
+        .map(|unit| &*unit.name)
+        .partition(|unit| is_template(unit));
+    let own: HashSet<&str> = own.into_iter().collect();
+    let rows = unit_row::rows(statuses.iter().filter(|it| own.contains(&*it.name)), *now);
+    let mut timers = client.timers(&[]).await.unwrap_or_default().timers;
+    timers.retain(|timer| own.contains(&*timer.unit));
+    // an earlier release has created the units of a set without deployments
+    let (history, shown) = match &set.deployment {
+        Some(latest) => {
+            let number = parameters.deployment.unwrap_or(latest.number);
+            (
+                client.deployments(&name).await?,
+                details(&visit, &name, number, &machines).await?,
+            )
+        }
+        None => (Vec::new(), html! {}),
+    };
+    let undo: &[Action] = if history.len() > 1 {
+        &[Action::Undo]
+    } else {
+        &[]
+    };
+    let body = html! {
+        div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), undo)) }
+        (shown)
+        section #units {
+            div.heading {
+                h2 { "Units" }
+                @if visit.is_operator {
+                    div.actions { @for template in &templates { a.button href={ (unit_path(template)) "/scale" } { "Scale " (template) } } }
+                }
+            }
+            (unit_row::table(&rows[..rows.len().min(LISTED)], &machines, *now, "No units"))
+            (more(rows.len(), LISTED, None))
+        }
+        (jobs::next_runs(&timers, &machines))
+        section #history { h2 { "History" } (history_table(&visit, &history)) }
+    };
+    Ok(Page::new(Section::Applications, name.clone(), body))
+}
+
+/// Shows how far a deployment is, and how it differs from the one before.
+async fn details(visit: &Visit, set: &str, number: u64, machines: &MachineIndex) -> Result<Markup> {
+    let deployment = visit.client.deployment(set, number).await?;
+    // the predecessor of the earliest one is not kept
+    let changes = visit
+        .client
+        .diff_deployments(set, None, Some(number))
+        .await
+        .ok();
+    let is_changed = |unit: &&DeploymentUnit| unit.progress != Progress::Unchanged;
+    let units = deployment.units.iter().filter(|it| !is_template(&it.name));
+    let mut units: Vec<&DeploymentUnit> = units.filter(is_changed).collect();
+    units.sort_by_key(|unit| (unit.stage == 0, unit.stage, natural_order(&unit.name)));
+    let done = units
+        .iter()
+        .filter(|unit| health(unit) == Health::Good)
+        .count();
+    let rows = units.iter().take(LISTED).map(|unit| {
+        let progress = health(unit).badge(&unit.progress.to_string());
+        let action = unit.action.to_string().render();
+        [
+            unit_link(&unit.name),
+            progress,
+            action,
+            machines.link(&unit.machine_id),
+            excerpt(&unit.reason),
+        ]
+    });
+    Ok(html! {
+        section #deployment {
+            (sets::summary(&deployment, visit.now))
+            @if !deployment.has_ended() { progress max=(units.len()) value=(done) aria-label="Finished units" {} }
+            (table(["Unit", "Progress", "Action", "Machine", "Reason"], rows, "No unit has changed."))
+            (more(units.len(), LISTED, None))
+            @if let Some(changes) = changes.filter(|it| it.from > 0) {
+                h2 { "Differences from deployment " (changes.from) }
+                (diff::of_set(&changes))
+            }
+        }
+    })
+}
+
+fn health(unit: &DeploymentUnit) -> Health {
+    match unit.progress.known() {
+        Some(Progress::Failed) => Health::Bad,
+        Some(Progress::Withdrawing | Progress::Withdrawn) => Health::Warning,
+        Some(Progress::InProgress | Progress::Removing) => Health::Busy,
+        Some(Progress::Done | Progress::Removed) => Health::Good,
+        _ => Health::Idle,
+    }
+}
+
+fn history_table(visit: &Visit, history: &[Deployment]) -> Markup {
+    let rows = history.iter().enumerate().map(|(index, it)| {
+        let may_return = visit.is_operator && index > 0 && it.state == Phase::Succeeded;
+        [
+            sets::link(it),
+            sets::badge(it),
+            ago(it.time, visit.now),
+            it.author.render(),
+            html! { @if !it.commit.is_empty() { code { (it.short_commit()) } } },
+            excerpt(&it.description()),
+            html! { @if may_return { a href={ (set_path(&it.set)) "/undo?to=" (it.number) } { "Return to " (it.number) } } },
+        ]
+    });
+    let header = [
+        "Number", "Outcome", "Time", "Author", "Commit", "Message", "Action",
+    ];
+    table(
+        header,
+        rows,
+        "No deployments. The next \"fleetctl apply\" is the first.",
+    )
+}

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use hyper::Method;
-use hyper::body::Bytes;
-use model::v2::{
+use api_types::v2::{
     ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, ReplaceCaRequest, ReplaceCaResponse,
     Token, TokenRequest, User, UserRequest, UserResponse,
 };
+use hyper::Method;
+use hyper::body::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -7,8 +7,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api_types::v2::ManifestCopies;
 use model::content::Digest;
-use model::v2::ManifestCopies;
 use tokio::time::{Instant, sleep};
 
 pub use self::upload::{ContentSource, UploadProgress};

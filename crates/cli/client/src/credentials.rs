@@ -1,10 +1,10 @@
 //! Requests about credentials.
 
+use api_types::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use model::limits;
-use model::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
 
 use crate::client::percent_encode;
 use crate::response::decode;

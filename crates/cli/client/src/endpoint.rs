@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
 
-use model::v2::DEFAULT_CLUSTER_PORT;
+use api_types::v2::DEFAULT_CLUSTER_PORT;
 
 /// The endpoint of the local fleetd.
 pub const DEFAULT_ENDPOINT: &str = "unix:///var/run/fleet.sock";

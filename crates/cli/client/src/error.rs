@@ -1,6 +1,6 @@
 //! Errors of API requests.
 
-use model::{v1, v2};
+use api_types::{v1, v2};
 
 use crate::HttpError;
 

@@ -1,7 +1,7 @@
 //! Events: those that the cluster has stored, and new ones as they happen.
 
+use api_types::v2::Event;
 use hyper::Method;
-use model::v2::Event;
 
 use crate::client::encode_query;
 use crate::json_lines::{Lines, decode_lines};

@@ -2,7 +2,7 @@
 //!
 //! `units` are names, templates or patterns; none select all units.
 
-use model::v2::{Endpoint, Overrides, Resolution, Timers, UnitRun, Usage};
+use api_types::v2::{Endpoint, Overrides, Resolution, Timers, UnitRun, Usage};
 
 use crate::client::{encode_query, percent_encode};
 use crate::{Client, ClientError};

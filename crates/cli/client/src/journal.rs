@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use api_types::v2::{JournalLine, JournalRequest, UnitReport};
 use hyper::Method;
-use model::v2::{JournalLine, JournalRequest, UnitReport};
 
 use crate::client::percent_encode;
 use crate::json_lines::{Lines, StreamEnd};

@@ -61,7 +61,7 @@ fn take_complete(buffer: &mut Vec<u8>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use model::v2::UnitStatus;
+    use api_types::v2::UnitStatus;
 
     use super::{decode_lines, take_complete};
 

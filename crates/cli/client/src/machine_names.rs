@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use api_types::v2::MachineSummary;
 use model::escape;
-use model::v2::MachineSummary;
 
 /// Length of an ID in the messages of the cluster.
 const SHORT_ID_LENGTH: usize = 8;

@@ -1,8 +1,8 @@
 //! Restarting, reloading and stopping units.
 
+use api_types::v2::{OrderRequest, OrderResponse};
 use hyper::Method;
 use model::Verb;
-use model::v2::{OrderRequest, OrderResponse};
 
 use crate::response::decode;
 use crate::{Client, ClientError};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::v2::Revision;
 use hyper::body::Incoming;
 use hyper::{Method, Response};
-use model::v2::Revision;
 
 use crate::{Client, ClientError};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use api_types::v1;
+use api_types::v2::{PutResult, PutResults, PutUnits};
 use hyper::{Method, StatusCode};
 use model::limits::{self, REQUEST_BODY};
-use model::v1;
-use model::v2::{PutResult, PutResults, PutUnits};
 
 use crate::response::{check_status, decode, error_message};
 use crate::v1::unit_path;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::{CheckResult, ImageRequest, ImageStatus, QuadletCheckRequest};
 use hyper::Method;
-use model::v2::{CheckResult, ImageRequest, ImageStatus, QuadletCheckRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

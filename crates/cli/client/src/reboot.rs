@@ -1,7 +1,7 @@
 //! Rebooting machines one at a time.
 
+use api_types::v2::{Reboot, RebootRequest};
 use hyper::Method;
-use model::v2::{Reboot, RebootRequest};
 
 use crate::response::decode;
 use crate::{Client, ClientError};

@@ -1,9 +1,9 @@
 //! Checks and decodes API responses.
 
+use api_types::v1;
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Response, StatusCode};
-use model::v1;
 use serde::de::DeserializeOwned;
 
 use crate::ClientError;

@@ -1,7 +1,7 @@
 //! Rollouts: their current state, and every change as it happens.
 
+use api_types::v2::{Rollout, UnitVersion};
 use hyper::Method;
-use model::v2::{Rollout, UnitVersion};
 
 use crate::client::percent_encode;
 use crate::json_lines::{Lines, decode_lines};

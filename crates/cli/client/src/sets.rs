@@ -3,8 +3,8 @@
 //! A server of an earlier release fails these requests with status 501, as does one whose cluster
 //! still has such a machine; see [`ClientError::lacks_deployments`].
 
+use api_types::v2::{ApplyRequest, Deployment, Plan, Set, SetDiff, UndoRequest};
 use hyper::{Method, StatusCode};
-use model::v2::{ApplyRequest, Deployment, Plan, Set, SetDiff, UndoRequest};
 
 use crate::client::percent_encode;
 use crate::json_lines::{Lines, decode_lines};

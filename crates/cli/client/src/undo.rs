@@ -2,11 +2,11 @@
 
 mod choice;
 
+use api_types::v2::{Set, UnitVersion};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use model::Rollout;
 use model::deployment::Progress;
 use model::rollout::RolloutPhase;
-use model::v2::{Set, UnitVersion};
 use unitfile::{UnitFile, UnitName};
 
 use crate::{CONCURRENT_REQUESTS, Client, ClientError};

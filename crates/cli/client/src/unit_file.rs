@@ -1,6 +1,7 @@
 //! Unit files as the API transfers them: lists of options.
 
-use model::{Requirements, v1, v2};
+use api_types::{v1, v2};
+use model::Requirements;
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption};
 
 /// The unit file of `unit`.

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use api_types::v2::{UnitStatus, WatchUnits};
 use hyper::{Method, StatusCode};
-use model::v2::{UnitStatus, WatchUnits};
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use crate::json_lines::{Lines, decode_lines};

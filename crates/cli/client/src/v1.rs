@@ -1,7 +1,7 @@
 //! Requests of API v1, which every server supports.
 
+use api_types::v1;
 use hyper::{Method, StatusCode};
-use model::v1;
 use serde::de::DeserializeOwned;
 
 use crate::client::percent_encode;

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use model::v1;
-use model::v2::{Extensible, MachineUnitState, UnitStatus};
+use api_types::v1;
+use api_types::v2::{Extensible, MachineUnitState, UnitStatus};
 
 use crate::{Client, ClientError, is_global, unit_file};
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyper::body::Bytes;
-use hyper::{Method, StatusCode};
-use model::v1::Machine;
-use model::v2::{
+use api_types::v1::Machine;
+use api_types::v2::{
     CheckRequest, CheckResult, Cordon, Explanation, FenceTest, LostMachine, MachineStatus,
     MachineSummary, MoveRequest, Orphan, PoweredOff, Rebalance, Simulation, SimulationRequest,
     UnitStatus, UnitSummary,
 };
+use hyper::body::Bytes;
+use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
 use crate::client::percent_encode;

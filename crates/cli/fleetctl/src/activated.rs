@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use api_types::v2::{MachineUnitState, UnitStatus};
 use client::Client;
-use model::v2::{MachineUnitState, UnitStatus};
 use model::{Activity, DesiredState};
 use tokio::time::timeout;
 

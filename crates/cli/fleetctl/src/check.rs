@@ -24,8 +24,8 @@ mod requirements;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use api_types::v2::{CheckRequest, CheckedFile, FileProblem};
 use client::{Client, ClientError};
-use model::v2::{CheckRequest, CheckedFile, FileProblem};
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 

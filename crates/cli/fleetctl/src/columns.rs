@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::v2::Cordon;
+use api_types::v2::Cordon;
 
 use crate::args::TableOptions;
 use crate::format::MachineAddresses;

@@ -48,8 +48,8 @@ mod why;
 
 use std::process::ExitCode;
 
+use api_types::v1;
 use clap::Subcommand;
-use model::v1;
 
 use crate::args::{Cli, Ignored};
 use crate::connect::connect;

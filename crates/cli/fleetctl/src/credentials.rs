@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
+use api_types::v2::Credential;
 use client::{Client, ClientError};
 use model::credentials::{UsedCredential, used_credentials, with_credential_versions};
 use model::limits::check_credentials;
-use model::v2::Credential;
 use unit_directory::missing_credential;
 use unitfile::UnitFile;
 

@@ -13,10 +13,10 @@ mod table;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::{ApplyRequest, Deployment, Plan};
 use client::{Client, ClientError};
 use model::deployment::{CredentialAction, Phase};
 use model::text::shell_word;
-use model::v2::{ApplyRequest, Deployment, Plan};
 use unit_directory::Refusal;
 
 use crate::args::Blocking;

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
+use api_types::v1;
+use api_types::v2::MachineSummary;
 use client::MachineNames;
 pub(crate) use model::text::{duration, names, unit_count};
-use model::v1;
-use model::v2::MachineSummary;
 
 use crate::escape;
 

@@ -1,8 +1,8 @@
 //! Units that keep running on their previous machine until they are active on the new one
 //! (`MoveOrder=start-first`), or until that has fetched their files.
 
+use api_types::v2::UnitStatus;
 use model::Activity;
-use model::v2::UnitStatus;
 
 use crate::format;
 

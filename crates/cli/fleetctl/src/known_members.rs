@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use api_types::v2::ClusterStatus;
 use client::Client;
 use identity::{Fingerprint, UserFile, write_private_file};
-use model::v2::ClusterStatus;
 use tokio::time::timeout;
 
 use crate::args::tilde;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{anyhow, bail};
+use api_types::v1;
+use api_types::v2::{LostMachine, MachineSummary};
 use client::{Client, ClientError};
-use model::v1;
-use model::v2::{LostMachine, MachineSummary};
 
 use crate::format;
 
@@ -106,7 +106,7 @@ pub(crate) async fn find_live(client: &Client, text: &str) -> anyhow::Result<Mac
 
 /// The end of the advice to forget a machine: the data that stays there. Empty if none does.
 pub(crate) fn left_behind(machine: &LostMachine) -> String {
-    let data = model::v2::StickyUnit::describe_data(&machine.sticky_units);
+    let data = api_types::v2::StickyUnit::describe_data(&machine.sticky_units);
     data.map_or_else(String::new, |data| format!(", and leaves {data} behind"))
 }
 

@@ -43,9 +43,10 @@ mod wording;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
+use api_types::{v1, v2};
 use args::{Cli, usage_error};
 use client::ClientError;
-use model::{escape, v1, v2};
+use model::escape;
 
 /// The exit code of a usage error.
 const USAGE_ERROR: u8 = 2;

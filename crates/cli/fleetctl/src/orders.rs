@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use anyhow::Context;
+use api_types::v2::UnitStatus;
 use client::{Client, OrdersUnsupported, put_error};
-use model::v2::UnitStatus;
 use model::{DesiredState, Order, Verb};
 
 use crate::activated::is_activated;

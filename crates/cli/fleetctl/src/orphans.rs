@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::v1;
+use api_types::v2::Orphan;
 use model::DesiredState;
-use model::v1;
-use model::v2::Orphan;
 
 use crate::format;
 use crate::transfer::ImportCandidate;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::Override;
 use client::Client;
-use model::v2::Override;
 
 use crate::{format, output};
 

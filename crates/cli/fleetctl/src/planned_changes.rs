@@ -5,9 +5,9 @@ mod followers;
 
 use std::iter::zip;
 
+use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global};
 use model::rollout::DEFAULT_SETTLE_TIME;
-use model::v2::UnitStatus;
 use model::{DesiredState, Requirements};
 use unitfile::{UnitFile, UnitName};
 

@@ -15,8 +15,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use api_types::v2::FileProblem;
 use client::{Client, ClientError, unit_file};
-use model::v2::FileProblem;
 use quadlet::{MountSource, Quadlet, QuadletName, REGISTRY_LOGIN, with_pinned_image};
 use unit_directory::{
     FileKind, Found, PresentUnit, QuadletReport, SourceFile, Surroundings, is_quadlet_source,

@@ -8,9 +8,9 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global, unit_file};
 use model::requirements::instance_file;
-use model::v2::UnitStatus;
 use model::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
 

@@ -4,9 +4,10 @@ pub(crate) mod export_dir;
 pub(crate) mod export_files;
 mod import_plan;
 
+use api_types::v1;
 use client::unit_file;
 use model::credentials::without_credential_versions;
-use model::{DesiredState, Requirements, v1};
+use model::{DesiredState, Requirements};
 use unitfile::{UnitFile, UnitName};
 
 pub(crate) use import_plan::{PlannedImport, plan};

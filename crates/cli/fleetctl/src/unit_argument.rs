@@ -4,9 +4,10 @@ mod former_names;
 
 use std::path::PathBuf;
 
+use api_types::v1;
 use client::{Client, ClientError};
+use model::glob;
 use model::quadlet::QuadletKind;
-use model::{glob, v1};
 use unitfile::{UnitName, UnitType};
 
 pub(crate) use former_names::{

@@ -6,14 +6,15 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use api_types::v1;
+use api_types::v2::{PutResult, PutUnits, UnitStatus};
 use client::{
     BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options,
 };
 use futures_util::{StreamExt, stream};
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
-use model::v2::{PutResult, PutUnits, UnitStatus};
-use model::{DesiredState, Rollout, v1};
+use model::{DesiredState, Rollout};
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;

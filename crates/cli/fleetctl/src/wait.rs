@@ -30,10 +30,10 @@ mod tracked_unit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::v2::{PutResult, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
 use futures_util::StreamExt as _;
 use model::Order;
-use model::v2::{PutResult, UnitStatus};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::output;

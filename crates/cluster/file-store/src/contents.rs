@@ -6,11 +6,11 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 
+use api_types::v2::MissingContent;
 use futures_util::{Stream, stream};
 use members::ClusterHandle;
 use model::MachineId;
 use model::content::{Content, Copies, Digest};
-use model::v2::MissingContent;
 use records::Registry;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;

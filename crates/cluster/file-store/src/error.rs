@@ -79,7 +79,7 @@ pub enum Error {
         required: usize,
     },
     /// The records about copies have not arrived.
-    #[error("{}", model::v2::STORE_UNAVAILABLE)]
+    #[error("{}", api_types::v2::STORE_UNAVAILABLE)]
     NoRecords,
 }
 

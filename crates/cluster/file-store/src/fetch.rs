@@ -4,13 +4,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{CONTENTS_PER_REQUEST, MissingContent};
 use futures_util::StreamExt;
 use hyper::Request;
 use hyper::http::request::Builder;
 use model::MachineId;
 use model::content::{Digest, Part};
 use model::files::Manifest;
-use model::v2::{CONTENTS_PER_REQUEST, MissingContent};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 

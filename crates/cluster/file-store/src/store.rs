@@ -23,10 +23,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
+use api_types::v2::MissingContent;
 use model::content::{Content, Digest};
 use model::files::Manifest;
 use model::limits::MANIFEST;
-use model::v2::MissingContent;
 use nix::sys::statvfs::statvfs;
 
 use self::index::{Index, MANIFESTS};

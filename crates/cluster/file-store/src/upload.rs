@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{CONTENTS_PER_REQUEST, MissingContent, Upload};
 use hyper::body::Bytes;
 use model::content::{Content, Copies, Digest, MalformedPart, Part};
 use model::files::Manifest;
-use model::v2::{CONTENTS_PER_REQUEST, MissingContent, Upload};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 

@@ -298,8 +298,8 @@ fn write(file: &Path, saved: &SavedAccessList) -> io::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use api_types::v2::Role;
     use identity::Fingerprint;
-    use model::v2::Role;
 
     use super::*;
 

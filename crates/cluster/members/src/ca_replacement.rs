@@ -10,9 +10,9 @@ mod restore;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use api_types::v2::CaReplacement;
 use identity::CertificateOwner;
 use model::ca_replacement::{Phase, Stage};
-use model::v2::CaReplacement;
 use records::{AccessList, CaReplacementRecord, MemberRecord, Registry, Renewal};
 
 pub use self::restore::keep_present_authority;

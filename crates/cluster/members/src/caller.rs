@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::Role;
 use identity::CertificateOwner;
-use model::v2::Role;
 use model::{MachineId, format_time_span};
 
 /// Who sends a request.

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use api_types::v2::missed_ca_replacement;
 use identity::{CertificateOwner, Error, Lineage, MachineIdentity, NextIdentity, tls};
-use model::v2::missed_ca_replacement;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};

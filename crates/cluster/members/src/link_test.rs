@@ -6,13 +6,13 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use api_types::v2::LinkState;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
 use axum::response::IntoResponse;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use model::MachineId;
-use model::v2::LinkState;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

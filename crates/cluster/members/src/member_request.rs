@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use api_types::v1::ErrorBody;
 use axum::http::request::Builder;
 use axum::http::{Request, Response, StatusCode};
 use futures_util::{Stream, StreamExt, stream};
@@ -11,7 +12,6 @@ use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use model::MachineId;
-use model::v1::ErrorBody;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

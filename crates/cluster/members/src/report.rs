@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use api_types::v2::{Link, MemberReport, ReportRequest};
 use axum::http::Request;
 use futures_util::future::join_all;
 use http_body_util::Full;
 use model::MachineId;
-use model::v2::{Link, MemberReport, ReportRequest};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 

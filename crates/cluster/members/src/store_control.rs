@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api_types::v2::{DiskState, StoreRole};
 use axum::body::Body;
 use futures_util::future::BoxFuture;
 use model::MachineId;
-use model::v2::{DiskState, StoreRole};
 use store::NewCluster;
 use tokio::sync::watch;
 

@@ -8,10 +8,11 @@ mod advance;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use deployment_plan::{Effect, Plan};
 use etcd_access::Error;
 use etcd_client::{DeleteOptions, Txn, TxnOp};
 use model::Cluster;
-use model::deployment::{Content, Deployment, Effect, Plan, Refused, SetRecord};
+use model::deployment::{Content, Deployment, Refused, SetRecord};
 use model::limits::batches;
 use unitfile::Hash;
 
@@ -24,7 +25,7 @@ const RECORDING: &str = "recording a deployment";
 /// of more than 1.5 MiB.
 const MAX_TXN_BYTES: usize = 1 << 20;
 
-/// The records that [`model::deployment::plan`] reads.
+/// The records that [`deployment_plan::plan`] reads.
 pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
     RecordKind::DeploymentParts,
     RecordKind::Files,

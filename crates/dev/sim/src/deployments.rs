@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
+use deployment_plan::{DesiredUnit, Origin, Request};
 use fleetd::daemon::Shutdown;
 use futures_util::poll;
-use model::deployment::{self, DesiredUnit, Origin, Request};
 use model::requirements::instance_file;
 use model::{DesiredState, MachineId};
 use records::{DEPLOYMENT_KINDS, Registry};
@@ -194,7 +194,8 @@ async fn send(registry: &Registry, request: &Request, id: &str) -> Result<()> {
             origin,
             ..request.clone()
         };
-        let plan = deployment::plan(&cluster, &request).map_err(|errors| anyhow!("{errors:?}"))?;
+        let plan =
+            deployment_plan::plan(&cluster, &request).map_err(|errors| anyhow!("{errors:?}"))?;
         if registry
             .record_deployment(&plan, &cluster, &[])
             .await?

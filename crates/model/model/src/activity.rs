@@ -297,7 +297,7 @@ impl Activity {
     }
 
     /// Whether the unit is down unexpectedly, has crashed, or runs with a problem. `reason` is that
-    /// of [`MachineUnitState::reason`](crate::v2::MachineUnitState::reason).
+    /// of the API's `MachineUnitState::reason`.
     pub fn needs_attention(self, reason: &str) -> bool {
         let has_problem = self == Activity::Running && !reason.is_empty();
         self.is_down_unexpectedly() || self == Activity::Restarting || has_problem

@@ -1,12 +1,15 @@
 //! Which copies of units take requests, and where. Endpoints and [names](crate::names) follow from it.
 
+mod endpoint;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use unitfile::UnitName;
 
-use crate::v2::Endpoint;
 use crate::{Activity, Cluster, Machine, Requirements, UnitState};
+
+pub use endpoint::Endpoint;
 
 /// A unit on one registered machine.
 #[derive(Debug, Clone)]

@@ -16,7 +16,7 @@
 //! | [`change`] | the changes that a plan makes to the schedule |
 //! | [`encoding`] | how the types of the model are stored in records |
 //! | [`protocol`] | which releases of fleetd work in one cluster |
-//! | [`deployment`] | how a directory becomes one change of a set |
+//! | [`deployment`] | the records of sets and their deployments |
 //! | [`rollout`] | how a new version reaches the units of a service |
 //! | [`order`] | requests to restart, reload or stop a unit |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
@@ -26,7 +26,6 @@
 //! | [`address`] | the addresses of units (`Address=`) |
 //! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
-//! | [`v1`], [`v2`] | the objects of the HTTP API |
 //!
 //! The crate has no clock, no randomness and no I/O: time is an argument.
 
@@ -71,8 +70,6 @@ pub mod text;
 mod time_span;
 pub mod unit;
 mod unknown_fields;
-pub mod v1;
-pub mod v2;
 mod versions;
 
 pub use activity::{ActiveState, Activity, Ending, Status};

@@ -8,16 +8,18 @@
 //! | `n1.member` | of the machine with this host name or ID |
 //! | `member` | of all machines; it is the name in their certificates |
 //!
-//! The crate `names` serves the [`Zone`].
+//! The crate `dns` serves the [`Zone`].
 
 mod explain;
 mod labels;
+mod resolution;
 mod zone;
 
 use std::net::Ipv4Addr;
 
 pub use explain::explain;
 pub use labels::label_of;
+pub use resolution::{NamedUnit, Resolution};
 pub use zone::{Records, Target, Zone};
 
 /// The domain of all names.

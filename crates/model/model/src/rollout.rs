@@ -2,7 +2,7 @@
 //!
 //! The API creates a [`Rollout`] when running units get new unit files. The leader carries it out:
 //! it replaces the next unit when the previous one is healthy, and restores all of them when one
-//! fails (`scheduler/src/rollout.rs`).
+//! fails (`operations/src/rollout.rs`).
 //!
 //! A rollout can also give an [`Order`] to the units in place of a version. That has no way back: the
 //! rollout ends at the first failure.

@@ -15,22 +15,16 @@
 //! `cache` makes repeated planning cheap. The README of this crate explains the terms and the
 //! invariants, with an example.
 //!
-//! `rollout` carries out updates of running units: it decides when each gets its new version.
-//! `deployment` carries out the change of a whole set: it decides which services change next.
-//! `maintenance` carries out reboots, and returns units to machines that are back.
-//!
 //! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
 //! machine id, so one cluster has one plan, and planning its outcome again changes nothing.
 
 mod cache;
-mod deployment;
 mod diff;
 mod disrupt;
 mod equivalence;
 mod events;
 mod explain;
 mod feasible;
-mod maintenance;
 mod pass;
 mod place;
 mod placements;
@@ -39,7 +33,6 @@ mod planner;
 mod queue;
 mod recover;
 mod retain;
-mod rollout;
 mod score;
 mod simulate;
 mod snapshot;
@@ -47,15 +40,12 @@ mod snapshot;
 use model::ChangeSet;
 use model::Cluster;
 
-pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
 pub use disrupt::{Rebalance, rebalance};
 pub use events::{ConditionEvents, LastReported, PlanEvents};
 pub use explain::Explainer;
-pub use maintenance::MaintenancePlanner;
 pub use plan::{Plan, PlanContext};
 pub use planner::Planner;
 pub use recover::{Recovery, recover};
-pub use rollout::{RolloutPlan, RolloutPlanner};
 pub use simulate::{Hypothesis, simulate};
 pub use snapshot::{Retention, retention};
 

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::v2::Credential;
+use deployment_plan::Request;
 use model::Cluster;
 use model::credentials::used_credentials;
-use model::deployment::{CredentialAction, DeployedCredential, Request};
+use model::deployment::{CredentialAction, DeployedCredential};
 use model::limits::{check_credential, check_credentials};
-use model::v2::Credential;
 
 use crate::{Refusal, UnitDirectory};
 

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2;
 use model::credentials::{UsedCredential, used_credentials, without_credential_versions};
 use model::deployment::{Action, Content, DeployedUnit, Deployment, Progress};
 use model::files::{files_version, without_files_version};
 use model::rollout::{RolloutPhase, TargetState};
-use model::{Activity, Cluster, DesiredState, Kind, Requirements, Rollout, requirements, text, v2};
+use model::{Activity, Cluster, DesiredState, Kind, Requirements, Rollout, requirements, text};
 use unitfile::{Hash, UnitFile, UnitName};
 
 /// A recorded deployment with all its units. `None` if the records have lost its content.

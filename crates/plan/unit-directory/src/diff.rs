@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::v2::Difference;
 use model::Cluster;
 use model::content::Digest;
 use model::credentials::{used_credentials, without_credential_versions};
 use model::deployment::{Content, CredentialAction};
 use model::files::files_version;
 use model::requirements::instance_file;
-use model::v2::Difference;
 use similar::TextDiff;
 use unitfile::{Hash, UnitFile, UnitName};
 

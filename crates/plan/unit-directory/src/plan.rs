@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::deployment::{self, Effect, Origin, Request};
-use model::{Cluster, requirements, v2};
+use api_types::v2;
+use deployment_plan::{Effect, Origin, Request};
+use model::{Cluster, requirements};
 use unitfile::UnitName;
 
 use crate::describe::{Description, planned_progress, progress};
@@ -18,7 +19,7 @@ use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, desired_
 #[derive(Debug)]
 pub struct Plan {
     /// The deployment to record.
-    pub deployment: deployment::Plan,
+    pub deployment: deployment_plan::Plan,
     /// The unit that starts each unit which is only loaded.
     pub started_by: BTreeMap<UnitName, UnitName>,
     warnings: Vec<String>,
@@ -55,7 +56,7 @@ impl Plan {
         request.units = optional_instances(directory).map_err(|it| Refusal::of_all([it]))?;
         for (name, unit) in &desired {
             let (file, state) = (Arc::new(unit.file.clone()), Some(unit.state));
-            let unit = deployment::DesiredUnit { file, state };
+            let unit = deployment_plan::DesiredUnit { file, state };
             request.units.insert(name.clone(), unit);
         }
         let mut plan = Plan::new(request, cluster, credentials)?;
@@ -86,7 +87,7 @@ impl Plan {
     ) -> Result<Self, Refusal> {
         credentials.compare(&mut request, cluster)?;
         Ok(Plan {
-            deployment: deployment::plan(cluster, &request).map_err(Refusal::of_all)?,
+            deployment: deployment_plan::plan(cluster, &request).map_err(Refusal::of_all)?,
             started_by: BTreeMap::new(),
             warnings: Vec::new(),
         })
@@ -125,7 +126,7 @@ impl Plan {
 /// The instances that have drop-ins of their own. They get them if they exist.
 fn optional_instances(
     directory: &UnitDirectory,
-) -> Result<BTreeMap<UnitName, deployment::DesiredUnit>, DesiredUnitError> {
+) -> Result<BTreeMap<UnitName, deployment_plan::DesiredUnit>, DesiredUnitError> {
     let mut units = BTreeMap::new();
     let mut size = 0;
     for name in directory.instances_with_drop_ins() {
@@ -137,7 +138,7 @@ fn optional_instances(
             return Err(DesiredUnitError::Requirements { name, source });
         }
         let file = Arc::new(file);
-        units.insert(name, deployment::DesiredUnit { file, state: None });
+        units.insert(name, deployment_plan::DesiredUnit { file, state: None });
     }
     Ok(units)
 }

@@ -17,7 +17,7 @@ mod sources;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use model::v2::FileProblem;
+use api_types::v2::FileProblem;
 use quadlet::{Implied, Quadlet};
 use unitfile::{UnitFile, UnitName, parse_source};
 

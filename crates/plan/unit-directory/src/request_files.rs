@@ -1,8 +1,8 @@
 //! The files of a directory in a request of the API.
 
+use api_types::v2::DirectoryFile;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use model::v2::DirectoryFile;
 use unitfile::UnitName;
 
 use crate::{FileKind, Refusal, SourceFile, UnitDirectory};

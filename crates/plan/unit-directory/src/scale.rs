@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api_types::v2::UnitSummary;
 use model::DesiredState;
-use model::v2::UnitSummary;
 use unitfile::UnitName;
 
 use crate::{instance, instance_number};

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
+use api_types::v2::Role;
 use axum::http::Method;
 use members::{Caller, Denied};
-use model::v2::Role;
 
 use crate::routes::CLUSTER;
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::{Containers, UnitHistory};
+use api_types::v1;
 use fencing::FenceAgent;
 use file_store::Contents;
 use members::ClusterHandle;
-use model::{MachineId, v1};
+use model::MachineId;
 use records::{MemberRecord, RecordKind, Registry, UnitSnapshot};
 use scheduler::PlanContext;
 use systemd::Tools;

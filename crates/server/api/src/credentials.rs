@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent::{CredentialResult, CredentialSource};
+use api_types::v2::CredentialChange;
 use futures_util::future::BoxFuture;
 use identity::{CredentialCipher, credential_label, new_credential_version};
 use model::credentials::UsedCredential;
-use model::v2::CredentialChange;
 use records::{CredentialRecord, CredentialValue, CredentialWrite, IdentityRecords};
 
 /// The cluster's credentials.

@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::fmt::Display;
 
+use api_types::v1::{ETCD_UNAVAILABLE, ErrorBody, ErrorDetail};
+use api_types::v2::STORE_UNAVAILABLE;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use members::{Denied, LimitReached};
 use model::limits::LimitExceeded;
-use model::v1::{ETCD_UNAVAILABLE, ErrorBody, ErrorDetail};
-use model::v2::STORE_UNAVAILABLE;
 
 use super::json;
 use super::rules::RequestError;

@@ -7,9 +7,9 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use api_types::v1;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use model::v1;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess};
 use serde::{Serialize, de};
 use serde_json::error::Category;

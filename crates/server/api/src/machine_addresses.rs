@@ -1,8 +1,8 @@
 //! The own addresses of the machines, which no unit may have (`Address=`).
 
+use api_types::v2::{CheckedAddress, FileProblem};
 use model::Cluster;
 use model::address::{MachineAddresses, conflict_with_machine};
-use model::v2::{CheckedAddress, FileProblem};
 use records::RecordKind;
 
 use crate::Api;

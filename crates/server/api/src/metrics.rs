@@ -11,11 +11,11 @@ mod sets;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::UnitUsage;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use members::ClusterHandle;
-use model::v2::UnitUsage;
 use tokio::time::timeout;
 
 use crate::error::ApiError;

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use api_types::v2::Role;
 use axum::http::Method;
 use axum::routing::{MethodFilter, MethodRouter, on};
-use model::v2::Role;
 
 use super::Api;
 use super::v1::{self, discovery, state};

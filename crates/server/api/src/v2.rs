@@ -1,4 +1,4 @@
-//! Handlers of `/fleet/v2`, which fleet 1.0 does not have. `model::v2` describes the API.
+//! Handlers of `/fleet/v2`, which fleet 1.0 does not have. `api_types::v2` describes the API.
 
 pub(super) mod check;
 pub(super) mod cluster;

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use api::Listener;
+use api_types::v1::{ErrorBody, ErrorDetail};
 use axum::Router;
 use axum::http::StatusCode;
 use members::{ThisMember, first_address};
 use model::MachineId;
-use model::v1::{ErrorBody, ErrorDetail};
 use tokio::task::JoinSet;
 
 use crate::signals::{Signal, Signals};

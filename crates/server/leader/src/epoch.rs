@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use model::rollout::RolloutStep;
 use model::{Cluster, Machine, UnitRecord};
+use operations::cancel_deployment;
 use records::{Leadership, Mirror, Precondition, Registry, UnitWrite, WriteOutcome};
-use scheduler::{Recovery, cancel_deployment, recover};
+use scheduler::{Recovery, recover};
 use tokio::time::{Instant, timeout_at};
 use unitfile::UnitName;
 

@@ -7,11 +7,9 @@ use std::time::{Duration, Instant};
 use model::maintenance::MaintenanceStep;
 use model::rollout::RolloutStep;
 use model::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
+use operations::{DeploymentPlanner, MaintenancePlanner, RolloutPlanner, withdrawn_credentials};
 use records::{Leadership, LeaseMonitor, Membership, Mirror, Registry};
-use scheduler::{
-    DeploymentPlanner, MaintenancePlanner, Plan, PlanContext, PlanEvents, Planner, RolloutPlanner,
-    withdrawn_credentials,
-};
+use scheduler::{Plan, PlanContext, PlanEvents, Planner};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use deployment_plan::{DesiredUnit, Request};
 use leader::{Options, Status};
-use model::deployment::{self, DesiredUnit, Phase, Request};
+use model::deployment::Phase;
 use model::event::{Event, EventKind};
 use model::{Cluster, DesiredState, Machine, MachineId, UnitRecord, UnitState};
 use records::{MemberError, Membership, Mirror, Precondition, RecordKind, Registry, UnitWrite};
@@ -271,7 +272,7 @@ async fn deployment_of_restored_records_is_cancelled() {
     };
     request.origin.id = "1".into();
     let empty = Cluster::default();
-    let plan = deployment::plan(&empty, &request).unwrap();
+    let plan = deployment_plan::plan(&empty, &request).unwrap();
     registry
         .record_deployment(&plan, &empty, &[])
         .await
@@ -322,7 +323,7 @@ async fn leader_resigns_on_shutdown() {
 async fn oldest_events_are_deleted() {
     let store = Server::start().await;
     let registry = store.registry().await;
-    store.put_events(0..registry::MAX_EVENT_RECORDS + 50).await;
+    store.put_events(0..records::MAX_EVENT_RECORDS + 50).await;
     let member = join(&registry, "m1").await;
     let _engine = Engine::start(&registry, &member);
     soon(
@@ -386,7 +387,7 @@ impl Server {
         loop {
             let response = client.get("/fleet/event/", Some(count_only.clone())).await;
             let count = usize::try_from(response.unwrap().count()).unwrap();
-            if (records::MAX_EVENT_RECORDS..registry::MAX_EVENT_RECORDS + 100).contains(&count) {
+            if (records::MAX_EVENT_RECORDS..records::MAX_EVENT_RECORDS + 100).contains(&count) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

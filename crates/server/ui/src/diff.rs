@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::{Difference, SetDiff, UnitVersion};
 use maud::{Markup, html};
-use model::v2::{Difference, SetDiff, UnitVersion};
 use similar::{ChangeTag, TextDiff};
 
 use crate::paging::more;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::v2::{LostMachine, MachineSummary};
 use client::{Client, ClientError, MachineNames};
 use maud::{Markup, html};
-use model::v2::{LostMachine, MachineSummary};
 
 use crate::error::{Error, Result};
 use crate::links::machine_path;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::Simulation;
 use maud::{Markup, html};
 use model::text::unit_count;
-use model::v2::Simulation;
 
 use crate::links::unit_link;
 use crate::machine_index::MachineIndex;

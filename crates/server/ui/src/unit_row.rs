@@ -1,7 +1,7 @@
 //! A unit on one machine, or on none: the element of lists and of the map.
 
+use api_types::v2::{MachineUnitState, UnitStatus};
 use maud::Markup;
-use model::v2::{MachineUnitState, UnitStatus};
 use model::{Activity, DesiredState};
 
 use crate::links::unit_link;

@@ -1,7 +1,7 @@
 //! One unit or template, with its explanation and its latest events.
 
+use api_types::v2::{Event, Explanation, UnitStatus};
 use client::Client;
-use model::v2::{Event, Explanation, UnitStatus};
 use unitfile::UnitName;
 
 use crate::error::{Error, Result};

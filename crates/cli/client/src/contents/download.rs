@@ -2,11 +2,11 @@
 
 use std::io;
 
+use api_types::v2::{CONTENTS_PER_REQUEST, MissingContent};
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 use model::content::{Content, Digest, Hasher, Part};
 use model::limits::MANIFEST;
-use model::v2::{CONTENTS_PER_REQUEST, MissingContent};
 use tokio::time::timeout;
 
 use super::{EXTRA_TIME, Retry, TransferError};

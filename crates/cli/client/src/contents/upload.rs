@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
+use api_types::v2::{MissingContent, Upload};
 use hyper::Method;
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER};
 use model::limits::REQUEST_BODY;
-use model::v2::{MissingContent, Upload};
 use tokio::time::Instant;
 
 use super::{EXTRA_TIME, Retry, TransferError};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::UnitVersion;
 use model::requirements::{instance_file, instances, with_instances};
-use model::v2::UnitVersion;
 use unitfile::{ParseError, UnitFile};
 
 use super::{Undo, UndoError};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use api_types::v2::{CheckRequest, CheckedAddress, FileProblem};
 use client::Client;
 use model::address::conflict_with_unit;
 use model::requirements::{ADDRESS, SECTION};
-use model::v2::{CheckRequest, CheckedAddress, FileProblem};
 use model::{DesiredState, Requirements};
 use unit_directory::{DesiredUnit, SourceFile};
 use unitfile::UnitName;

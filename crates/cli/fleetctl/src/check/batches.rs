@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::v2::{CheckRequest, CheckedFile};
 use model::limits::CHECKED_FILES;
-use model::v2::{CheckRequest, CheckedFile};
 use unitfile::{UnitName, drop_in_targets};
 
 /// The size of the files of one request, well below the limit of its body.

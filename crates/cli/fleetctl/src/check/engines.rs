@@ -1,7 +1,7 @@
 //! Fenced services that run containers outside of their control group, where systemd cannot kill them.
 
+use api_types::v2::FileProblem;
 use model::Requirements;
-use model::v2::FileProblem;
 use unit_directory::{FileKind, SourceFile};
 
 use super::Units;

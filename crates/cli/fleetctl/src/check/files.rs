@@ -4,11 +4,11 @@ mod uses;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::v2::{FileProblem, MachineSummary};
 use client::Client;
 use model::Requirements;
 use model::files::{DIRECTORY, Entry};
 use model::requirements::{FILES, SECTION};
-use model::v2::{FileProblem, MachineSummary};
 use unit_directory::{FileKind, SourceFile};
 use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets, parse_source};
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::FileProblem;
 use model::quadlet::QuadletName;
 use model::requirements::{OPTIONS, QUADLET, SECTION};
-use model::v2::FileProblem;
 use unit_directory::{FileKind, SourceFile};
 use unitfile::{SourceOption, UnitType, parse_source};
 

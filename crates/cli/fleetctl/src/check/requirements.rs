@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::FileProblem;
 use model::requirements::{FilesError, SECTION};
-use model::v2::FileProblem;
 use unit_directory::{
     DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
 };

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
-use model::v2::ApplyRequest;
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
+use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
-use model::v2::ApplyRequest;
 use unit_directory::{FileKind, Refusal, SourceFile, is_quadlet_source};
 
 use super::exit_code;

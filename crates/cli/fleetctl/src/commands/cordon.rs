@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use api_types::v2::Cordon;
 use clap::Args;
 use client::Client;
 use model::format_time_span;
-use model::v2::Cordon;
 
 use super::exit_code;
 use crate::args::values;

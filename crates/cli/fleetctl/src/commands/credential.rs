@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use api_types::v2;
 use clap::{Args, Subcommand};
 use client::{Client, unit_file};
 use model::credentials::{used_credentials, with_credential_versions};
 use model::limits::CREDENTIAL;
-use model::v2;
 use unitfile::UnitFile;
 
 use super::exit_code;

@@ -6,9 +6,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::{Client, ClientError};
-use model::v2::ApplyRequest;
 use unitfile::UnitName;
 
 use super::stop_unload::Options;

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::{Difference, SetDiff};
 use clap::Args;
 use client::Client;
-use model::v2::{Difference, SetDiff};
 
 use crate::args::OutputFormat;
 use crate::files::describe_changes;

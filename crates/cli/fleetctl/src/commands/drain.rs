@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use api_types::v2::Cordon;
 use clap::Args;
 use client::{Client, UnitWatch};
-use model::v2::Cordon;
 use tokio::time::{Instant, interval};
 
 use super::cordon::Reason;

@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v2::{Event, MachineSummary};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
 use model::event::EventKind;
-use model::v2::{Event, MachineSummary};
 
 use crate::args::{OutputFormat, PointInTime, values};
 use crate::columns::{self, Column, Context};

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use api_types::v2::FenceOutcome;
 use clap::Args;
 use client::Client;
-use model::v2::FenceOutcome;
 
 use super::exit_code;
 use crate::{format, machines, output, table};

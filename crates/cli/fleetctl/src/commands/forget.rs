@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v2::{MachineSummary, StickyUnit};
 use clap::Args;
 use client::Client;
-use model::v2::{MachineSummary, StickyUnit};
 
 use crate::machines::{self, NotFound};
 use crate::{format, output};

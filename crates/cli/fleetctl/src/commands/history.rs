@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::{Deployment, Rollout, UnitVersion};
 use clap::Args;
 use client::{Client, ClientError};
 use model::rollout::TargetState;
-use model::v2::{Deployment, Rollout, UnitVersion};
 use unitfile::UnitName;
 
 use crate::args::OutputFormat;

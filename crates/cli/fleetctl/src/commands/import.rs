@@ -4,9 +4,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v1;
 use clap::{Args, ValueEnum};
 use client::{Client, put_error};
-use model::{DesiredState, v1};
+use model::DesiredState;
 
 use super::exit_code;
 use crate::args::GlobalOptions;

@@ -6,9 +6,9 @@ mod printer;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v2::JournalRequest;
 use clap::Args;
 use client::{Client, ClientError, JournalItem, JournalStream};
-use model::v2::JournalRequest;
 use unitfile::UnitName;
 
 use crate::args::{PointInTime, SshPort, values};

@@ -10,11 +10,11 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v1::Machine;
+use api_types::v2::{Cordon, Instability, LostMachine};
 use clap::Args;
 use client::{Client, ClientError};
 use model::format_time_span;
-use model::v1::Machine;
-use model::v2::{Cordon, Instability, LostMachine};
 
 use crate::args::{Ignored, OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v2::{Deployment, Set};
 use clap::Args;
 use client::Client;
-use model::v2::{Deployment, Set};
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v1;
 use clap::Args;
 use client::{Client, is_global, unit_file};
-use model::v1;
 use unitfile::UnitFile;
 
 use crate::args::{OutputFormat, TableOptions};

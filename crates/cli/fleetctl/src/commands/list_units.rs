@@ -13,10 +13,10 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v2::{UnitStatus, UnitSummary};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::{Client, unit_file};
-use model::v2::{UnitStatus, UnitSummary};
 use model::{Activity, Requirements};
 use unitfile::UnitName;
 

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use api_types::v2::{MachineUnitState, UnitStatus};
 use clap::Args;
 use client::Client;
-use model::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity};
 
 use super::{exit_code, unit_arguments};

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use api_types::v2::{StickyUnit, UnitStatus};
 use clap::Args;
 use client::{Client, UnitWatch};
-use model::v2::{StickyUnit, UnitStatus};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::handover::still_running_note;

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::Rebalance;
 use clap::Args;
 use client::Client;
-use model::v2::Rebalance;
 
 use super::move_unit::move_and_wait;
 use crate::args::OutputFormat;

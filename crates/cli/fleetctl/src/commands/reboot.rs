@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use api_types::v2::{Reboot, RebootRequest};
 use clap::{ArgGroup, Args};
 use client::{Client, ClientError};
 use model::maintenance::REBOOT_JOB;
-use model::v2::{Reboot, RebootRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::args::values;

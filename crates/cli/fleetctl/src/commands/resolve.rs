@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use api_types::v2::{NamedUnit, Resolution};
 use clap::Args;
 use client::Client;
-use model::v2::{NamedUnit, Resolution};
 
 use crate::args::OutputFormat;
 use crate::format::{machine_id, or_dash};

@@ -4,10 +4,10 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::UnitRun;
 use clap::Args;
 use client::Client;
 use model::run::MAX_RUNS;
-use model::v2::UnitRun;
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::color::Color;

@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v1;
+use api_types::v2::UnitReport;
 use clap::Args;
 use client::{Client, ClientError, unit_file};
+use model::glob;
 use model::requirements::ADDRESS;
-use model::v2::UnitReport;
-use model::{glob, v1};
 
 use super::why;
 use crate::args::{IgnoredBlocking, SshPort};

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::process::ExitCode;
 
+use api_types::v2::UnitStatus;
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
-use model::v2::UnitStatus;
 use model::{DesiredState, Verb};
 use unitfile::UnitName;
 

@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
+use api_types::v2::UndoRequest;
 use clap::Args;
 use client::{Client, Undo};
 use model::text::shell_word;
-use model::v2::UndoRequest;
 use unitfile::UnitName;
 
 use super::exit_code;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
+use api_types::v1;
+use api_types::v2::{Simulation, SimulationRequest};
 use clap::Args;
 use client::{Client, unit_file, unit_options};
 use model::format_time_span;
-use model::v1;
-use model::v2::{Simulation, SimulationRequest};
 use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use api_types::v2::{
+    Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus,
+};
 use clap::Args;
 use client::Client;
-use model::v2::{Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus};
 use model::{Activity, DesiredState, HealthStatus, format_time_span};
 
 use crate::args::OutputFormat;

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Context;
+use api_types::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
 use client::{Client, ClientError, unit_file};
-use model::deployment::{Action, CredentialAction, DeployedUnit, Origin};
-use model::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
+use deployment_plan::Origin;
+use model::deployment::{Action, CredentialAction, DeployedUnit};
 use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
 use unitfile::{Hash, UnitName};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::v2::{Deployment, DeploymentUnit};
 use model::deployment::Action;
-use model::v2::{Deployment, DeploymentUnit};
 
 use crate::format::{MachineAddresses, names, or_dash};
 use crate::table;

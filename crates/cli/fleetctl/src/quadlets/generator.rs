@@ -1,7 +1,7 @@
 //! What podman's generator and systemd say about Quadlets.
 
+use api_types::v2::{CheckedFile, FileProblem, QuadletCheckRequest};
 use client::{Client, ClientError};
-use model::v2::{CheckedFile, FileProblem, QuadletCheckRequest};
 use quadlet::Quadlet;
 use unit_directory::SourceFile;
 use unitfile::{UnitFile, parse_source};

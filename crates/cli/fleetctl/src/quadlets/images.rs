@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use api_types::v2::{ImageRequest, PullState};
 use client::{Client, ClientError};
-use model::v2::{ImageRequest, PullState};
 use quadlet::{Quadlet, with_pinned_image};
 use unit_directory::PresentUnit;
 use unitfile::UnitName;

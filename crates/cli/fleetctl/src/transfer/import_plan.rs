@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::v1;
 use client::unit_options;
-use model::{DesiredState, requirements, v1};
+use model::{DesiredState, requirements};
 use unitfile::{UnitFile, UnitName};
 
 use super::{ImportCandidate, TransferredUnit};

@@ -5,11 +5,11 @@ use std::io::IsTerminal;
 use std::pin::pin;
 use std::time::Duration;
 
+use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure, UnitStatus};
 use client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 use model::DesiredState;
 use model::deployment::{Action, Phase, Progress};
-use model::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure, UnitStatus};
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};

@@ -1,7 +1,7 @@
 //! What a command wants a unit to become.
 
+use api_types::v2::UnitStatus;
 use model::DesiredState;
-use model::v2::UnitStatus;
 
 /// The state that a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

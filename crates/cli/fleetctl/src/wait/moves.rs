@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use model::v2::{FailedAttempt, UnitStatus};
+use api_types::v2::{FailedAttempt, UnitStatus};
 use model::{Activity, DesiredState, Ending};
 
 use super::goal::Goal;
@@ -118,7 +118,7 @@ fn outcome_on_its_machine(status: &UnitStatus) -> Option<MoveOutcome> {
 
 #[cfg(test)]
 mod tests {
-    use model::v2::MachineUnitState;
+    use api_types::v2::MachineUnitState;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! How far a unit is with an order to restart, reload or stop it.
 
-use model::v2::{MachineUnitState, UnitStatus};
+use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{Order, Verb};
 
 use super::phase::{Phase, describe, state_on_its_machine};

@@ -1,6 +1,6 @@
 //! How far a unit is on its way to a [`Goal`], judged from one status.
 
-use model::v2::{MachineUnitState, UnitStatus};
+use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState};
 
 use super::goal::Goal;
@@ -250,7 +250,7 @@ fn machine(status: &UnitStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use model::v2::Extensible;
+    use api_types::v2::Extensible;
 
     use super::{Goal, MachineUnitState, Phase, UnitStatus, phase, success_message};
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
+use api_types::v2::{PutResult, Rollout, RolloutFailure, RolloutUnit};
 use client::{Client, ClientError};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use model::Verb;
 use model::rollout::{RolloutPhase, TargetState};
-use model::v2::{PutResult, Rollout, RolloutFailure, RolloutUnit};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -381,7 +381,7 @@ fn is_updated(targets: &[&RolloutUnit]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use model::v2::Extensible;
+    use api_types::v2::Extensible;
 
     use super::*;
 

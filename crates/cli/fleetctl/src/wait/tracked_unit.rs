@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::v2::{MachineUnitState, UnitStatus};
+use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState, Order};
 use tokio::time::Instant;
 
@@ -319,7 +319,7 @@ impl TrackedUnit {
 
 #[cfg(test)]
 mod tests {
-    use model::v2::Extensible;
+    use api_types::v2::Extensible;
 
     use super::*;
 

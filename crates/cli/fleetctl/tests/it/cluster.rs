@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
+use api_types::v2::{JoinRequest, JoinResponse};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -16,7 +17,6 @@ use identity::{
     Authority, CertificateOwner, JoinToken, KeyPair, MachineIdentity, Subject, UserFile, tls,
 };
 use model::MachineId;
-use model::v2::{JoinRequest, JoinResponse};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};

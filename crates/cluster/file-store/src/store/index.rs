@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use api_types::v2::MissingContent;
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER, Part};
-use model::v2::MissingContent;
 
 use super::Holding;
 

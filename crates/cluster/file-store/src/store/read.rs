@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use api_types::v2::MissingContent;
 use model::content::{Content, Hasher, MAX_PART};
-use model::v2::MissingContent;
 use nix::errno::Errno;
 
 use super::ContentStore;

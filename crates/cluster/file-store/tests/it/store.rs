@@ -6,10 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api_types::v2::MissingContent;
 use file_store::{ContentStore, Error, Holding, PartReader};
 use model::content::{Content, Digest, MAX_PART, PART_HEADER, Part};
 use model::files::{Entry, Manifest};
-use model::v2::MissingContent;
 
 const MIB: usize = MAX_PART as usize;
 

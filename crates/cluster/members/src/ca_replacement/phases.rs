@@ -8,12 +8,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Context;
+use api_types::v2::StoreRole;
 use futures_util::{StreamExt, stream};
 use identity::{CredentialCipher, credential_label};
 use model::MachineId;
 use model::ca_replacement::{Participant, Phase, Stage};
 use model::text::names;
-use model::v2::StoreRole;
 use records::{AccessList, CaReplacementRecord, IdentityRecords, RecordKind, Registry};
 use tokio::time::sleep;
 

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use api_types::v2::Role;
 use model::UnknownFields;
 use model::ca_replacement::Phase;
-use model::v2::Role;
 use serde::{Deserialize, Serialize};
 
 /// The cluster's CA.

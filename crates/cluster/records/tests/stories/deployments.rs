@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use deployment_plan::{DesiredUnit, Origin, Plan, Request, plan};
 use model::deployment::{
-    CredentialAction, CredentialWithdrawal, DeployedCredential, DeploymentStep, DesiredUnit,
-    Origin, Phase, Plan, Request, WithdrawnValue, Write, plan,
+    CredentialAction, CredentialWithdrawal, DeployedCredential, DeploymentStep, Phase,
+    WithdrawnValue, Write,
 };
 use model::{Cluster, DesiredState, UnitRecord};
 use records::{CredentialValue, DEPLOYMENT_KINDS, Registry};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::v2::Role;
+use api_types::v2::Role;
 use records::{AuthorityRecord, IdentityRecords, JoinCheck, JoinPermit, MemberRecord, UserRecord};
 
 use crate::fixtures::{id, soon};

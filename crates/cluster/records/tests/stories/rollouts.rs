@@ -218,7 +218,7 @@ async fn steps_of_a_large_rollout_are_stored_as_their_changes(server: Server) {
     let register = async |name, protocols| {
         let machine = model::Machine {
             protocols,
-            ..fleet::Machine::new(id(name))
+            ..model::Machine::new(id(name))
         };
         let ttl = Duration::from_secs(600);
         registry.join(&machine, ttl).await.unwrap()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use model::v2::PullState;
+use api_types::v2::PullState;
 use quadlet::Image;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

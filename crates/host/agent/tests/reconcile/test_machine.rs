@@ -1,9 +1,9 @@
 //! A machine with its agent, a fake systemd, an in-memory store, and the leader that decides its
 //! schedule.
 
+mod cluster_records;
 mod contents;
 mod credentials;
-mod records;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

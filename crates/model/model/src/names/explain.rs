@@ -7,8 +7,8 @@ use unitfile::UnitName;
 use super::labels::UnitNaming;
 use super::zone::{Selector, split_selector};
 use super::{DOMAIN, MEMBER, Records, Zone};
+use super::{NamedUnit, Resolution};
 use crate::endpoints::{Availability, UnitCopy};
-use crate::v2::{NamedUnit, Resolution};
 use crate::{Cluster, DesiredState};
 
 /// Resolves a name with or without the domain, or the name of a unit.

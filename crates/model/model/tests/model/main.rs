@@ -1,7 +1,6 @@
-//! The model from outside: `[X-Fleet]` sections and the JSON of the API.
+//! The model from outside: `[X-Fleet]` sections, files and health checks.
 #![allow(clippy::unwrap_used)]
 
-mod api_json;
 mod ca_replacement;
 mod files;
 mod health;

@@ -3,7 +3,7 @@
 use model::{DesiredState, RecordChange, UnitRecord, UnitState};
 use unitfile::Hash;
 
-use crate::support::cluster::{TestCluster, machine_id, unit};
+use test_cluster::{TestCluster, machine_id, unit};
 
 fn cluster(lines: &[&str]) -> TestCluster {
     let mut cluster = TestCluster::default();

@@ -7,8 +7,8 @@ use model::ChangeSet;
 use proptest::prelude::*;
 use scheduler::{Explainer, Planner, plan};
 
-use crate::support::cluster::TestCluster;
 use crate::support::random::{cluster, config, incident, settled};
+use test_cluster::TestCluster;
 
 /// Histories in which the two once disagreed. Each line is one round of changes.
 const HISTORIES: [&str; 10] = [

@@ -9,10 +9,10 @@ use proptest::prelude::*;
 use scheduler::{Explainer, Plan, PlanEvents, Rebalance, plan, rebalance};
 use unitfile::UnitName;
 
-use crate::support::cluster::TestCluster;
 use crate::support::random::{
     Lines, NAME, cluster, config, incident, machines, settled, text, units,
 };
+use test_cluster::TestCluster;
 
 /// Anything that may change how many machines count as lost.
 fn outage() -> impl Strategy<Value = String> {

@@ -9,11 +9,8 @@ use std::path::Path;
 
 use testkit::scenario::play;
 
-use crate::support::cluster::TestCluster;
-use crate::support::deployments::TestDeployments;
 use crate::support::events::EventLog;
-use crate::support::maintenance::TestMaintenance;
-use crate::support::rollouts::TestRollouts;
+use test_cluster::TestCluster;
 
 #[test]
 fn plans_match_scenarios() {
@@ -28,30 +25,6 @@ fn events_match_scenarios() {
     play("tests/scenarios/events", || {
         let mut event_log = EventLog::default();
         move |line: &str| event_log.line(line)
-    });
-}
-
-#[test]
-fn rollouts_match_scenarios() {
-    play("tests/scenarios/rollouts", || {
-        let mut rollouts = TestRollouts::default();
-        move |line: &str| rollouts.line(line)
-    });
-}
-
-#[test]
-fn maintenance_matches_scenarios() {
-    play("tests/scenarios/maintenance", || {
-        let mut maintenance = TestMaintenance::default();
-        move |line: &str| maintenance.line(line)
-    });
-}
-
-#[test]
-fn deployments_match_scenarios() {
-    play("tests/scenarios/deployments", || {
-        let mut deployments = TestDeployments::default();
-        move |line: &str| deployments.line(line)
     });
 }
 

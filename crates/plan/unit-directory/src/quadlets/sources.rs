@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use api_types::v2::FileProblem;
 use model::requirements::instances;
-use model::v2::FileProblem;
 use quadlet::{Implied, Quadlet, QuadletKind, QuadletName};
 use unitfile::{UnitFile, UnitName, decode_lossy, drop_in_targets};
 

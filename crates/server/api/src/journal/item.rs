@@ -1,8 +1,8 @@
 //! What a journal has next, and how it is written as a line.
 
+use api_types::v2::JournalLine;
 use hyper::body::Bytes;
 use model::MachineId;
-use model::v2::JournalLine;
 
 use crate::clock;
 

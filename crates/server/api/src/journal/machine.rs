@@ -5,13 +5,13 @@ use std::io;
 use std::time::Duration;
 
 use agent::UnitHistory;
+use api_types::v2::JournalRequest;
 use axum::http::Request;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use hyper::body::Bytes;
 use members::ClusterHandle;
 use model::MachineId;
-use model::v2::JournalRequest;
 use systemd::{JournalQuery, Tools};
 use tokio::time::{Instant, sleep};
 use tokio_util::io::StreamReader;

@@ -147,7 +147,7 @@ mod tests {
         let Some(line) = merge.next_line().await else {
             return "end".to_owned();
         };
-        let line: model::v2::JournalLine = serde_json::from_slice(&line).unwrap();
+        let line: api_types::v2::JournalLine = serde_json::from_slice(&line).unwrap();
         if line.idle {
             return "idle".to_owned();
         }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use api_types::v2::ManifestCopies;
 use model::run::{Run, RunResult};
-use model::v2::ManifestCopies;
 use model::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
 

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
 use model::requirements::RequirementsError;
-use model::{DesiredState, MachineId, requirements, v1};
+use model::{DesiredState, MachineId, requirements};
 use unitfile::{Hash, UnitFile, UnitName, UnitOption};
 
 use super::RequestError;

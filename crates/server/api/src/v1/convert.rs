@@ -1,6 +1,7 @@
 //! Converts records to the objects of API v1.
 
-use model::{Cluster, DesiredState, Machine, MachineId, Unit, UnitState, v1};
+use api_types::v1;
+use model::{Cluster, DesiredState, Machine, MachineId, Unit, UnitState};
 use unitfile::{UnitFile, UnitName};
 
 /// All units, by name.

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use model::MachineId;
 use model::limits::{METADATA_KEY, METADATA_VALUE};
-use model::{MachineId, v1};
 use records::{MetadataChange, RecordKind};
 use serde::Deserialize;
 

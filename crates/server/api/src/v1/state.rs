@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use model::v1;
 use records::RecordKind;
 use unitfile::UnitName;
 

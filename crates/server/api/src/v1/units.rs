@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use model::{Cluster, DesiredState, v1};
+use model::{Cluster, DesiredState};
 use records::RecordKind;
 use unitfile::UnitName;
 

@@ -5,12 +5,12 @@ pub(crate) mod flawless;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2::{CheckRequest, CheckResult, CheckedFile, FileProblem};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::CHECKED_FILES;
-use model::v2::{CheckRequest, CheckResult, CheckedFile, FileProblem};
 use tokio::sync::Semaphore;
 use unitfile::{UnitName, UnitType};
 

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{ManifestCopies, MissingContent};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
@@ -15,7 +16,6 @@ use futures_util::future::join_all;
 use model::content::{Content, Digest};
 use model::files::{Manifest, files_version};
 use model::protocol::FILES;
-use model::v2::{ManifestCopies, MissingContent};
 use model::{Cluster, Rollout};
 use records::RecordKind;
 use tokio::time::timeout;

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::CORDON_REASON;
-use model::{Cordon, MachineId, v2};
+use model::{Cordon, MachineId};
 use records::RecordKind;
 
 use crate::Api;

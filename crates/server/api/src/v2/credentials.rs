@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -13,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use model::Cluster;
 use model::credentials::{UsedCredential, is_credential_name, used_credentials};
 use model::limits::{check_credential, check_credentials};
-use model::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
 use records::RecordKind;
 
 use super::units::parse_set;

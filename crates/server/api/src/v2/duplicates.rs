@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
 use axum::extract::State;
 use axum::response::Response;
-use model::v1;
 
 use crate::Api;
 use crate::error::ApiError;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use api_types::v2::Endpoint;
 use axum::extract::State;
 use axum::response::Response;
 use model::Cluster;
 use model::endpoints::UnitCopy;
-use model::v2::Endpoint;
 
 use super::target_groups::{self, TargetGroup};
 use crate::error::ApiError;

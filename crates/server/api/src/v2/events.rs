@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use api_types::v2::Event;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
@@ -10,7 +11,6 @@ use axum::response::Response;
 use members::ClientLimits;
 use model::event::EventKind;
 use model::glob;
-use model::v2::Event;
 use records::{EventRecord, EventWatch};
 
 use super::stream::{self, LineSource, streaming_response};

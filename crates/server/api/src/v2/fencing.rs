@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use api_types::v2::{FenceOutcome, FenceTest, PoweredOff};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::Request;
@@ -13,7 +14,6 @@ use futures_util::{StreamExt, stream};
 use members::{Caller, ClusterHandle};
 use model::MachineId;
 use model::address::address_of_service;
-use model::v2::{FenceOutcome, FenceTest, PoweredOff};
 use records::RecordKind;
 use tokio::time::timeout;
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::JournalRequest;
 use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -13,7 +14,6 @@ use futures_util::FutureExt;
 use members::{Caller, ClientLimits};
 use model::limits::JOURNAL_UNITS;
 use model::requirements::TemplateReference;
-use model::v2::JournalRequest;
 use model::{Cluster, MachineId, glob};
 use systemd::JournalQuery;
 use unitfile::UnitName;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use model::{Cluster, LostMachine, MachineId, v2};
+use model::{Cluster, LostMachine, MachineId};
 use records::RecordKind;
 use unitfile::UnitName;
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2::{self, MachineStatus, MachineSummary};
 use axum::extract::{Path, State};
 use axum::response::Response;
-use model::v2::{self, MachineStatus, MachineSummary};
 use model::{Cluster, MachineId, Resources};
 use records::RecordKind;
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2::{self, OrderResponse};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::protocol::ORDERS;
-use model::v2::{self, OrderResponse};
 use model::{Event, Verb};
 use records::{Precondition, RecordKind, UnitWrite, WriteOutcome};
 use unitfile::UnitName;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use api_types::v2::Orphan;
 use axum::extract::State;
 use axum::response::Response;
 use model::Cluster;
-use model::v2::Orphan;
 use records::RecordKind;
 
 use crate::Api;

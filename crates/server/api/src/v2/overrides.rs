@@ -4,11 +4,11 @@
 use std::io;
 use std::sync::Arc;
 
+use api_types::v2::{Override, Overrides};
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
 use futures_util::TryFutureExt;
-use model::v2::{Override, Overrides};
 use unitfile::UnitName;
 
 use super::machines::address;

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use agent::Containers;
+use api_types::v2::{CheckResult, FileProblem, ImageRequest, ImageStatus, QuadletCheckRequest};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Request, StatusCode};
 use axum::response::Response;
 use model::quadlet::PodmanVersion;
-use model::v2::{CheckResult, FileProblem, ImageRequest, ImageStatus, QuadletCheckRequest};
 use model::{Cluster, Machine, MachineId, Requirements};
 use quadlet::Quadlet;
 use serde::Serialize;

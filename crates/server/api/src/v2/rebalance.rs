@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{self, PlannedMove};
 use axum::extract::State;
 use axum::response::Response;
-use model::v2::{self, PlannedMove};
 
 use crate::Api;
 use crate::error::ApiError;

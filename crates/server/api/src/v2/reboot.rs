@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{self, RebootRequest, Role};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -11,7 +12,6 @@ use axum::response::Response;
 use members::{Caller, ClusterHandle};
 use model::maintenance::Reboot;
 use model::protocol::REBOOTS;
-use model::v2::{self, RebootRequest, Role};
 use model::{Cluster, Cordon, MachineId};
 use records::RecordKind;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::Revision;
 use axum::extract::State;
 use axum::response::Response;
-use model::v2::Revision;
 use tokio::time::timeout;
 
 use crate::error::ApiError;

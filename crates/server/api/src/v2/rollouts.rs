@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::v2::Rollout;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use model::Cluster;
-use model::v2::Rollout;
 use records::RecordKind;
 
 use super::stream::{LineSource, streaming_response};

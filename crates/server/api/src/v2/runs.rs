@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use api_types::v2::UnitRun;
 use axum::extract::State;
 use axum::response::Response;
 use model::run::MAX_RUNS;
-use model::v2::UnitRun;
 
 use crate::error::ApiError;
 use crate::request::QueryParameters;

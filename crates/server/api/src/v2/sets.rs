@@ -11,12 +11,13 @@ mod follow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::v2::{self, Set, SetDiff};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use deployment_plan::{UndoError, is_down};
 use model::Cluster;
-use model::deployment::{Content, Deployment, SetRecord, UndoError, is_down};
-use model::v2::{self, Set, SetDiff};
+use model::deployment::{Content, Deployment, SetRecord};
 use records::{DEPLOYMENT_KINDS, RecordKind};
 
 use crate::error::ApiError;

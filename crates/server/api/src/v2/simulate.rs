@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_types::v2::{PlannedMove, RetainedUnit, Simulation, SimulationRequest};
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use model::v2::{PlannedMove, RetainedUnit, Simulation, SimulationRequest};
 use model::{Change, Cluster, MachineId, RecordChange};
 use scheduler::{Explainer, Hypothesis, Plan, PlanContext, Retention};
 use unitfile::UnitName;

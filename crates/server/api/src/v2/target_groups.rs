@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::v2::{Endpoint, Member};
+use api_types::v2::{Endpoint, Member};
 use serde::Serialize;
 
 use crate::error::ApiError;

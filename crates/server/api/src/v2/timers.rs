@@ -4,10 +4,10 @@
 use std::io;
 use std::sync::Arc;
 
+use api_types::v2::{Timer, Timers};
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use model::v2::{Timer, Timers};
 use unitfile::{UnitName, UnitType};
 
 use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};

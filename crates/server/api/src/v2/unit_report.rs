@@ -5,13 +5,13 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Output;
 use std::sync::Arc;
 
+use api_types::v2::UnitReport;
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{Request, StatusCode, Uri};
 use axum::response::Response;
 use members::{Caller, ClusterHandle};
 use model::MachineId;
-use model::v2::UnitReport;
 use unitfile::UnitName;
 
 use crate::Api;

@@ -1,8 +1,10 @@
 //! The status of a unit: its machine, its states, and why it is pending.
 
+use api_types::v2::{
+    Extensible, FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus,
+};
 use model::address::address_service;
 use model::format_time_span;
-use model::v2::{Extensible, FailedAttempt, MachineUnitState, StickyUnit, UnitAddress, UnitStatus};
 use model::{Activity, Cluster, DesiredState, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
@@ -236,12 +238,15 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
         order: state.order.serial,
         order_failure: state.order.failure.clone(),
         start_request: state.start_request,
-        health: state.health.as_ref().map(|health| model::v2::UnitHealth {
-            status: health.status.into(),
-            since: health.since,
-            output: health.output.clone(),
-            restarts: health.restarts.into(),
-        }),
+        health: state
+            .health
+            .as_ref()
+            .map(|health| api_types::v2::UnitHealth {
+                status: health.status.into(),
+                since: health.since,
+                output: health.output.clone(),
+                restarts: health.restarts.into(),
+            }),
     }
 }
 

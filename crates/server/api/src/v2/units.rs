@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use api_types::v1;
+use api_types::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::SET_NAME;
-use model::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
-use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState, v1};
+use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState};
 use records::RecordKind;
 use unitfile::UnitName;
 

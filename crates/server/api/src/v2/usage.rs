@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use api_types::v2::{UnitUsage, Usage};
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use model::v2::{UnitUsage, Usage};
 use model::{Cluster, MachineId};
 use unitfile::UnitName;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use api_types::v2::UnitVersion;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use model::UnitRecord;
-use model::v2::UnitVersion;
 use unitfile::{Hash, UnitName};
 
 use crate::Api;

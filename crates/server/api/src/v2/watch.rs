@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{UnitStatus, WatchUnits};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::response::Response;
 use model::limits::WATCHED_UNITS;
-use model::v2::{UnitStatus, WatchUnits};
 use tokio::time::sleep;
 use unitfile::UnitName;
 

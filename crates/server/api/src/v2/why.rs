@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{self, Explanation, FenceClaim, MachineFit, StickyUnit};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use model::event::EventKind;
 use model::rollout::{RolloutPhase, TargetState, TargetUpdate};
-use model::v2::{self, Explanation, FenceClaim, MachineFit, StickyUnit};
 use model::{Cluster, MachineId, Refusal, Rollout, requirements};
 use records::Registry;
 use unitfile::UnitName;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use api_types::v2::{DiskState, StoreRole};
 use axum::body::Body;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use members::{StoreControl, StoreMember, StoreStatus, keep_present_authority};
 use model::MachineId;
-use model::v2::{DiskState, StoreRole};
 use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
 use tempfile::{NamedTempFile, TempDir, TempPath};
 use tokio::fs::File;

@@ -277,12 +277,12 @@ async fn discovery_document_matches_the_unit_object() {
             .starts_with("{\n  \"kind\": \"discovery#restDescription\",\n  \"discoveryVersion\"")
     );
     assert!(response.body.ends_with("}\n"));
-    let unit = model::v1::Unit {
+    let unit = api_types::v1::Unit {
         current_state: "x".into(),
         desired_state: "x".into(),
         machine_id: "x".into(),
         name: "x".into(),
-        options: vec![model::v1::UnitOption::default()],
+        options: vec![api_types::v1::UnitOption::default()],
     };
     let described = document["schemas"]["Unit"]["properties"]
         .as_object()

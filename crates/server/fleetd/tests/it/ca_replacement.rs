@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use api_types::v2::{
+    ClusterStatus, ReplaceCaRequest, ReplaceCaResponse, Role, TokenRequest, User, UserRequest,
+    UserResponse,
+};
 use fleetd::daemon::Shutdown;
 use identity::tls::AuthorityReplaced;
 use identity::{CredentialCipher, JoinToken, KeyPair, Lineage, credential_label};
 use model::ca_replacement::Phase;
-use model::v2::{
-    ClusterStatus, ReplaceCaRequest, ReplaceCaResponse, Role, TokenRequest, User, UserRequest,
-    UserResponse,
-};
 use records::{AccessList, Renewal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;

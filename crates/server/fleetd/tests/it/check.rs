@@ -36,7 +36,7 @@ async fn systemd_checks_only_what_has_changed_or_has_a_problem() {
         let request = json!({"files": Vec::from_iter(files), "instances": instances}).to_string();
         let line = "POST /fleet/v2/check";
         let response = http::send(&machine.socket(), line, &[], request.as_bytes()).await;
-        let result: model::v2::CheckResult = crate::test_member::decode(&response);
+        let result: api_types::v2::CheckResult = crate::test_member::decode(&response);
         let checked = fs::read_to_string(&log).unwrap();
         format!("{} problems; {}", result.problems.len(), checked.trim())
     };

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use api::Api;
 use api::Listener;
+use api_types::v2::{ClusterStatus, JoinResponse, Role, User};
 use hyper_util::rt::TokioIo;
 use identity::{Authority, Fingerprint, JoinToken, KeyPair, MachineIdentity, Subject};
 use members::ThisMember;
 use model::MachineId;
-use model::v2::{ClusterStatus, JoinResponse, Role, User};
 use store::Store;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

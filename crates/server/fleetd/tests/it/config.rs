@@ -119,7 +119,7 @@ fn every_default_is_valid() {
         (option.set)(&mut config, option.default).unwrap();
     }
     assert_eq!(config, Config::default());
-    assert_eq!(config.cluster_port, model::v2::DEFAULT_CLUSTER_PORT);
+    assert_eq!(config.cluster_port, api_types::v2::DEFAULT_CLUSTER_PORT);
     assert_eq!(config.store_quota_bytes, store::DEFAULT_QUOTA_BYTES);
 }
 

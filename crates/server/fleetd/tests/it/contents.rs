@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
+use api_types::v2::Role;
 use client::{Client, ClientOptions, Endpoint, TransferError, UploadProgress};
 use fleetd::daemon::Shutdown;
 use model::content::{Content, Digest};
 use model::files::{Entry, Manifest};
-use model::v2::Role;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 

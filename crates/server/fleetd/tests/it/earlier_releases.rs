@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use api_types::v2::{MachineSummary, UnitSummary};
 use identity::{UserFile, tls};
 use members::ThisMember;
-use model::v2::{MachineSummary, UnitSummary};
 use records::{AccessList, DEFAULT_PREFIX};
 use store::{DEFAULT_QUOTA_BYTES, Options, Store};
 use tempfile::TempDir;

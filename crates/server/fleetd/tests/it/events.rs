@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::Event;
 use fleetd::daemon::Shutdown;
-use model::v2::Event;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use unitfile::UnitName;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::{Explanation, FenceClaim};
 use fleetd::daemon::Shutdown;
-use model::v2::{Explanation, FenceClaim};
 use tokio::time::{Instant, sleep};
 
 use crate::test_cluster::{TTL, TestCluster, TestMachine};

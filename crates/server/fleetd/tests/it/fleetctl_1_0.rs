@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::v1;
+use api_types::v1;
 use tokio::time::{Instant, sleep};
 
 use crate::api::JSON;

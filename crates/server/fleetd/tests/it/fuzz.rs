@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use api::Api;
+use api_types::v1;
 use fleetd::sockets;
-use model::{Machine, MachineId, v1};
+use model::{Machine, MachineId};
 use records::{Membership, Registry};
 use store::Store;
 use tempfile::TempDir;

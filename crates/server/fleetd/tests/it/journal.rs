@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use api_types::v2::{JournalLine, JournalRequest, Role, UnitReport};
 use fleetd::daemon::Shutdown;
-use model::v2::{JournalLine, JournalRequest, Role, UnitReport};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use api_types::v2::Role;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use model::limits::{self, Limit};
-use model::v2::Role;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::test_member::{Credentials, TestMember};

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use api_types::v1;
+use api_types::v2::{OrderResponse, PutResults, PutUnits, Rollout, UnitVersion};
 use fleetd::daemon::Shutdown;
+use model::Cluster;
 use model::rollout::{RolloutPhase, TargetState};
-use model::v2::{OrderResponse, PutResults, PutUnits, Rollout, UnitVersion};
-use model::{Cluster, v1};
 use tokio::time::Instant;
 
 use crate::http;

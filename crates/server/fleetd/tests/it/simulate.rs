@@ -1,7 +1,7 @@
 //! `POST /fleet/v2/simulate`: the loss of machines, in a cluster of daemons.
 
+use api_types::v2::{RetainedUnit, Simulation};
 use fleetd::daemon::Shutdown;
-use model::v2::{RetainedUnit, Simulation};
 
 use crate::http;
 use crate::test_cluster::{TestCluster, TestMachine};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::v2::{Explanation, MachineStatus};
 use fleetd::daemon::Shutdown;
 use model::Cluster;
-use model::v2::{Explanation, MachineStatus};
 use tokio::time::sleep;
 
 use crate::http;

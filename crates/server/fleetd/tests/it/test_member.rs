@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{
+    JoinRequest, JoinResponse, Role, Token, TokenRequest, UserRequest, UserResponse,
+};
 use identity::{Authority, JoinToken, KeyPair, MEMBER_NAME, MachineIdentity, Subject, tls};
 use members::{OpenError, StoreServices, ThisMember};
-use model::v2::{JoinRequest, JoinResponse, Role, Token, TokenRequest, UserRequest, UserResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::Store;

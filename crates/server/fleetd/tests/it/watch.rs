@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::v2::UnitStatus;
 use model::DesiredState;
-use model::v2::UnitStatus;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 

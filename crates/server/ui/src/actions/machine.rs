@@ -1,10 +1,10 @@
 //! `/machines/NAME/ACTION`: cordon, drain and uncordon.
 
+use api_types::v2::{Cordon, SimulationRequest};
 use axum::Extension;
 use axum::extract::Path;
 use axum::response::Redirect;
 use maud::html;
-use model::v2::{Cordon, SimulationRequest};
 
 use super::{Action, Fields, check_role, confirmation};
 use crate::Visit;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use api_types::v1;
+use api_types::v2::{MachineUnitState, PutUnits};
 use client::{Client, ClientError, UnitWatch};
-use model::v2::{MachineUnitState, PutUnits};
-use model::{DesiredState, v1};
+use model::DesiredState;
 use tokio::time::{sleep, timeout};
 
 use super::unit::set_state;

@@ -1,15 +1,16 @@
 //! `/units/TEMPLATE/scale`: sets the number of instances.
 
+use api_types::v1;
+use api_types::v2::PutUnits;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use client::{Client, put_error, unit_file, unit_options};
 use maud::html;
+use model::DesiredState;
 use model::requirements::{MAX_INSTANCES, instance_file};
 use model::text::names;
-use model::v2::PutUnits;
-use model::{DesiredState, v1};
 use unit_directory::Scaling;
 use unitfile::UnitName;
 

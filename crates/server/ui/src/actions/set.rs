@@ -1,11 +1,11 @@
 //! `/sets/NAME/undo`: returns an application to an earlier deployment.
 
+use api_types::v2::UndoRequest;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use maud::html;
-use model::v2::UndoRequest;
 
 use super::{Action, Fields, check_role, confirmation_of};
 use crate::error::{Error, Result};

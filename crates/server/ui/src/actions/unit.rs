@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 
+use api_types::v1;
+use api_types::v2::{MachineFit, PutUnits, SimulationRequest, StickyUnit};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
 use client::{Client, OrdersUnsupported, Undo, put_error, unit_options};
 use maud::{Markup, Render, html};
 use model::text::names;
-use model::v2::{MachineFit, PutUnits, SimulationRequest, StickyUnit};
-use model::{DesiredState, Verb, v1};
+use model::{DesiredState, Verb};
 
 use super::{Action, Fields, check_role, confirmation, restart};
 use crate::Visit;

@@ -1,10 +1,10 @@
 //! `/events`: what has happened, the latest first.
 
+use api_types::v2::Event;
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::EventKind;
-use model::v2::Event;
 use serde::Deserialize;
 
 use crate::Visit;

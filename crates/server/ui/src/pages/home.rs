@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
+use api_types::v1;
+use api_types::v2::{ClusterStatus, Deployment, Orphan, Rollout, UnitRun};
 use axum::Extension;
 use maud::{Markup, html};
 use model::text::{names, unit_count};
-use model::v1;
-use model::v2::{ClusterStatus, Deployment, Orphan, Rollout, UnitRun};
 
 use super::machines::{self, Tile};
 use super::{events, rollouts, sets, store};

@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
+use api_types::v2::{Timer, UnitRun};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, Render, html};
 use model::DesiredState;
 use model::run::RunResult;
 use model::text::duration;
-use model::v2::{Timer, UnitRun};
 
 use crate::error::Result;
 use crate::links::unit_link;

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use api_types::v2::JournalRequest;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::IntoResponse;
@@ -11,7 +12,6 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use client::{Client, ClientError, JournalEntry, JournalItem};
 use futures_util::stream;
 use maud::{Markup, html};
-use model::v2::JournalRequest;
 use serde::Deserialize;
 use tokio::time::timeout;
 

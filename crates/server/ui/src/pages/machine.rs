@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
+use api_types::v2::{Cordon, MachineStatus, SimulationRequest, UnitUsage};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, html};
 use model::format_time_span;
 use model::resources::format_size;
 use model::text::unit_count;
-use model::v2::{Cordon, MachineStatus, SimulationRequest, UnitUsage};
 
 use super::{events, machines};
 use crate::error::Result;

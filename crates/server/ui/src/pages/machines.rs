@@ -175,7 +175,7 @@ pub(crate) fn absence(machine: &MachineRow, now: u64) -> Markup {
                 Some(lost) if lost.retained_units > 0 => { "Still assigned to it: " (unit_count(lost.retained_units)) "." },
                 _ => "No unit waits for it. Start the machine, or remove it from the cluster.",
             }
-            @if let Some(data) = machine.lost.as_ref().and_then(|it| model::v2::StickyUnit::describe_data(&it.sticky_units)) {
+            @if let Some(data) = machine.lost.as_ref().and_then(|it| api_types::v2::StickyUnit::describe_data(&it.sticky_units)) {
                 " Forgetting or removing it leaves " (data) " behind."
             }
         }

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use api_types::v2::{Rollout, RolloutUnit};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::rollout::{RolloutPhase, TargetState};
-use model::v2::{Rollout, RolloutUnit};
 use model::{Verb, format_time_span};
 
 use crate::Visit;

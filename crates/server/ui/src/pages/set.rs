@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
+use api_types::v2::{Deployment, DeploymentUnit};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, Render, html};
 use model::deployment::{Phase, Progress};
-use model::v2::{Deployment, DeploymentUnit};
 use serde::Deserialize;
 
 use super::{jobs, sets};

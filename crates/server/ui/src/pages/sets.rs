@@ -1,11 +1,11 @@
 //! `/sets`: the applications, each with its latest deployment.
 
+use api_types::v2::{Deployment, Set};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::deployment::Phase;
 use model::text::unit_count;
-use model::v2::{Deployment, Set};
 
 use crate::Visit;
 use crate::error::Result;

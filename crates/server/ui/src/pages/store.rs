@@ -1,7 +1,7 @@
 //! The health of the cluster's store: which machines may fail, and what to do in an outage.
 
+use api_types::v2::{ClusterStatus, Member, StoreRole};
 use maud::{Markup, Render, html};
-use model::v2::{ClusterStatus, Member, StoreRole};
 
 use crate::machine_index::MachineIndex;
 use crate::page::{Page, Section};

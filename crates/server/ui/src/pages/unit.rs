@@ -4,6 +4,7 @@
 mod placement;
 mod versions;
 
+use api_types::v2::{UnitStatus, UnitVersion};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use client::Client;
@@ -12,7 +13,6 @@ use model::DesiredState;
 use model::resources::format_size;
 use model::run::{MAX_RUNS, RunResult};
 use model::text::{duration, shell_word};
-use model::v2::{UnitStatus, UnitVersion};
 
 use super::{events, jobs, journal, rollouts};
 use crate::error::Result;

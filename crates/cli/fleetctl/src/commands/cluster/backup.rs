@@ -6,13 +6,13 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use api_types::v2::ManifestCopies;
 use backup::{Output, Recipient, Writer};
 use clap::Args;
 use client::{Client, ClientError};
 use model::content::{Content, Part};
 use model::files::Manifest;
 use model::resources::format_size;
-use model::v2::ManifestCopies;
 use tempfile::NamedTempFile;
 
 use super::key_file::read_keys;

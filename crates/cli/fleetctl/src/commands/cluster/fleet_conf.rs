@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Context;
-use model::v2::DEFAULT_CLUSTER_PORT;
+use api_types::v2::DEFAULT_CLUSTER_PORT;
 
 /// Some settings of fleet.conf. fleetd checks the whole file when it starts.
 #[derive(Debug, PartialEq, Eq)]

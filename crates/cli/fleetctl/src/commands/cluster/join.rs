@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
+use api_types::v2::{JoinRequest, JoinResponse};
 use clap::Args;
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
-use model::v2::{JoinRequest, JoinResponse};
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;

@@ -1,10 +1,10 @@
 //! `fleetctl cluster recover`: continues with this machine alone after most voters were lost.
 
 use anyhow::Context;
+use api_types::v2::Member;
 use clap::Args;
 use client::Client;
 use model::format_time_span;
-use model::v2::Member;
 
 use super::new_records;
 use crate::{confirm, format, output};

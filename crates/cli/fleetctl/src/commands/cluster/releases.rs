@@ -1,6 +1,6 @@
 //! Compares the versions of fleetd in a cluster.
 
-use model::v2::Member;
+use api_types::v2::Member;
 
 /// The version of fleetctl.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

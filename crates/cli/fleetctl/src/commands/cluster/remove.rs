@@ -1,9 +1,9 @@
 //! `fleetctl cluster remove MACHINE`: removes a machine from the cluster.
 
 use anyhow::{Context, bail};
+use api_types::v2::{MachineSummary, Member};
 use clap::Args;
 use client::Client;
-use model::v2::{MachineSummary, Member};
 
 use crate::machines::{self, NotFound};
 use crate::{format, output};

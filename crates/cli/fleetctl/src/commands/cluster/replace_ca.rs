@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use api_types::v2::{ClusterStatus, RenewedUser, ReplaceCaRequest, User};
 use clap::Args;
 use client::{Client, ClientError};
 use identity::{KeyPair, UserFile};
 use model::ca_replacement::Phase;
-use model::v2::{ClusterStatus, RenewedUser, ReplaceCaRequest, User};
 use nix::unistd::{AccessFlags, access};
 use tokio::time::{Instant, sleep};
 

@@ -1,9 +1,9 @@
 //! `fleetctl cluster status`: shows the members, and which of them may fail.
 
 use anyhow::Context;
+use api_types::v2::{ClusterStatus, Member, StoreRole};
 use clap::Args;
 use client::Client;
-use model::v2::{ClusterStatus, Member, StoreRole};
 
 use super::releases;
 use crate::args::OutputFormat;

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use api_types::v2::MachineSummary;
 use clap::Args;
 use client::{Client, ClientError};
 use identity::{MachineIdentity, Subject};
 use model::MachineId;
-use model::v2::MachineSummary;
 use nix::unistd::{AccessFlags, access};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};

@@ -1,11 +1,11 @@
 //! `fleetctl cluster token`: prints the command with which machines join.
 
 use anyhow::Context;
+use api_types::v2::TokenRequest;
 use clap::Args;
 use client::Client;
 use identity::JoinToken;
 use model::format_time_span;
-use model::v2::TokenRequest;
 
 use crate::args::values;
 use crate::output;

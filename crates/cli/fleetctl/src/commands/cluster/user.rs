@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
+use api_types::v2::{Role, User, UserRequest};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use identity::{KeyPair, UserFile, check_user_name};
-use model::v2::{Role, User, UserRequest};
 
 use crate::args::{OutputFormat, values};
 use crate::{output, table, timestamp};

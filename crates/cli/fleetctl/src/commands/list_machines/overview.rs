@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use api_types::v2::{LostMachine, MachineSummary};
 use client::Client;
-use model::v2::{LostMachine, MachineSummary};
 
 use super::{cordon_state, describe_duplicate, explain_failure, metadata, retained_units};
 use crate::color::Color;

@@ -1,7 +1,8 @@
 //! A row of the list of units.
 
-use model::v2::{MachineUnitState, UnitStatus, UnitUsage};
-use model::{Activity, DesiredState, v1};
+use api_types::v1;
+use api_types::v2::{MachineUnitState, UnitStatus, UnitUsage};
+use model::{Activity, DesiredState};
 
 /// The active state of a unit that waits for a machine.
 pub(super) const PENDING: &str = "pending";

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use api_types::v2::UnitUsage;
 use client::Client;
 use model::resources::format_size;
-use model::v2::UnitUsage;
 
 use super::row::Row;
 use crate::format::{duration, short_id};

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use api_types::v2::{MachineUnitState, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
 use model::DesiredState;
-use model::v2::{MachineUnitState, UnitStatus};
 use tokio::time::timeout;
 
 use crate::activated::{is_activated, launch};

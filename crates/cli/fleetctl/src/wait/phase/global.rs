@@ -1,7 +1,7 @@
 //! How far a global unit is on its machines.
 
+use api_types::v2::{MachineUnitState, UnitStatus};
 use model::Activity;
-use model::v2::{MachineUnitState, UnitStatus};
 
 use super::Phase;
 use crate::format;

@@ -8,6 +8,8 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use api_types::v1;
+use api_types::v2::{Event, JournalLine, JournalRequest, LostMachine};
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -18,8 +20,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use model::v2::{Event, JournalLine, JournalRequest, LostMachine};
-use model::{glob, v1};
+use model::glob;
 use tokio::net::UnixListener;
 
 use super::cluster::TestCluster;

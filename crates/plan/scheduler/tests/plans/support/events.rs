@@ -5,7 +5,7 @@ use model::event::Event;
 use scheduler::{ConditionEvents, LastReported, PlanEvents, Planner};
 use unitfile::UnitName;
 
-use super::cluster::TestCluster;
+use test_cluster::TestCluster;
 
 /// A cluster, the state that its leader keeps for events, and all events so far.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::string::{RegexGeneratorStrategy, string_regex};
 use scheduler::plan;
 
-use super::cluster::TestCluster;
+use test_cluster::TestCluster;
 
 /// Text that matches a regular expression, which is read once. As a strategy, a `&str` is read again
 /// for each value, and that takes most of a test's time.

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use api_types::v2::FileProblem;
 use model::content::{Digest, Hasher};
-use model::v2::FileProblem;
 use unitfile::{UnitName, drop_in_targets};
 
 /// The number of versions at which all are forgotten; they take about 4 MiB.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{RenewedUser, ReplaceCaRequest, ReplaceCaResponse};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -11,7 +12,6 @@ use members::Caller;
 use model::UnknownFields;
 use model::ca_replacement::Phase;
 use model::protocol::CA_REPLACEMENT;
-use model::v2::{RenewedUser, ReplaceCaRequest, ReplaceCaResponse};
 use records::{AccessList, AuthorityRecord, CaReplacementRecord, NewAuthority, RecordKind};
 
 use super::{read_authority_record, unusable_authority, users};

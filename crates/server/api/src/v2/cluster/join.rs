@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{JoinRequest, JoinResponse};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,7 +14,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use identity::{Fingerprint, Subject, secret_hash};
 use members::{ClusterHandle, ConnectionAddresses, is_left_out};
-use model::v2::{JoinRequest, JoinResponse};
 use model::{MachineId, UnknownFields};
 use records::{JoinCheck, MemberRecord};
 use tokio::io::AsyncReadExt;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{ClusterStatus, Member, MemberReport, StoreRole};
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use members::ClusterHandle;
 use model::MachineId;
-use model::v2::{ClusterStatus, Member, MemberReport, StoreRole};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 

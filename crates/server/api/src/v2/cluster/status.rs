@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::{OptionFuture, join_all};
 use members::{ClusterHandle, StoreControl, describe_ca_replacement, host_and_port};
 use model::MachineId;
 use model::address::address_of_service;
-use model::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
 use records::{MemberRecord, RecordKind};
 use tokio::time::timeout;
 

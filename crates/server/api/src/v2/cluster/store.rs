@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{RecoverStatus, StoreRole, missed_ca_replacement};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -9,7 +10,6 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use members::{ClusterHandle, StoreControl, StoreStatus};
 use model::MachineId;
-use model::v2::{RecoverStatus, StoreRole, missed_ca_replacement};
 
 use super::responds;
 use crate::Api;

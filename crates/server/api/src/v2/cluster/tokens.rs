@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::{DEFAULT_CLUSTER_PORT, Token, TokenRequest};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use identity::{Fingerprint, JoinToken};
 use members::host_and_port;
-use model::v2::{DEFAULT_CLUSTER_PORT, Token, TokenRequest};
 use records::MemberRecord;
 
 use super::read_authority;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{Role, User, UserRequest, UserResponse};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use identity::{Authority, Fingerprint, Subject, check_user_name};
 use members::ClusterHandle;
-use model::v2::{Role, User, UserRequest, UserResponse};
 use records::UserRecord;
 
 use super::{read_authority, sign};

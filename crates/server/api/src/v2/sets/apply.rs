@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use api_types::v2::{self, ApplyRequest, Role, UndoRequest};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use deployment_plan::{Effect, Origin, Request};
 use members::{Caller, Denied};
 use model::credentials::used_credentials;
-use model::deployment::{Effect, Origin, Refused, Request};
+use model::deployment::Refused;
 use model::limits::DIRECTORY_REQUEST;
 use model::protocol::DEPLOYMENTS;
 use model::requirements::{ADDRESS, SECTION};
-use model::v2::{self, ApplyRequest, Role, UndoRequest};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2;
 use axum::body::Bytes;
 use axum::response::Response;
 use model::Cluster;
 use model::deployment::{Content, Deployment, Progress};
-use model::v2;
 use tokio::time::{Instant, sleep_until};
 
 use crate::mirror::MirrorHandle;

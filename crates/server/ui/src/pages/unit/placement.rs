@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::v2::MachineFit;
 use maud::{Markup, html};
 use model::format_time_span;
-use model::v2::MachineFit;
 
 use crate::paging::more;
 use crate::unit_row::natural_order;

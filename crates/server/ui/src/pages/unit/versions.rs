@@ -1,7 +1,7 @@
 //! The versions of a unit: who has changed what, and when.
 
+use api_types::v2::UnitVersion;
 use maud::{Markup, html};
-use model::v2::UnitVersion;
 
 use crate::diff::{difference, submission, text};
 use crate::widgets::Health;

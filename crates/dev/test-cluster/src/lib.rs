@@ -1,0 +1,727 @@
+//! A cluster that is changed by lines of text, such as `machine a zone=1` or `lose a`.
+//!
+//! The scenarios of `scheduler` and `operations` share these lines.
+// a line that cannot be read fails its test
+#![allow(clippy::unwrap_used)]
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::Change;
+use model::EvictionReason;
+use model::activity::Ending;
+use model::closest_machine;
+use model::pending_reason;
+use model::resources::parse_memory;
+use model::{
+    Assignment, Cluster, Cordon, DesiredState, Machine, MachineId, RecordChange, UnitRecord,
+    UnitState,
+};
+use model::{ChangeSet, FileRecord};
+use scheduler::{Explainer, Plan, PlanContext, Rebalance, plan, rebalance, recover};
+use unitfile::{Hash, UnitFile, UnitName, UnitOption};
+
+/// A cluster, with the lines that led to it for failure reports.
+#[derive(Default)]
+pub struct TestCluster {
+    /// The records.
+    pub cluster: Cluster,
+    /// The records that changed since a test last took them.
+    pub changes: ChangeSet,
+    /// The time and the options of the next plan.
+    pub context: PlanContext,
+    lines: Vec<String>,
+}
+
+impl fmt::Debug for TestCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\n{}\n", self.lines.join("\n"))
+    }
+}
+
+impl TestCluster {
+    /// Carries out one line. Returns what it prints.
+    pub fn line(&mut self, line: &str) -> String {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        self.cluster.revision += 1;
+        self.lines.push(line.to_owned());
+        match words.as_slice() {
+            ["machine", id, metadata @ ..] => self.machine(id, metadata),
+            ["podman", id, version] => {
+                let mut machine = self.cluster.machines[*id].clone();
+                machine.podman = model::quadlet::PodmanVersion::parse(version);
+                self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+            }
+            ["own-unit", id, name] => self.own_unit(id, name),
+            ["network", id, interface, network] => self.network(id, interface, network),
+            ["disconnect", id, interface] => self.disconnect(id, interface),
+            ["unusable", id, ip] => self.unusable(id, ip),
+            ["witness", id] => {
+                let (witness, machine) = (true, self.cluster.machines[*id].clone());
+                self.apply(RecordChange::Machine(
+                    machine_id(id),
+                    Some(Machine { witness, ..machine }),
+                ));
+            }
+            ["refuses-templates", id] => {
+                if let Some(mut machine) = self.cluster.machines.get(*id).cloned() {
+                    machine.protocols = model::Protocols::FIRST;
+                    self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+                }
+            }
+            ["requires-epoch", id, epoch] => {
+                let mut machine = self.cluster.machines[*id].clone();
+                machine.min_epoch = epoch.parse().unwrap();
+                self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+            }
+            ["lose", id] => self.apply(RecordChange::Machine(machine_id(id), None)),
+            ["metadata", id, pair] => self.metadata(id, pair),
+            ["unit", name, state, options @ ..] => self.unit(name, state, options),
+            ["set", name, state] => self.set(name, state),
+            ["destroy", name] => {
+                self.apply(RecordChange::Unit(unit(name), None));
+                let revision = self.cluster.revision;
+                self.apply(RecordChange::Destroyed(unit(name), Some(revision)));
+            }
+            ["lose-record", name] => self.apply(RecordChange::Unit(unit(name), None)),
+            ["lose-assignment", machine, name] => {
+                self.apply(RecordChange::Assignment(
+                    machine_id(machine),
+                    unit(name),
+                    None,
+                ));
+            }
+            ["removed", machine, name] => {
+                self.apply(RecordChange::UnitState(
+                    unit(name),
+                    machine_id(machine),
+                    None,
+                ));
+                self.apply(RecordChange::Assignment(
+                    machine_id(machine),
+                    unit(name),
+                    None,
+                ));
+            }
+            ["lose-file", name] => self.lose_file(name),
+            ["leaving", id] => self.leaving(id),
+            ["runs", machine, name] => self.runs(machine, name),
+            ["runs-job", machine, name] => self.runs_job(machine, name),
+            ["set-if-exists", name, state] if self.cluster.units.contains_key(*name) => {
+                self.set(name, state)
+            }
+            ["set-if-exists", ..] => {}
+            ["fails", machine, name, times] => {
+                let failures = times.parse().unwrap();
+                let (active, failures) = ("failed".into(), failures);
+                let state = UnitState {
+                    active,
+                    failures,
+                    ..self.running(name)
+                };
+                self.apply(RecordChange::UnitState(
+                    unit(name),
+                    machine_id(machine),
+                    Some(state),
+                ));
+            }
+            ["health", machine, name, status, failures] => {
+                let state = UnitState {
+                    health: Some(model::Health {
+                        status: status.parse().unwrap(),
+                        ..model::Health::default()
+                    }),
+                    failures: failures.parse().unwrap(),
+                    ..self.running(name)
+                };
+                let (name, machine) = (unit(name), machine_id(machine));
+                self.apply(RecordChange::UnitState(name, machine, Some(state)));
+            }
+            ["fails-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
+                return self.line(&format!("fails {machine} {name} 3"));
+            }
+            ["fails-if-exists", ..] => {}
+            ["skips", machine, name, condition] => self.skips(machine, name, condition),
+            ["skips-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
+                self.skips(machine, name, "ConditionPathExists=/data");
+            }
+            ["skips-if-exists", ..] => {}
+            ["start-again", name] => {
+                let mut record = UnitRecord::from(&self.cluster.units[*name]);
+                record.start_request = self.context.now.as_millis().try_into().unwrap();
+                self.apply(RecordChange::Unit(unit(name), Some(record)));
+            }
+            ["waits-to-start", machine, name] => self.waits_to_start(machine, name),
+            ["cannot-fetch", machine, name] => self.cannot_fetch(machine, name),
+            ["unwritable", machine, name] => self.unwritable(machine, name),
+            ["unwritable-if-exists", machine, name] if self.cluster.units.contains_key(*name) => {
+                self.unwritable(machine, name);
+            }
+            ["unwritable-if-exists", ..] => {}
+            ["stopped", machine, name] => {
+                self.apply(RecordChange::UnitState(
+                    unit(name),
+                    machine_id(machine),
+                    None,
+                ));
+            }
+            ["assigned", machine, name, state] => self.assigned(machine, name, state),
+            ["target", name, machine] => {
+                self.apply(RecordChange::Target(unit(name), Some(machine_id(machine))));
+            }
+            ["plan"] => return self.plan(),
+            ["recover"] => return self.recover(),
+            ["orphans"] => return self.orphans(),
+            ["why", name] => return self.why(name),
+            ["remedies", name] => return self.remedies(name),
+            ["advance", seconds] => {
+                self.context.now += Duration::from_secs(seconds.parse().unwrap())
+            }
+            ["unresponsive", ids @ ..] => {
+                self.context.unresponsive = ids.iter().map(|id| machine_id(id)).collect();
+            }
+            ["forget", id] => self.forget(id),
+            ["move", name, machine] => {
+                self.apply(RecordChange::MoveRequest(
+                    unit(name),
+                    Some(machine_id(machine)),
+                ));
+            }
+            ["rebalance", max] => return self.rebalance(max.parse().unwrap()),
+            ["capacity", id, memory] => self.capacity(id, memory),
+            ["cordon", machine, reason @ ..] => {
+                let cordon = Cordon {
+                    reason: reason.join(" "),
+                    ..Cordon::default()
+                };
+                self.cordon(machine, Some(cordon));
+            }
+            ["drain", machine, max, reason @ ..] => {
+                let cordon = Cordon {
+                    reason: reason.join(" "),
+                    drain: Some(max.parse().unwrap()),
+                    ..Cordon::default()
+                };
+                self.cordon(machine, Some(cordon));
+            }
+            ["drain-all", machine] => {
+                let cordon = Cordon {
+                    drain: Some(u32::MAX),
+                    drain_sticky: true,
+                    ..Cordon::default()
+                };
+                self.cordon(machine, Some(cordon));
+            }
+            ["grace", machine, seconds] => {
+                let grace = Duration::from_secs(seconds.parse().unwrap());
+                let cordon = Cordon {
+                    grace,
+                    ..Cordon::default()
+                };
+                self.cordon(machine, Some(cordon));
+            }
+            ["uncordon", machine] => self.cordon(machine, None),
+            ["show"] => return self.show(),
+            _ => panic!("no such line: {line}"),
+        }
+        String::new()
+    }
+
+    fn cordon(&mut self, machine: &str, cordon: Option<Cordon>) {
+        self.apply(RecordChange::Cordon(machine_id(machine), cordon));
+    }
+
+    /// Changes a record.
+    pub fn apply(&mut self, event: RecordChange) {
+        self.cluster.apply_tracked(event, &mut self.changes);
+    }
+
+    /// A machine registers, with two processors and the given memory.
+    pub fn machine(&mut self, id: &str, metadata: &[&str]) {
+        let pairs = metadata.iter().map(|pair| pair.split_once('=').unwrap());
+        let (memory, pairs): (Vec<_>, Vec<_>) = pairs.partition(|(key, _)| *key == "memory");
+        let memory = memory
+            .first()
+            .map_or(0, |(_, size)| parse_memory(size).unwrap());
+        let id = machine_id(id);
+        let machine = Machine {
+            metadata: pairs
+                .into_iter()
+                .map(|(key, value)| (key.into(), value.into()))
+                .collect(),
+            generation: self.cluster.revision,
+            capacity: model::Resources { memory, cpu: 2000 },
+            ..Machine::new(id.clone())
+        };
+        self.apply(RecordChange::Machine(id, Some(machine)));
+    }
+
+    fn rebalance(&self, max: usize) -> String {
+        let Rebalance {
+            moves,
+            before,
+            after,
+        } = rebalance(&self.cluster, max, &self.context);
+        let moves = moves.iter();
+        let moves = moves.map(|(unit, from, to)| format!("would move {unit} {from} -> {to}\n"));
+        let loads = format!(
+            "load {}-{}, then {}-{}\n",
+            before.0, before.1, after.0, after.1
+        );
+        moves.collect::<String>() + &loads
+    }
+
+    /// An operator forgets a lost machine.
+    fn forget(&mut self, id: &str) {
+        self.apply(RecordChange::Forgotten(machine_id(id), true));
+    }
+
+    /// A machine's capacity changes.
+    fn capacity(&mut self, id: &str, memory: &str) {
+        if let Some(mut machine) = self.cluster.machines.get(id).cloned() {
+            machine.capacity.memory = parse_memory(memory).unwrap();
+            machine.capacity.cpu = 2000;
+            self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+        }
+    }
+
+    /// A machine connects an interface to a network.
+    fn network(&mut self, id: &str, interface: &str, network: &str) {
+        if let Some(mut machine) = self.cluster.machines.get(id).cloned() {
+            machine.disconnected_networks.remove(interface);
+            let networks = machine.networks.get_or_insert_default();
+            networks.insert(interface.to_owned(), vec![network.parse().unwrap()]);
+            self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+        }
+    }
+
+    /// An interface loses its carrier.
+    fn disconnect(&mut self, id: &str, interface: &str) {
+        let mut machine = self.cluster.machines[id].clone();
+        let networks = machine.networks.as_mut().unwrap().remove_entry(interface);
+        machine.disconnected_networks.extend(networks);
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+    }
+
+    /// A machine has had no interface for an address for some seconds.
+    fn unusable(&mut self, id: &str, ip: &str) {
+        let mut machine = self.cluster.machines[id].clone();
+        machine.unusable_addresses.insert(ip.parse().unwrap());
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+    }
+
+    /// A machine refuses a unit, because it has one of its own with this name.
+    fn own_unit(&mut self, id: &str, name: &str) {
+        if let Some(mut machine) = self.cluster.machines.get(id).cloned() {
+            let origin = format!("/lib/systemd/system/{name}");
+            machine.own_units.insert(unit(name), origin);
+            self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+        }
+    }
+
+    /// A machine announces that it leaves.
+    fn leaving(&mut self, id: &str) {
+        if let Some(mut machine) = self.cluster.machines.get(id).cloned() {
+            machine.leaving = true;
+            self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+        }
+    }
+
+    /// A machine reports that it runs a unit.
+    fn runs(&mut self, machine: &str, name: &str) {
+        let state = self.running(name);
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports a running job (`Type=oneshot`).
+    fn runs_job(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "activating".into(),
+            sub: "start".into(),
+            starting: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that systemd has skipped a unit.
+    fn skips(&mut self, machine: &str, name: &str, condition: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            sub: "dead".into(),
+            ending: Some(Ending::Skipped(condition.into())),
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot start a unit before another machine has stopped it.
+    fn waits_to_start(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            sub: "dead".into(),
+            current_state: DesiredState::Loaded,
+            starting: true,
+            problem: "another machine has not stopped it yet".into(),
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot write a unit's file.
+    fn unwritable(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            load: "not-found".into(),
+            active: "inactive".into(),
+            sub: "dead".into(),
+            current_state: DesiredState::Inactive,
+            problem: "No space left on device".into(),
+            unwritable: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot fetch the files of a unit that it does not have yet.
+    fn cannot_fetch(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            current_state: DesiredState::Inactive,
+            problem: "No space left on device".into(),
+            fetch_failed: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    fn running(&self, name: &str) -> UnitState {
+        UnitState {
+            load: "loaded".into(),
+            active: "active".into(),
+            sub: "running".into(),
+            hash: self
+                .cluster
+                .units
+                .get(name)
+                .map_or(Hash::of(""), |unit| unit.hash),
+            current_state: DesiredState::Launched,
+            starting: false,
+            problem: String::new(),
+            failures: 0,
+            unwritable: false,
+            fetch_failed: false,
+            rejected_hash: None,
+            crash: String::new(),
+            withdrawn: false,
+            start_failed: false,
+            health: None,
+            will_not_elapse: false,
+            start_request: 0,
+            since: 0,
+            ending: None,
+            restarts: 0,
+            wait: String::new(),
+            order: model::OrderResult::default(),
+        }
+    }
+
+    fn metadata(&mut self, id: &str, pair: &str) {
+        let (key, value) = pair.split_once('=').unwrap();
+        self.apply(RecordChange::Metadata(
+            machine_id(id),
+            key.into(),
+            Some(value.into()),
+        ));
+    }
+
+    /// Submits a unit. Options go to `[X-Fleet]`; `Text=` only makes the unit file a different one.
+    pub fn unit(&mut self, name: &str, state: &str, options: &[&str]) {
+        let options = options.iter().map(|pair| option(pair)).collect();
+        let file = UnitFile::from_options(options).unwrap();
+        let hash = file.hash();
+        let record = FileRecord {
+            file: Arc::new(file),
+            revision: self.cluster.revision,
+        };
+        let desired = state.parse().unwrap();
+        self.apply(RecordChange::File(hash, Some(record)));
+        self.apply(RecordChange::Unit(
+            unit(name),
+            Some(UnitRecord::new(hash, desired)),
+        ));
+    }
+
+    fn set(&mut self, name: &str, state: &str) {
+        let hash = self.cluster.units[name].hash;
+        let desired = state.parse().unwrap();
+        self.apply(RecordChange::Unit(
+            unit(name),
+            Some(UnitRecord::new(hash, desired)),
+        ));
+    }
+
+    fn lose_file(&mut self, name: &str) {
+        if let Some(hash) = self.cluster.units.get(name).map(|unit| unit.hash) {
+            self.apply(RecordChange::File(hash, None));
+        }
+    }
+
+    fn assigned(&mut self, machine: &str, name: &str, state: &str) {
+        let known = self.cluster.units.get(name).map(|unit| unit.hash);
+        let assignment = Assignment::new(known.unwrap_or(Hash::of("")), state.parse().unwrap());
+        self.apply(RecordChange::Assignment(
+            machine_id(machine),
+            unit(name),
+            Some(assignment),
+        ));
+    }
+
+    fn plan(&mut self) -> String {
+        let planned = plan(&self.cluster, &self.context);
+        self.commit(&planned);
+        let again = plan(&self.cluster, &self.context).changes;
+        assert!(again.is_empty(), "planning the outcome again: {again:?}");
+        let changes = planned.changes.iter().map(print_change);
+        let pending = planned.pending.iter().map(|unit| self.print_pending(unit));
+        let mass_failure = planned
+            .mass_failure
+            .then(|| "mass-failure protection is active\n".to_owned());
+        let replan_at = planned
+            .replan_at
+            .map(|time| format!("replan at {}s\n", time.as_secs()));
+        let output: String = changes
+            .chain(pending)
+            .chain(mass_failure)
+            .chain(replan_at)
+            .collect();
+        if output.is_empty() {
+            "nothing changes\n".into()
+        } else {
+            output
+        }
+    }
+
+    /// The records were lost or restored, and a new epoch begins.
+    fn recover(&mut self) -> String {
+        let recovery = recover(&self.cluster, self.cluster.revision);
+        let units = recovery.units.iter();
+        let units = units.map(|(unit, record)| {
+            format!(
+                "record    {unit:<16} {} with file {}\n",
+                record.desired,
+                record.hash.short()
+            )
+        });
+        let changes = recovery.changes.iter().map(print_change);
+        let output = units.chain(changes).collect();
+        for (unit, record) in recovery.units {
+            self.apply(RecordChange::Unit(unit, Some(record)));
+        }
+        for event in recovery.changes.iter().flat_map(Change::record_changes) {
+            self.apply(event);
+        }
+        output
+    }
+
+    fn orphans(&self) -> String {
+        let orphans = self.cluster.orphans();
+        orphans
+            .map(|(unit, machine, _)| format!("{unit} on {machine}\n"))
+            .collect()
+    }
+
+    /// Writes the changes of a plan.
+    pub fn commit(&mut self, plan: &Plan) {
+        self.lines.push("plan".to_owned());
+        for event in plan.changes.iter().flat_map(Change::record_changes) {
+            self.apply(event);
+        }
+    }
+
+    /// Explains the present placement.
+    pub fn explainer(&self) -> Explainer {
+        Explainer::new(&self.cluster, &self.context)
+    }
+
+    fn print_pending(&self, unit: &UnitName) -> String {
+        let refusals = self.explainer().refusals(unit);
+        let summary = pending_reason(&refusals, self.cluster.machines.len());
+        format!("{:<18} {unit:<16} {summary}\n", "pending")
+    }
+
+    /// Every refusal with its remedy, and the machine that needs the fewest changes.
+    fn remedies(&self, name: &str) -> String {
+        let machines = self.explainer().all_refusals(&unit(name));
+        let mut output = String::new();
+        for (machine, refusals) in &machines {
+            let remedies = refusals
+                .iter()
+                .map(|refusal| format!("{refusal} ({})", refusal.remedy()));
+            let remedies: Vec<String> = remedies.collect();
+            let remedies = if remedies.is_empty() {
+                "nothing".to_owned()
+            } else {
+                remedies.join(", ")
+            };
+            output += &format!("{machine}: {remedies}\n");
+        }
+        if let Some((machine, _)) = closest_machine(&machines) {
+            output += &format!("closest: {machine}\n");
+        }
+        output
+    }
+
+    fn why(&self, name: &str) -> String {
+        let refusals = self.explainer().refusals(&unit(name));
+        let lines = refusals
+            .iter()
+            .map(|(machine, refusal)| format!("{machine}: {refusal}\n"));
+        lines.collect()
+    }
+
+    fn show(&self) -> String {
+        let machines = self.cluster.schedule.iter().map(|(id, rows)| {
+            let rows = rows
+                .iter()
+                .map(|(unit, row)| format!(" {unit}={}", row.desired));
+            format!("{id}:{}\n", rows.collect::<String>())
+        });
+        machines.collect()
+    }
+}
+
+/// One line for each change: what is done, the unit, the machine, and why.
+fn print_change(change: &Change) -> String {
+    let line = |action: &str, rest: String| format!("{action:<18} {rest}\n");
+    match change {
+        Change::Assign {
+            unit,
+            machine,
+            assignment,
+            global,
+        } => {
+            let global = if *global { " global" } else { "" };
+            let desired = assignment.desired;
+            line(
+                "assign",
+                format!("{unit:<16} -> {machine}  {desired}{global}"),
+            )
+        }
+        Change::Move {
+            unit,
+            from,
+            to,
+            reason,
+            ..
+        } => {
+            let reason = print_reason(reason);
+            line("move", format!("{unit:<16} {from} -> {to}  ({reason})"))
+        }
+        Change::Unassign {
+            unit,
+            machine,
+            reason,
+            ..
+        } => {
+            let reason = print_reason(reason);
+            line("unassign", format!("{unit:<16} <- {machine}  ({reason})"))
+        }
+        Change::ClearTarget { unit } => line("clear-target", unit.to_string()),
+        Change::DeleteSchedule { machine } => line("delete-schedule", machine.to_string()),
+        Change::MarkLost { machine, record } => {
+            let since = record.since.as_secs();
+            let mass_failure = if record.mass_failure {
+                " in a mass failure"
+            } else {
+                ""
+            };
+            line(
+                "mark-lost",
+                format!("{machine}  since {since}s{mass_failure}"),
+            )
+        }
+        Change::ClearLost { machine } => line("clear-lost", machine.to_string()),
+        // it comes with each `mark-lost`; the scenarios about events show its effect
+        Change::CountLosses { .. } => String::new(),
+        Change::RecordReschedule { unit, reschedule } => line(
+            "record-reschedule",
+            format!("{unit:<16} from {}", reschedule.machine),
+        ),
+        Change::RecordRanOn { unit, record } => {
+            let machines = record.iter().flat_map(|record| &record.machines);
+            let machines: Vec<&str> = machines.map(MachineId::as_str).collect();
+            line(
+                "record-ran-on",
+                format!("{unit:<16} [{}]", machines.join(" ")),
+            )
+        }
+        Change::ClearReschedule { unit } => line("clear-reschedule", unit.to_string()),
+        Change::FinishDestroy { unit } => line("finish-destroy", unit.to_string()),
+        Change::FinishMoveRequest { unit } => line("finish-move", unit.to_string()),
+        Change::DeleteAssignment { unit, machine } => {
+            line("delete-assignment", format!("{unit:<16} <- {machine}"))
+        }
+        Change::DeleteFile { hash, .. } => line("delete-file", hash.short()),
+        Change::ConfirmSchedule { machine, .. } => line("confirm", machine.to_string()),
+    }
+}
+
+fn print_reason(reason: &EvictionReason) -> String {
+    match reason {
+        EvictionReason::NotDesired => "not desired".into(),
+        EvictionReason::MachineLost => "machine lost".into(),
+        EvictionReason::Refused(refusal) => refusal.to_string(),
+    }
+}
+
+/// Reads `Name=value`, and chooses its section.
+pub fn option(pair: &str) -> UnitOption {
+    let (name, value) = pair.split_once('=').unwrap();
+    let section = match name {
+        "Text" | "OnFailure" | "Wants" | "Requires" | "PartOf" => "Unit",
+        name if name.starts_with("Condition") => "Unit",
+        "Accept" => "Socket",
+        "Type" => "Service",
+        _ => "X-Fleet",
+    };
+    UnitOption {
+        section: section.into(),
+        name: name.into(),
+        value: value.into(),
+    }
+}
+
+/// Reads a valid unit name.
+pub fn unit(name: &str) -> UnitName {
+    UnitName::parse(name).unwrap()
+}
+
+/// Reads a valid machine ID.
+pub fn machine_id(id: &str) -> MachineId {
+    MachineId::parse(id).unwrap()
+}

@@ -1,0 +1,78 @@
+//! The objects of the HTTP API v2: the requests that fleet 1.0 does not have.
+//!
+//! `docs/reference/api.md` describes the requests.
+
+mod ca_replacement;
+mod check;
+mod cluster;
+mod content;
+mod credential;
+mod deployment;
+mod diagnosis;
+mod event;
+mod explanation;
+mod extensible;
+mod fault_tolerance;
+mod journal;
+mod machine;
+mod member_report;
+mod order;
+mod overrides;
+mod quadlet;
+mod reboot;
+mod rollout;
+mod run;
+mod simulation;
+mod sticky;
+mod timers;
+mod unit;
+mod usage;
+
+pub use ca_replacement::{
+    CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
+};
+pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
+pub use cluster::{
+    ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound, Member,
+    RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
+};
+pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
+pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
+pub use deployment::{
+    ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
+    Plan, Set, SetDiff, UndoRequest,
+};
+pub use event::{Event, Revision};
+pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
+pub use extensible::Extensible;
+pub use journal::{JournalLine, JournalRequest, UnitReport};
+pub use machine::{
+    Cordon, FenceOutcome, FenceTest, Instability, LostMachine, MachineStatus, MachineSummary,
+    PoweredOff,
+};
+pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
+pub use model::endpoints::Endpoint;
+pub use model::names::{NamedUnit, Resolution};
+pub use order::{OrderRequest, OrderResponse};
+pub use overrides::{Override, Overrides};
+pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};
+pub use reboot::{Reboot, RebootRequest};
+pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};
+pub use run::UnitRun;
+pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
+pub use sticky::StickyUnit;
+pub use timers::{Timer, Timers};
+pub use unit::{
+    FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
+    UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
+};
+pub use usage::{UnitUsage, Usage};
+
+/// The message of status 503 while the embedded store does not answer.
+pub const STORE_UNAVAILABLE: &str = "the cluster's store does not answer";
+
+// serde passes references.
+#[allow(clippy::trivially_copy_pass_by_ref)]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}

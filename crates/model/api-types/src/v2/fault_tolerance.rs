@@ -1,0 +1,450 @@
+//! Describes what the next failure of a machine would cost.
+
+use super::diagnosis::{Naming, list};
+use super::{ClusterStatus, LeaseBound, Member, StoreRole};
+use model::format_time_span;
+
+/// The number of addresses, and of fenced units, that an outage names.
+const MAX_LISTED: usize = 10;
+
+impl ClusterStatus {
+    /// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
+    /// `None` with an external etcd, and until the answering machine has heard of all voters.
+    pub fn tolerated_failures(&self) -> Option<usize> {
+        let votes = Votes::count(&self.members);
+        let spare = if self.writable { votes.spare(self) } else { 0 };
+        (votes.all() > 0 && votes.is_complete).then_some(spare)
+    }
+
+    /// Whether the cluster cannot elect a leader, because too many voters do not answer.
+    pub fn lacks_voters(&self) -> bool {
+        let votes = Votes::count(&self.members);
+        let offline = votes.offline.iter().filter(|it| it.online == Some(false));
+        let has_leader = self.members.iter().any(|member| member.leader);
+        !self.writable && !has_leader && offline.count() * 2 >= votes.all().max(1)
+    }
+
+    /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
+    /// call the machine with an ID.
+    pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
+        describe(self, &name)
+    }
+}
+
+fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
+    if !status.etcd_servers.is_empty() {
+        return describe_external_etcd(status);
+    }
+    if !status.new_ca_at.is_empty() {
+        return super::missed_ca_replacement(&status.new_ca_at);
+    }
+    if !status.removed_by.is_empty() {
+        return format!(
+            "This machine was removed from the cluster, which continues at {}. No units start here; those that \
+             run continue. To return, run \"fleetctl cluster token\" there, and the printed command here.",
+            status.removed_by
+        );
+    }
+    let votes = Votes::count(&status.members);
+    let text = if status.writable {
+        let consequence = describe_next_failure(status, &votes, name);
+        format!("The cluster is writable. {consequence}")
+    } else {
+        describe_outage(status, &votes, name)
+    };
+    text.trim_end().to_owned()
+}
+
+/// The members that vote.
+struct Votes<'a> {
+    /// Those that take part in decisions.
+    online: Vec<&'a Member>,
+    offline: Vec<&'a Member>,
+    is_complete: bool,
+}
+
+impl<'a> Votes<'a> {
+    fn count(members: &'a [Member]) -> Self {
+        let voters = members
+            .iter()
+            .filter(|member| member.store_role == Some(StoreRole::Voter));
+        let is_complete = voters.clone().all(|member| member.online.is_some());
+        let (online, offline) = voters.partition(|member| member.online == Some(true));
+        Votes {
+            online,
+            offline,
+            is_complete,
+        }
+    }
+
+    fn all(&self) -> usize {
+        self.online.len() + self.offline.len()
+    }
+
+    /// How many voters must be online.
+    fn quorum(&self) -> usize {
+        self.all() / 2 + 1
+    }
+
+    /// How many machines may fail at the same time, whichever they are.
+    fn spare(&self, status: &ClusterStatus) -> usize {
+        let survives = |count: &usize| self.survives(status, &self.online, *count);
+        (1..self.online.len()).take_while(survives).count()
+    }
+
+    /// The voters of which none may fail.
+    fn necessary(&self, status: &ClusterStatus) -> Vec<&'a Member> {
+        let is_necessary =
+            |voter: &&Member| !self.survives(status, &without(&self.online, voter), 0);
+        self.online.iter().copied().filter(is_necessary).collect()
+    }
+
+    /// Whether, after any `failures` of these voters, one remains that reaches a majority.
+    fn survives(&self, status: &ClusterStatus, voters: &[&Member], failures: usize) -> bool {
+        let can_lead = |leader: &&Member| {
+            let is_reached =
+                |it: &&&Member| !status.are_divided(&leader.machine_id, &it.machine_id);
+            voters.iter().filter(is_reached).count() >= self.quorum()
+        };
+        match failures {
+            0 => voters.iter().any(can_lead),
+            _ => voters
+                .iter()
+                .all(|failed| self.survives(status, &without(voters, failed), failures - 1)),
+        }
+    }
+}
+
+fn without<'a>(members: &[&'a Member], left_out: &Member) -> Vec<&'a Member> {
+    let others = members.iter().copied();
+    others
+        .filter(|it| it.machine_id != left_out.machine_id)
+        .collect()
+}
+
+fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
+    let members = &status.members;
+    if votes.all() == 0 || !votes.is_complete {
+        // the answering machine has not heard of all voters yet
+        return String::new();
+    }
+    let (online, missing): (Vec<&Member>, Vec<&Member>) = members
+        .iter()
+        .filter(|member| member.online.is_some() || !member.store_client)
+        .partition(|member| member.online == Some(true));
+    let necessary = ids(&votes.necessary(status), name);
+    match (votes.spare(status), members.len()) {
+        (0, 1) => format!(
+            "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
+        ),
+        (0, 2) => format!("No failure tolerated: {necessary}. Add a third machine."),
+        (0, _) if !votes.offline.is_empty() => {
+            format!(
+                "No failure tolerated: {necessary}. {}",
+                remedy(status, &votes.offline, name)
+            )
+        }
+        // the diagnosis names the broken link
+        (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary}."),
+        (0, _) if missing.is_empty() => format!(
+            "No failure tolerated: {necessary}, until the other machines have copied the cluster's store."
+        ),
+        (0, _) => format!(
+            "No failure tolerated: {necessary}. {}",
+            remedy(status, &missing, name)
+        ),
+        (spare, all) if missing.is_empty() => format!("Any {spare} of {all} machines may fail."),
+        (spare, _) => format!(
+            "Any {spare} of the {} machines that are online may fail.",
+            online.len()
+        ),
+    }
+}
+
+/// The missing members that may be switched off. The diagnosis explains the others.
+fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Member> {
+    let is_silent = |member: &&Member| {
+        let id = &member.machine_id;
+        !member.behind && !status.is_on(id) && !status.is_left_out(id)
+    };
+    missing.iter().copied().filter(is_silent).collect()
+}
+
+/// What to do about members that are missing.
+fn remedy(status: &ClusterStatus, missing: &[&Member], name: Naming<'_>) -> String {
+    let off = maybe_off(status, missing);
+    let (ids, reconnect) = (ids(&off, name), reconnect(&off));
+    match off[..] {
+        [] => String::new(),
+        [_] => format!("Start {ids}, or remove it and add another machine. If {reconnect}"),
+        _ => format!("Start {ids}, or remove them and add other machines. If {reconnect}"),
+    }
+}
+
+fn describe_external_etcd(status: &ClusterStatus) -> String {
+    let servers = status.etcd_servers.join(", ");
+    if status.writable {
+        format!(
+            "The cluster's store is etcd at {servers}. The cluster is writable; any machine may fail."
+        )
+    } else {
+        format!(
+            "The cluster is not writable: etcd at {servers} does not respond. {}",
+            consequences(None)
+        )
+    }
+}
+
+fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
+    let (quorum, voters) = (votes.quorum(), votes.all());
+    if status.members.iter().any(|member| member.leader) {
+        return format!(
+            "The cluster is not writable: {quorum} of {voters} voters must save each change. Running \
+             units continue. {}",
+            remedy(status, &votes.offline, name)
+        );
+    }
+    let since = match status.without_leader_seconds {
+        0 => "no leader".to_owned(),
+        seconds => format!("no leader for {}", format_time_span(seconds)),
+    };
+    let elsewhere = status.writable_elsewhere();
+    if !elsewhere.is_empty() {
+        return format!(
+            "This machine has {since}, but the cluster is writable on {}. This machine's addresses and \
+             fenced units are down; its other units continue.",
+            list(&elsewhere, name)
+        );
+    }
+    let remedy = match &maybe_off(status, &votes.offline)[..] {
+        _ if voters == 0 => String::new(),
+        [] => format!("{quorum} of {voters} voters must be online."),
+        off => format!(
+            "{quorum} of {voters} voters must be online. {}",
+            find_or_replace(status, off, name)
+        ),
+    };
+    let consequences = consequences(status.down.as_ref());
+    format!("The cluster is not writable: {since}. {consequences} {remedy}")
+}
+
+/// What becomes of units while no lease can be renewed.
+fn consequences(down: Option<&LeaseBound>) -> String {
+    let Some(down) = down else {
+        return "Any addresses and fenced units are down; other running units continue.".to_owned();
+    };
+    let listed = |kind: &str, all: &[String]| {
+        let text = all[..all.len().min(MAX_LISTED)].join(", ");
+        match all.len() {
+            0 => String::new(),
+            1..=MAX_LISTED => format!("{kind} that are down without a leader: {text}. "),
+            count => format!(
+                "{kind} that are down without a leader: {text} and {} more. ",
+                count - MAX_LISTED
+            ),
+        }
+    };
+    let down = listed("Addresses", &down.addresses) + &listed("Fenced units", &down.fenced_units);
+    if down.is_empty() {
+        "Running units continue.".to_owned()
+    } else {
+        format!("{down}Other running units continue.")
+    }
+}
+
+/// What to do about voters that do not answer.
+fn find_or_replace(status: &ClusterStatus, offline: &[&Member], name: Naming<'_>) -> String {
+    let (ids, reconnect) = (ids(offline, name), reconnect(offline));
+    let is_this_client = |it: &Member| it.machine_id == status.machine_id && it.store_client;
+    let recover = if status.members.iter().any(is_this_client) {
+        "run \"fleetctl cluster recover\" on a voter or standby; this machine has no copy of the store"
+    } else {
+        "run \"fleetctl cluster recover\""
+    };
+    match offline {
+        [_] => format!(
+            "{ids} does not answer at its last known address. Start it; if {reconnect} If it is lost for good, \
+             {recover}."
+        ),
+        _ => format!(
+            "{ids} do not answer at their last known addresses. Start them; if {reconnect} If they are lost for \
+             good, {recover}."
+        ),
+    }
+}
+
+/// The end of a sentence about machines that are on, but have got new addresses.
+fn reconnect(missing: &[&Member]) -> &'static str {
+    match missing {
+        [_] => "it is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
+        _ => {
+            "they are on and have new addresses, run \"fleetctl cluster join ADDRESS,ADDRESS\" here."
+        }
+    }
+}
+
+fn ids(members: &[&Member], name: Naming<'_>) -> String {
+    let ids: Vec<&str> = members.iter().map(|it| it.machine_id.as_str()).collect();
+    list(&ids, name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClusterStatus, LeaseBound, Member, StoreRole};
+
+    fn describe(status: &ClusterStatus) -> String {
+        status.describe(|id| id[..8].to_owned())
+    }
+
+    /// A cluster whose members are given as letters: `v`, `s` and `j` are a voter, a standby and a
+    /// machine that joins, upper case means offline. `b` is a voter that does not keep up, `u` one of
+    /// which nothing is known, `c` a client, and `-` a machine without a copy of the records. The first
+    /// one answers.
+    fn cluster(members: &str, writable: bool) -> String {
+        let members = members.chars().zip(1..).map(|(letter, number)| Member {
+            machine_id: format!("{number}{number}{number}{number}0000ffff"),
+            store_role: match letter.to_ascii_lowercase() {
+                'v' | 'b' | 'u' => Some(StoreRole::Voter),
+                's' => Some(StoreRole::Standby),
+                'j' => Some(StoreRole::Joining),
+                _ => None,
+            },
+            online: match letter {
+                'u' | '-' => None,
+                _ => Some(letter.is_ascii_lowercase() && letter != 'b'),
+            },
+            behind: letter == 'b',
+            store_client: letter == 'c',
+            ..Member::default()
+        });
+        describe(&ClusterStatus {
+            machine_id: "11110000ffff".to_owned(),
+            members: members.collect(),
+            writable,
+            without_leader_seconds: if writable { 0 } else { 90 },
+            down: Some(LeaseBound::default()),
+            ..ClusterStatus::default()
+        })
+    }
+
+    #[test]
+    fn machines_that_may_fail() {
+        for (members, expected) in [
+            (
+                "v",
+                "No failure tolerated: 11110000 has the only copy of the cluster's store. Add two machines.",
+            ),
+            ("vs", "No failure tolerated: 11110000. Add a third machine."),
+            (
+                "vss",
+                "No failure tolerated: 11110000, until the other machines have copied the cluster's store.",
+            ),
+            ("vvv", "Any 1 of 3 machines may fail."),
+            ("vvvss", "Any 1 of 5 machines may fail."),
+            ("vvvvv", "Any 2 of 5 machines may fail."),
+            (
+                "vvVs",
+                "No failure tolerated: 11110000 and 22220000. Start 33330000, or remove it and add another \
+                 machine. If it is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
+            ),
+            ("vvvS", "Any 1 of the 3 machines that are online may fail."),
+            (
+                "vvvSSSS",
+                "Any 1 of the 3 machines that are online may fail.",
+            ),
+            (
+                "vvv----",
+                "Any 1 of the 3 machines that are online may fail.",
+            ),
+            ("vvvvV", "Any 1 of the 4 machines that are online may fail."),
+            (
+                "v--",
+                "No failure tolerated: 11110000. Start 22220000 and 33330000, or remove them and add other \
+                 machines. If they are on and have new addresses, run \"fleetctl cluster join \
+                 ADDRESS,ADDRESS\" here.",
+            ),
+            (
+                "vsS",
+                "No failure tolerated: 11110000. Start 33330000, or remove it and add another machine. If it \
+                 is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
+            ),
+            ("vj", "No failure tolerated: 11110000. Add a third machine."),
+            ("vvb", "No failure tolerated: 11110000 and 22220000."),
+            ("vuu", ""),
+        ] {
+            let text = format!("The cluster is writable. {expected}");
+            assert_eq!(cluster(members, true), text.trim_end(), "{members}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_without_a_leader() {
+        assert_eq!(
+            cluster("vVV", false),
+            "The cluster is not writable: no leader for 1min 30s. Running units continue. 2 of 3 \
+             voters must be online. 22220000 and 33330000 do not answer at their last known addresses. \
+             Start them; if they are on and have new addresses, run \"fleetctl cluster join \
+             ADDRESS,ADDRESS\" here. If they are lost for good, run \"fleetctl cluster recover\"."
+        );
+    }
+
+    #[test]
+    fn a_client_is_not_told_to_recover_from_its_copy() {
+        let text = cluster("cvVV", false);
+        let remedy = "recover\" on a voter or standby; this machine has no copy of the store.";
+        assert!(text.ends_with(remedy), "{text}");
+    }
+
+    #[test]
+    fn an_outage_names_what_is_down() {
+        let down = LeaseBound {
+            addresses: vec!["10.0.0.50".to_owned()],
+            fenced_units: (1..=12).map(|number| format!("db@{number}")).collect(),
+        };
+        let status = ClusterStatus {
+            down: Some(down),
+            ..ClusterStatus::default()
+        };
+        assert_eq!(
+            describe(&status),
+            "The cluster is not writable: no leader. Addresses that are down without a leader: \
+             10.0.0.50. Fenced units that are down without a leader: db@1, db@2, db@3, db@4, db@5, \
+             db@6, db@7, db@8, db@9, db@10 and 2 more. Other running units continue."
+        );
+    }
+
+    #[test]
+    fn a_machine_that_does_not_know_the_voters() {
+        assert_eq!(cluster("", true), "The cluster is writable.");
+        assert_eq!(
+            cluster("s", false),
+            "The cluster is not writable: no leader for 1min 30s. Running units continue."
+        );
+    }
+
+    #[test]
+    fn a_machine_that_was_removed_while_it_was_off() {
+        let status = ClusterStatus {
+            removed_by: "10.0.0.1:7443".to_owned(),
+            ..ClusterStatus::default()
+        };
+        let text = describe(&status);
+        assert!(
+            text.contains("removed from the cluster, which continues at 10.0.0.1:7443"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn an_external_etcd() {
+        let status = ClusterStatus {
+            etcd_servers: vec!["http://a:2379".to_owned()],
+            writable: true,
+            ..ClusterStatus::default()
+        };
+        assert_eq!(
+            describe(&status),
+            "The cluster's store is etcd at http://a:2379. The cluster is writable; any machine may fail."
+        );
+    }
+}

@@ -1,0 +1,341 @@
+//! Decides what a request does with each unit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use unitfile::{Hash, UnitFile, UnitName};
+
+use crate::plan::Files;
+use crate::{PlanError, Request};
+use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, GroupState, SetRecord};
+use model::requirements::{instance_file, instances};
+use model::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
+
+/// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
+/// those of the requested units; `files` has their files, and gets those of further instances.
+pub(crate) fn compare(
+    cluster: &Cluster,
+    request: &Request,
+    hashes: &BTreeMap<&UnitName, Hash>,
+    latest: Option<(&Deployment, &Content)>,
+    files: &mut Files,
+) -> (Vec<DeployedUnit>, Vec<PlanError>) {
+    let set = cluster.sets.get(&request.set);
+    let succeeded = set.and_then(SetRecord::last_succeeded);
+    let mut comparison = Comparison {
+        cluster,
+        request,
+        hashes,
+        files,
+        inherited: latest.map(unfinished_units).unwrap_or_default(),
+        has_undone: succeeded.is_some_and(|it| it.undoes.is_some()),
+        succeeded: succeeded.and_then(|it| cluster.deployment_content(it)),
+        activated: activated_units(cluster, request),
+        errors: Vec::from_iter(check_set(cluster, request)),
+    };
+    let names: BTreeSet<&UnitName> = request.units.keys().chain(cluster.units.keys()).collect();
+    let units = names.into_iter().filter_map(|name| comparison.unit(name));
+    (units.collect(), comparison.errors)
+}
+
+/// Whether a launched unit has no machine, or does not work on one of its machines.
+pub fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
+    let has_target = cluster.targets.contains_key(&unit.name);
+    let is_pending = !has_target && !unit.is_global(has_target);
+    unit.desired == DesiredState::Launched
+        && (is_pending || states(cluster, unit).any(is_down_on_machine))
+}
+
+fn is_down_on_machine(state: &UnitState) -> bool {
+    let is_stuck = state.rejected_hash.is_some() && !state.starting;
+    is_stuck
+        || state.is_down_unexpectedly()
+        || matches!(state.activity(), Activity::Restarting | Activity::Failed)
+}
+
+fn states<'a>(cluster: &'a Cluster, unit: &Unit) -> impl Iterator<Item = &'a UnitState> {
+    let states = cluster.unit_states.get(&unit.name);
+    states.into_iter().flat_map(BTreeMap::values)
+}
+
+struct Comparison<'a> {
+    cluster: &'a Cluster,
+    request: &'a Request,
+    hashes: &'a BTreeMap<&'a UnitName, Hash>,
+    files: &'a mut Files,
+    /// The units that the deployment in progress leaves unfinished.
+    inherited: BTreeMap<&'a UnitName, &'a DeployedUnit>,
+    /// The last deployment that has succeeded.
+    succeeded: Option<Content>,
+    /// Whether that one was an undo, which leaves the jobs that it returns to loaded.
+    has_undone: bool,
+    /// The units that an existing timer, socket or path unit starts.
+    activated: BTreeSet<UnitName>,
+    errors: Vec<PlanError>,
+}
+
+impl Comparison<'_> {
+    fn unit(&mut self, name: &UnitName) -> Option<DeployedUnit> {
+        let state = self.request.units.get(name).and_then(|unit| unit.state);
+        match (self.cluster.units.get(name), state) {
+            (None, state) => Some(DeployedUnit {
+                action: Action::Add,
+                ..DeployedUnit::new(name.clone(), self.hashes[name], state?)
+            }),
+            (Some(current), Some(state)) => {
+                self.check_owner(current);
+                Some(self.change(current, self.hashes[name], state, false))
+            }
+            (Some(current), None) => self.unrequested(current),
+        }
+    }
+
+    fn check_owner(&mut self, unit: &Unit) {
+        let set = &self.request.set;
+        if let Some(other) = unit.set.as_ref().filter(|other| *other != set)
+            && !self.request.take_over
+        {
+            self.errors.push(PlanError::OtherSet {
+                unit: unit.name.clone(),
+                other: Arc::clone(other),
+                set: Arc::clone(set),
+            });
+        }
+    }
+
+    /// What becomes of a unit that the request does not ask for.
+    fn unrequested(&mut self, unit: &Unit) -> Option<DeployedUnit> {
+        let request = self.request;
+        let is_member = unit.set.as_ref() == Some(&request.set);
+        if !is_member && unit.set.is_some() {
+            return None;
+        }
+        let template = unit.name.template().filter(|_| !unit.name.is_template());
+        let template = template.and_then(|name| Some(&request.units.get(&name)?.file));
+        if !is_member {
+            let hash = self.instance_version(&unit.name, template?);
+            return Some(self.change(unit, hash, unit.desired, true));
+        }
+        let inherited = self.inherited.get(&unit.name).copied();
+        let is_unfinished = inherited.is_some_and(|it| it.before.is_none());
+        if let Some(template) = template.filter(|_| is_numbered(&unit.name)) {
+            if instances(template).is_some() || request.undoes.is_some() || is_unfinished {
+                return Some(self.removal(unit, Action::RemoveSurplus));
+            }
+            // `fleetctl scale` has started it
+            let hash = self.instance_version(&unit.name, template);
+            return Some(self.change(unit, hash, unit.desired, false));
+        }
+        if request.prune || is_unfinished {
+            return Some(self.removal(unit, Action::Remove));
+        }
+        Some(match inherited.and_then(|it| it.before.as_ref()) {
+            Some(before) => self.change(unit, before.hash, before.state, false),
+            None => DeployedUnit {
+                action: Action::Keep,
+                ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.desired)
+            },
+        })
+    }
+
+    /// The version of an instance: its own if it has drop-ins, or else that of its template.
+    fn instance_version(&mut self, name: &UnitName, template: &UnitFile) -> Hash {
+        self.hashes.get(name).copied().unwrap_or_else(|| {
+            let file = instance_file(template);
+            let hash = file.hash();
+            self.files.entry(hash).or_insert_with(|| Arc::new(file));
+            hash
+        })
+    }
+
+    fn removal(&self, unit: &Unit, action: Action) -> DeployedUnit {
+        DeployedUnit {
+            action,
+            before: self.before(unit),
+            inherited: self.inherited.contains_key(&unit.name),
+            ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.desired)
+        }
+    }
+
+    /// What an existing unit needs to get to this version and state.
+    fn change(&self, unit: &Unit, hash: Hash, state: DesiredState, outside: bool) -> DeployedUnit {
+        let file = self.file(hash);
+        let is_same = |(old, new): (&UnitFile, &UnitFile)| old.means_the_same(new);
+        let is_current = hash == unit.hash || self.file(unit.hash).zip(file).is_some_and(is_same);
+        let hash = if is_current { unit.hash } else { hash };
+        let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
+        let has_file = is_current && rollout.and_then(|it| it.next_version(&unit.name)).is_none();
+        let kind = file.map_or(Kind::Other, |file| Kind::of(&unit.name, file));
+
+        let mut planned = DeployedUnit::new(unit.name.clone(), hash, state);
+        planned.outside = outside;
+        // A job must not run before its time, nor a service that has only now become one that another
+        // unit starts.
+        let may_run = has_file || (!kind.is_job() && self.activated.contains(&unit.name));
+        planned.keeps_running = (state, unit.desired)
+            == (DesiredState::Loaded, DesiredState::Launched)
+            && may_run
+            && states(self.cluster, unit).any(UnitState::occupies_machine);
+        planned.action = self.action(unit, &planned, has_file, &kind);
+
+        let inherited = self.inherited.get(&unit.name);
+        if planned.action == Action::Retry {
+            let now = u64::try_from(self.request.origin.time.as_millis()).unwrap_or(u64::MAX);
+            // increases even if the clock was set back
+            planned.start_request = now.max(unit.start_request.saturating_add(1));
+        } else if let Some(earlier) = inherited
+            && (earlier.hash, earlier.state) == (hash, state)
+            && earlier.action.is_change()
+        {
+            // it has the version already, but has not proved it
+            (planned.action, planned.start_request) = (earlier.action, earlier.start_request);
+        }
+        if planned.action.is_change() || is_down(self.cluster, unit) {
+            planned.before = self.before(unit);
+            planned.inherited = inherited.is_some();
+        }
+        planned
+    }
+
+    fn action(&self, unit: &Unit, planned: &DeployedUnit, has_file: bool, kind: &Kind) -> Action {
+        let desired = planned.desired();
+        let is_launched = desired == DesiredState::Launched;
+        let is_requested = self.request.units.get(&unit.name);
+        let is_requested = is_requested.is_some_and(|it| it.state.is_some());
+        if !has_file {
+            return match unit.desired {
+                _ if is_launched && kind.is_job() => Action::Run,
+                _ if self.stays_running(unit, desired, kind) => self.update(unit, planned.hash),
+                DesiredState::Launched if kind.is_job() && self.request.undoes.is_some() => {
+                    Action::Load
+                }
+                DesiredState::Launched => Action::Restart,
+                _ if is_launched => Action::Start,
+                state if state == desired => Action::Change,
+                _ => Action::Load,
+            };
+        }
+        match unit.desired {
+            DesiredState::Loaded
+                if is_launched && !unit.is_global(false) && self.has_run(planned, kind) =>
+            {
+                Action::Unchanged
+            }
+            state if state != desired && is_launched => Action::Start,
+            state if state != desired => Action::Load,
+            _ if is_requested && is_down(self.cluster, unit) => Action::Retry,
+            _ if !planned.outside && unit.set.as_ref() != Some(&self.request.set) => Action::Adopt,
+            _ => Action::Unchanged,
+        }
+    }
+
+    /// Whether a unit runs before and after a change: it is launched, or a socket has started it.
+    fn stays_running(&self, unit: &Unit, desired: DesiredState, kind: &Kind) -> bool {
+        let is_activated = matches!(kind, Kind::Service { .. })
+            && states(self.cluster, unit).any(UnitState::occupies_machine);
+        unit.desired == desired && (desired == DesiredState::Launched || is_activated)
+    }
+
+    /// What another version does to a running unit.
+    fn update(&self, unit: &Unit, hash: Hash) -> Action {
+        // with the same file, the version of an unfinished rollout is replaced
+        let files = self.file(unit.hash).zip(self.file(hash));
+        let files = files.filter(|_| hash != unit.hash && !is_down(self.cluster, unit));
+        match files.map(|(old, new)| UpdateAction::between(old, new)) {
+            Some(UpdateAction::Keep) => Action::Change,
+            Some(UpdateAction::Reload) => Action::Reload,
+            Some(UpdateAction::Restart) | None => Action::Restart,
+        }
+    }
+
+    /// Whether a job has run in this version for the last deployment that succeeded. A withdrawal
+    /// leaves it loaded, and the next deployment must not run an old migration again.
+    fn has_run(&self, job: &DeployedUnit, kind: &Kind) -> bool {
+        let earlier = self.succeeded.as_ref();
+        let earlier = earlier.and_then(|content| content.unit(job.name.as_str()));
+        *kind == Kind::Job { remains: false }
+            && earlier.is_some_and(|it| {
+                it.is_present() && it.hash == job.hash && (it.state == job.state || self.has_undone)
+            })
+    }
+
+    fn before(&self, unit: &Unit) -> Option<Before> {
+        if let Some(inherited) = self.inherited.get(&unit.name) {
+            return inherited.before.clone();
+        }
+        // a unit in a rollout returns to the last version that was rolled out completely
+        let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
+        let target = rollout.and_then(|rollout| rollout.targets_of(&unit.name).next());
+        let is_down = is_down(self.cluster, unit);
+        let is_running = |state: &UnitState| state.activity() == Activity::Running;
+        Some(Before {
+            hash: target.map_or(unit.hash, |(_, update)| update.from),
+            state: unit.desired,
+            set: unit.set.as_deref().unwrap_or_default().to_owned(),
+            down: target.is_none() && is_down && !states(self.cluster, unit).any(is_running),
+        })
+    }
+
+    fn file(&self, hash: Hash) -> Option<&UnitFile> {
+        let stored = || self.cluster.files.get(&hash).map(|record| &record.file);
+        self.files.get(&hash).or_else(stored).map(|file| &**file)
+    }
+}
+
+/// The units that a deployment in progress may have changed, and may still withdraw.
+fn unfinished_units<'a>(
+    (deployment, content): (&Deployment, &'a Content),
+) -> BTreeMap<&'a UnitName, &'a DeployedUnit> {
+    if !deployment.phase.is_active() {
+        return BTreeMap::new();
+    }
+    let is_open = |index: usize| match deployment.group_state(index) {
+        // the leader may not have restored its inherited units yet
+        GroupState::Skipped => true,
+        state => !state.has_ended(),
+    };
+    let groups = content.groups.iter().enumerate();
+    let open: BTreeSet<usize> = groups
+        .filter(|(index, _)| is_open(*index))
+        .map(|(_, group)| group.tie)
+        .collect();
+    let is_unfinished = |unit: &&DeployedUnit| {
+        let Some(group) = deployment.group_of(unit) else {
+            return unit.inherited;
+        };
+        let state = deployment.group_state(group);
+        let has_begun = !matches!(state, GroupState::Waiting | GroupState::Skipped);
+        let tie = content.groups.get(group).map(|group| group.tie);
+        tie.is_some_and(|tie| open.contains(&tie))
+            && (has_begun || unit.inherited || unit.before.is_none())
+    };
+    let units = content.units.iter().filter(is_unfinished);
+    units.map(|unit| (&unit.name, unit)).collect()
+}
+
+fn activated_units(cluster: &Cluster, request: &Request) -> BTreeSet<UnitName> {
+    let units = request.units.iter();
+    units
+        .filter(|(name, _)| cluster.units.contains_key(*name))
+        .filter_map(|(name, unit)| Kind::of(name, &unit.file).activated_unit().cloned())
+        .collect()
+}
+
+/// Refuses a set that belongs to another directory: two directories may have the same name. The
+/// operator can confirm the name.
+fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanError> {
+    let units = cluster.units.values();
+    let mut members = units.filter(|unit| unit.set.as_ref() == Some(&request.set));
+    let example = members.clone().next()?.name.clone();
+    let is_familiar = members.any(|unit| request.units.contains_key(&unit.name));
+    (!is_familiar && !request.is_set_given).then(|| PlanError::ForeignSet {
+        set: Arc::clone(&request.set),
+        example,
+    })
+}
+
+/// Whether a unit is one of the instances 0, 1, 2 and so on. `web@01.service` is not.
+fn is_numbered(name: &UnitName) -> bool {
+    let is_plain = |text: &str| text.parse::<u32>().is_ok_and(|it| it.to_string() == text);
+    name.instance().is_some_and(is_plain)
+}

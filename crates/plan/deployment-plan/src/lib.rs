@@ -1,0 +1,25 @@
+//! Plans a deployment: what a request changes in the cluster, and in which order.
+//!
+//! The API compares a [`Request`] with the cluster ([`plan`]), and records the result as the set's
+//! next deployment. The crate `operations` carries it out on the leader.
+//!
+//! | file | content |
+//! |---|---|
+//! | `request` | what a client asks for, including the return to an earlier deployment |
+//! | `plan`, `compare` | what a request changes in the cluster |
+//! | `order`, `graph` | which services change in which order, and which are rolled back together |
+//! | `predecessors` | which pruned services must stop before a renamed one starts |
+//!
+//! The crate has no clock, no randomness and no I/O.
+
+mod compare;
+mod graph;
+mod order;
+mod plan;
+mod predecessors;
+mod request;
+
+pub use compare::is_down;
+pub use order::{Circle, circles};
+pub use plan::{Effect, Plan, PlanError, plan};
+pub use request::{DesiredUnit, Origin, Request, UndoError};

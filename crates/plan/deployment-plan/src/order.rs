@@ -1,0 +1,211 @@
+//! Which services change in which order, and which are withdrawn together.
+//!
+//! `After=` and `Before=` between two units order their services. These change at the same time, as
+//! one group:
+//!
+//! - a timer, socket or path unit and the unit that it starts,
+//! - templates whose instances are tied, so that `web@2` and `web-log@2` restart together,
+//! - services that are ordered both ways, as `db@1`, `setup` and `db@2` may be.
+//!
+//! Groups with new versions are withdrawn together if they are tied, or get the same new value of a
+//! credential.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unitfile::{UnitFile, UnitName, expand_specifiers};
+
+use crate::graph::{Graph, component_indices};
+use crate::plan::Files;
+use model::credentials::used_credentials;
+use model::deployment::{Content, CredentialAction, DeployedUnit, Group};
+use model::requirements::ties;
+use model::{Kind, Rollout, glob};
+
+/// Units that wait for each other.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "After= and Before= form a circle of {}: none of them can be first; remove one of these options",
+    self.names()
+)]
+pub struct Circle {
+    /// The units, ordered by name.
+    pub units: Vec<UnitName>,
+}
+
+impl Circle {
+    fn names(&self) -> String {
+        let names: Vec<&str> = self.units.iter().map(UnitName::as_str).collect();
+        names.join(", ")
+    }
+}
+
+/// Finds the circles that `After=` and `Before=` form between these units.
+pub fn circles<'a>(units: impl Iterator<Item = (&'a UnitName, &'a UnitFile)>) -> Vec<Circle> {
+    let units: BTreeMap<&UnitName, &UnitFile> = units.filter(|it| !it.0.is_template()).collect();
+    let names: Vec<&UnitName> = units.keys().copied().collect();
+    let mut graph = Graph::new(names.len());
+    for (index, (name, file)) in units.into_iter().enumerate() {
+        let find = |other: &UnitName| names.binary_search(&other).ok();
+        add_order(&mut graph, index, name, file, find);
+    }
+    let components = graph.components().into_iter();
+    let circle = |mut component: Vec<usize>| {
+        component.sort_unstable();
+        let units = component.into_iter().map(|index| names[index].clone());
+        Circle {
+            units: units.collect(),
+        }
+    };
+    components.filter(|it| it.len() > 1).map(circle).collect()
+}
+
+/// Adds the edges from later to earlier nodes that the file of the unit at `node` asks for.
+fn add_order(
+    graph: &mut Graph,
+    node: usize,
+    name: &UnitName,
+    file: &UnitFile,
+    find: impl Fn(&UnitName) -> Option<usize>,
+) {
+    let named = |option| {
+        let words = file.values("Unit", option).flat_map(str::split_whitespace);
+        words.filter_map(|word| find(&UnitName::parse(&expand_specifiers(word, name)).ok()?))
+    };
+    named("After").for_each(|earlier| graph.add(node, earlier));
+    named("Before").for_each(|later| graph.add(later, node));
+}
+
+/// Forms the groups of a content, and gives each changed unit its group.
+pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
+    let services = Services::new(content);
+    let order = services.order(content, files);
+    let components = order.components();
+    let component_of = component_indices(&components, order.edges.len());
+    let mut is_changed = vec![false; components.len()];
+    for (unit, service) in services.of_units(content) {
+        is_changed[component_of[service]] |= unit.action.is_change();
+    }
+
+    // a component without changes only becomes a group if it passes an order on
+    let mut group_of: Vec<Option<usize>> = Vec::new();
+    let mut groups: Vec<Group> = Vec::new();
+    for (index, component) in components.iter().enumerate() {
+        let earlier = component.iter().flat_map(|service| &order.edges[*service]);
+        let after: BTreeSet<usize> = earlier
+            .filter_map(|service| *group_of.get(component_of[*service])?)
+            .collect();
+        let is_needed = is_changed[index] || !after.is_empty();
+        group_of.push(is_needed.then_some(groups.len()));
+        if is_needed {
+            let previous = after.iter().map(|group| groups[*group].stage).max();
+            groups.push(Group {
+                after: after.into_iter().collect(),
+                stage: previous.unwrap_or(0) + u32::from(is_changed[index]),
+                tie: 0,
+            });
+        }
+    }
+    for unit in content.units.iter_mut().filter(|it| it.action.is_change()) {
+        let service = services.find(&unit.name);
+        unit.group = service.and_then(|service| group_of[component_of[service]]);
+    }
+    content.groups = groups;
+    if !atomic {
+        let ties = tied_groups(content, files).components();
+        let ties = component_indices(&ties, content.groups.len());
+        for (group, tie) in content.groups.iter_mut().zip(ties) {
+            group.tie = tie;
+        }
+    }
+}
+
+/// The services of a content, ordered by name. Their indices are the nodes of the order.
+struct Services(Vec<UnitName>);
+
+impl Services {
+    fn new(content: &Content) -> Self {
+        let units = content.units.iter().filter(|unit| unit.is_present());
+        let names: BTreeSet<UnitName> = units.map(|unit| Rollout::service(&unit.name)).collect();
+        Services(names.into_iter().collect())
+    }
+
+    fn find(&self, unit: &UnitName) -> Option<usize> {
+        self.0.binary_search(&Rollout::service(unit)).ok()
+    }
+
+    fn of_units<'a>(
+        &self,
+        content: &'a Content,
+    ) -> impl Iterator<Item = (&'a DeployedUnit, usize)> {
+        let units = content.units.iter().filter(|unit| unit.is_present());
+        units.filter_map(|unit| Some((unit, self.find(&unit.name)?)))
+    }
+
+    fn order(&self, content: &Content, files: &Files) -> Graph {
+        let mut graph = Graph::new(self.0.len());
+        let is_job = |name: &UnitName| {
+            let file = content
+                .unit(name.as_str())
+                .and_then(|it| files.get(&it.hash));
+            file.is_some_and(|file| Kind::of(name, file).is_job())
+        };
+        for (unit, service) in self.of_units(content) {
+            let (name, Some(file)) = (&unit.name, files.get(&unit.hash)) else {
+                continue;
+            };
+            add_order(&mut graph, service, name, file, |other| self.find(other));
+            let mut companions = Vec::from_iter(Kind::of(name, file).activated_unit().cloned());
+            if name.instance().is_some() && !name.is_template() && !is_job(name) {
+                let tied = ties(name, file).into_iter();
+                let tied = tied.filter_map(|tie| UnitName::parse(&tie.name).ok());
+                companions
+                    .extend(tied.filter(|it| it.instance() == name.instance() && !is_job(it)));
+            }
+            for companion in companions.iter().filter_map(|it| self.find(it)) {
+                graph.join(service, companion);
+            }
+        }
+        graph
+    }
+}
+
+/// Joins the groups that are withdrawn together.
+fn tied_groups(content: &Content, files: &Files) -> Graph {
+    let units = content.units.iter().filter(|unit| unit.has_new_version());
+    let updated: BTreeMap<&str, (&DeployedUnit, usize)> = units
+        .filter_map(|unit| Some((unit.name.as_str(), (unit, unit.group?))))
+        .collect();
+    let credentials = content.credentials.iter();
+    let mut first_users: BTreeMap<&str, Option<usize>> = credentials
+        .filter(|it| it.action == CredentialAction::Set)
+        .map(|it| (it.name.as_str(), None))
+        .collect();
+    let mut graph = Graph::new(content.groups.len());
+    let mut patterns: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+    for &(unit, group) in updated.values() {
+        let file = files.get(&unit.hash);
+        let previous = unit.before.as_ref().and_then(|it| files.get(&it.hash));
+        let versions = file.into_iter().chain(previous);
+        for tie in versions.flat_map(|file| ties(&unit.name, file)) {
+            if tie.is_pattern() {
+                patterns.entry(tie.name).or_default().insert(group);
+            } else if let Some((_, other)) = updated.get(tie.name.as_str()) {
+                graph.join(group, *other);
+            }
+        }
+        for credential in file.into_iter().flat_map(|file| used_credentials(file)) {
+            if let Some(first) = first_users.get_mut(credential.name.as_str()) {
+                graph.join(group, *first.get_or_insert(group));
+            }
+        }
+    }
+    for (pattern, mut groups) in patterns {
+        let matches = updated.iter().filter(|it| glob::matches(&pattern, it.0));
+        let matched: BTreeSet<usize> = matches.map(|(_, (_, group))| *group).collect();
+        if let Some(&first) = matched.first() {
+            groups.extend(matched);
+            groups.iter().for_each(|group| graph.join(first, *group));
+        }
+    }
+    graph
+}

@@ -1,0 +1,230 @@
+//! Turns a request into the next deployment of its set.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+
+use unitfile::{Hash, UnitFile, UnitName};
+
+use crate::Request;
+use crate::compare::compare;
+use crate::order::{Circle, circles, form_groups};
+use crate::predecessors::mark_predecessors;
+use model::deployment::{Content, CredentialAction, Deployment, Phase, SetRecord};
+use model::limits::{self, LimitExceeded};
+use model::{Cluster, UnknownFields};
+
+/// What a request changes.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The name of the set.
+    pub set: Arc<str>,
+    /// What becomes of the request.
+    pub effect: Effect,
+    /// The deployment to record. The registry counts its parts.
+    pub deployment: Deployment,
+    /// Its content; with [`Effect::Join`], that of the deployment in progress.
+    pub content: Content,
+    /// The unit files that the content names.
+    pub files: Files,
+}
+
+/// Unit files by hash.
+pub(crate) type Files = BTreeMap<Hash, Arc<UnitFile>>;
+
+/// What becomes of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// It becomes the next deployment, and replaces one in progress.
+    Record,
+    /// It asks for the same as the deployment in progress, which has this number.
+    Join(u64),
+    /// The set is as the request and the latest deployment, which has this number, describe it.
+    Unchanged(u64),
+}
+
+/// Why a request is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// A unit belongs to another set.
+    #[error(
+        "{unit} belongs to the set {other:?}, not to {set:?}: remove it from one of the directories, \
+         or move it to {set:?} with --take-over"
+    )]
+    OtherSet {
+        /// The unit.
+        unit: UnitName,
+        /// The set that it belongs to.
+        other: Arc<str>,
+        /// The set of the request.
+        set: Arc<str>,
+    },
+    /// The set has units, and the request has none of them.
+    #[error(
+        "the set {set:?} has other units, such as {example}; choose another name with --set, or \
+         confirm this one with --set {set:?}"
+    )]
+    ForeignSet {
+        /// The set.
+        set: Arc<str>,
+        /// One of its units.
+        example: UnitName,
+    },
+    /// Units wait for each other.
+    #[error(transparent)]
+    Circle(#[from] Circle),
+    /// The request exceeds a limit.
+    #[error(transparent)]
+    TooLarge(#[from] LimitExceeded),
+}
+
+impl Plan {
+    /// Whether a unit or a credential changes.
+    pub fn has_changes(&self) -> bool {
+        has_changes(&self.content)
+    }
+}
+
+/// Compares a request with the cluster.
+///
+/// # Errors
+/// Everything that keeps the request from being carried out.
+pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>> {
+    let mut files = Files::new();
+    let mut hashes = BTreeMap::new();
+    for (name, unit) in &request.units {
+        let hash = unit.file.hash();
+        files.entry(hash).or_insert_with(|| Arc::clone(&unit.file));
+        hashes.insert(name, hash);
+    }
+    let latest = cluster.sets.get(&request.set).and_then(SetRecord::latest);
+    let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
+    let deployment = new_deployment(request, number, fingerprint(request, &hashes));
+    let latest = latest.and_then(|latest| Some((latest, cluster.deployment_content(latest)?)));
+    let (effect, content) = match latest {
+        Some((latest, content))
+            if latest.phase.is_active() && latest.fingerprint == deployment.fingerprint =>
+        {
+            (Effect::Join(latest.number), content)
+        }
+        latest => {
+            let latest = latest.as_ref().map(|(latest, content)| (*latest, content));
+            let content = new_content(cluster, request, &hashes, latest, &mut files)?;
+            let repeated = latest.filter(|(latest, earlier)| {
+                latest.phase == Phase::Succeeded && is_repetition(&content, earlier)
+            });
+            let effect = repeated.map_or(Effect::Record, |(it, _)| Effect::Unchanged(it.number));
+            (effect, content)
+        }
+    };
+    Ok(Plan {
+        set: Arc::clone(&request.set),
+        effect,
+        deployment,
+        files: files_of(&content, &files, cluster),
+        content,
+    })
+}
+
+fn new_content(
+    cluster: &Cluster,
+    request: &Request,
+    hashes: &BTreeMap<&UnitName, Hash>,
+    latest: Option<(&Deployment, &Content)>,
+    files: &mut Files,
+) -> Result<Content, Vec<PlanError>> {
+    let (units, mut errors) = compare(cluster, request, hashes, latest, files);
+    let mut content = Content {
+        units,
+        groups: Vec::new(),
+        credentials: request.credentials.clone(),
+    };
+    content.credentials.sort_by(|a, b| a.name.cmp(&b.name));
+    let requested = request.units.iter().map(|(name, it)| (name, &*it.file));
+    errors.extend(circles(requested).into_iter().map(PlanError::from));
+    let limits = [
+        limits::SET_UNITS.check(content.units.len()),
+        limits::MESSAGE.check(request.origin.message.len()),
+        limits::MESSAGE.check_of("the commit", request.origin.commit.len()),
+    ];
+    errors.extend(limits.into_iter().filter_map(Result::err).map(Into::into));
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let files = files_of(&content, files, cluster);
+    form_groups(&mut content, &files, request.atomic);
+    mark_predecessors(&mut content, &files, cluster);
+    Ok(content)
+}
+
+fn files_of(content: &Content, requested: &Files, cluster: &Cluster) -> Files {
+    let file = |hash| {
+        let stored = || cluster.files.get(&hash).map(|record| &record.file);
+        Some((hash, Arc::clone(requested.get(&hash).or_else(stored)?)))
+    };
+    content.unit_files().filter_map(file).collect()
+}
+
+fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployment {
+    let origin = &request.origin;
+    Deployment {
+        number,
+        id: Arc::clone(&origin.id),
+        time: origin.time.as_secs(),
+        author: Arc::clone(&origin.author),
+        message: origin.message.clone(),
+        commit: origin.commit.clone(),
+        atomic: request.atomic,
+        undoes: request.undoes,
+        fingerprint,
+        parts: 0,
+        phase: Phase::Preparing,
+        ended: 0,
+        failures: Vec::new(),
+        groups: Vec::new(),
+        displaced: BTreeMap::new(),
+        unknown_fields: UnknownFields::default(),
+    }
+}
+
+/// Identifies what a request asks for, whoever sends it and whatever the cluster has.
+fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
+    let mut text = format!("{} {}\n", request.prune, request.atomic);
+    for (unit, (name, hash)) in request.units.values().zip(hashes) {
+        let state = unit.state.map_or("", |state| state.as_str());
+        let _ = writeln!(text, "{name} {hash} {state}");
+    }
+    for (name, version) in credential_versions(&request.credentials) {
+        let _ = writeln!(text, "{name} {version}");
+    }
+    Hash::of(&text)
+}
+
+fn credential_versions(
+    credentials: &[model::deployment::DeployedCredential],
+) -> BTreeMap<&str, &str> {
+    let present = credentials.iter();
+    present
+        .filter(|it| it.action != CredentialAction::Delete)
+        .map(|it| (it.name.as_str(), it.version.as_str()))
+        .collect()
+}
+
+fn has_changes(content: &Content) -> bool {
+    let mut actions = content.units.iter().map(|unit| unit.action);
+    let mut credentials = content.credentials.iter();
+    actions.any(|action| action.is_change() || action.is_removal())
+        || credentials.any(|it| it.action != CredentialAction::Unchanged)
+}
+
+/// Whether a content changes nothing, and a return to `earlier` would lead to the same set.
+fn is_repetition(content: &Content, earlier: &Content) -> bool {
+    fn members(content: &Content) -> impl Iterator<Item = (&UnitName, Hash)> {
+        let units = content.units.iter();
+        let members = units.filter(|unit| unit.is_present() && !unit.outside);
+        members.map(|unit| (&unit.name, unit.hash))
+    }
+    !has_changes(content)
+        && members(content).eq(members(earlier))
+        && credential_versions(&content.credentials) == credential_versions(&earlier.credentials)
+}

@@ -1,0 +1,138 @@
+//! Which pruned services must stop before a new version starts, because only one of them can run.
+//!
+//! The unit files show this for an address, a port, `Conflicts=` and an unchanged command. The leader
+//! finds the other cases when the start fails, such as a lock that two different commands take.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use unitfile::{UnitFile, UnitName};
+
+use crate::plan::Files;
+use model::deployment::{Action, Content, DeployedUnit};
+use model::{Cluster, DesiredState, Kind, Requirements, Rollout, glob};
+
+/// What two services cannot have at the same time.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Resource {
+    Address(IpAddr),
+    Port(u16),
+    /// The `ExecStart=` of a service, or what a socket listens on.
+    Command(Vec<String>),
+}
+
+/// Gives each pruned unit the first group that takes its place.
+pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &Cluster) {
+    let may_run = |unit: &DeployedUnit| {
+        let is_job = |file: &UnitFile| Kind::of(&unit.name, file).is_job();
+        unit.action == Action::Remove
+            && (unit.state != DesiredState::Inactive || unit.inherited)
+            && files.get(&unit.hash).is_some_and(|file| !is_job(file))
+    };
+    if !content.units.iter().any(may_run) {
+        return;
+    }
+    let successors = Successors::new(content, files, cluster);
+    let mut by_service: BTreeMap<UnitName, (usize, bool)> = BTreeMap::new();
+    for unit in content.units.iter().filter(|unit| may_run(unit)) {
+        let stored = cluster.units.get(&unit.name);
+        let requirements = stored.and_then(|stored| stored.requirements.as_deref());
+        let found = requirements.and_then(|it| successors.of(&unit.name, &files[&unit.hash], it));
+        if let Some((group, unloads)) = found {
+            let service = Rollout::service(&unit.name);
+            let known = by_service.entry(service).or_insert((group, unloads));
+            *known = (known.0.min(group), known.1 || unloads);
+        }
+    }
+    for unit in content.units.iter_mut() {
+        if let Some(&(group, unloads)) = by_service.get(&Rollout::service(&unit.name))
+            && unit.action == Action::Remove
+        {
+            (unit.group, unit.unloads) = (Some(group), unloads);
+        }
+    }
+}
+
+/// The units that start with something that they did not have before, each with its first group.
+#[derive(Default)]
+struct Successors<'a> {
+    resources: BTreeMap<Resource, usize>,
+    /// The patterns in `Conflicts=` of new units.
+    conflicts: BTreeMap<String, usize>,
+    new_units: Vec<(&'a UnitName, usize)>,
+}
+
+impl<'a> Successors<'a> {
+    fn new(content: &'a Content, files: &Files, cluster: &Cluster) -> Self {
+        let mut successors = Successors::default();
+        let launched = content.units.iter();
+        let launched = launched.filter(|it| it.is_present() && it.state == DesiredState::Launched);
+        for unit in launched {
+            let (Some(group), Some(file)) = (unit.group, files.get(&unit.hash)) else {
+                continue;
+            };
+            let requirements = Requirements::from_unit_file(&unit.name, file);
+            let stored = cluster.units.get(&unit.name);
+            let is_launched = stored.is_some_and(|it| it.desired == DesiredState::Launched);
+            let before = unit.before.as_ref().filter(|_| is_launched);
+            let previous = before.and_then(|before| files.get(&before.hash));
+            let had = previous.map_or(Vec::new(), |file| {
+                resources(
+                    &unit.name,
+                    file,
+                    &Requirements::from_unit_file(&unit.name, file),
+                )
+            });
+            for resource in resources(&unit.name, file, &requirements) {
+                if !had.contains(&resource) {
+                    keep_first(&mut successors.resources, resource, group);
+                }
+            }
+            if before.is_none() {
+                successors.new_units.push((&unit.name, group));
+                for pattern in requirements.conflicts {
+                    keep_first(&mut successors.conflicts, pattern, group);
+                }
+            }
+        }
+        successors
+    }
+
+    /// The first group that needs the place of a unit, and whether the unit must leave its machine.
+    fn of(&self, name: &UnitName, file: &UnitFile, its: &Requirements) -> Option<(usize, bool)> {
+        let refusing = self.conflicts.iter();
+        let refusing = refusing.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
+        let refused = its.conflicts.iter().flat_map(|pattern| {
+            let new_units = self.new_units.iter();
+            new_units.filter(|(unit, _)| glob::matches(pattern, unit.as_str()))
+        });
+        let conflicting = refusing.map(|it| *it.1).chain(refused.map(|it| it.1)).min();
+        let resources = resources(name, file, its);
+        let needing = resources.iter().filter_map(|it| self.resources.get(it));
+        let first = needing.copied().chain(conflicting).min()?;
+        Some((first, conflicting.is_some()))
+    }
+}
+
+fn keep_first<K: Ord>(groups: &mut BTreeMap<K, usize>, key: K, group: usize) {
+    let first = groups.entry(key).or_insert(group);
+    *first = group.min(*first);
+}
+
+fn resources(name: &UnitName, file: &UnitFile, requirements: &Requirements) -> Vec<Resource> {
+    let addresses = requirements.addresses.iter();
+    let addresses = addresses.map(|address| Resource::Address(address.ip()));
+    let ports = requirements.ports.iter();
+    let ports = ports.map(|port| Resource::Port(port.number));
+    let sockets = file.section("Socket");
+    let sockets = sockets.filter(|option| option.name.starts_with("Listen"));
+    let command: Vec<String> = file
+        .values("Service", "ExecStart")
+        .map(str::to_owned)
+        .chain(sockets.map(|option| option.value.clone()))
+        .collect();
+    // instances of one command are made to run side by side
+    let is_exclusive = name.instance().is_none() && !command.is_empty();
+    let command = is_exclusive.then_some(Resource::Command(command));
+    addresses.chain(ports).chain(command).collect()
+}

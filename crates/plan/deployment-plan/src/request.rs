@@ -1,0 +1,155 @@
+//! What a client asks for: the content of a directory, or that of an earlier deployment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use unitfile::{UnitFile, UnitName};
+
+use model::deployment::{CredentialAction, DeployedCredential, Deployment, Phase, SetRecord};
+use model::{Cluster, DesiredState, Kind};
+
+/// The desired state of a set.
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    /// The name of the set.
+    pub set: Arc<str>,
+    /// The units. Other instances of these templates get the file of their template.
+    pub units: BTreeMap<UnitName, DesiredUnit>,
+    /// The credentials, compared with those of the cluster.
+    pub credentials: Vec<DeployedCredential>,
+    /// Whether to remove the other units of the set.
+    pub prune: bool,
+    /// Whether to take over units of other sets.
+    pub take_over: bool,
+    /// Whether the operator has given the name of the set.
+    pub is_set_given: bool,
+    /// Whether one failure withdraws all changes.
+    pub atomic: bool,
+    /// Who asks, and why.
+    pub origin: Origin,
+    /// The earlier deployment to which the request returns.
+    pub undoes: Option<u64>,
+}
+
+/// A unit as the cluster is to have it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DesiredUnit {
+    /// The unit file, with its drop-ins and the versions of its credentials.
+    pub file: Arc<UnitFile>,
+    /// The desired state. With none, an existing unit keeps its state and its set, and no unit is
+    /// created.
+    pub state: Option<DesiredState>,
+}
+
+/// Where a request comes from.
+#[derive(Debug, Clone, Default)]
+pub struct Origin {
+    /// A random text without slashes, which becomes the id of the deployment.
+    pub id: Arc<str>,
+    /// Who asks.
+    pub author: Arc<str>,
+    /// The time since the Unix epoch.
+    pub time: Duration,
+    /// The author's description; may be empty.
+    pub message: String,
+    /// The git commit of the directory; may be empty.
+    pub commit: String,
+}
+
+/// Why a set cannot return to an earlier deployment.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UndoError {
+    /// The set has no deployments.
+    #[error("the set {0:?} has no deployments")]
+    UnknownSet(Arc<str>),
+    /// The deployment is not among the kept ones.
+    #[error("deployment {0} is not kept; \"fleetctl history --set\" lists those that are")]
+    NotKept(u64),
+    /// No deployment has succeeded before the present one.
+    #[error("no deployment has succeeded before deployment {0}")]
+    NoEarlier(u64),
+    /// The latest request has changed nothing, so a step back would undo the one before.
+    #[error(
+        "the last apply was refused and has changed nothing: the set is still at deployment {0}; \
+         name an earlier one with --to"
+    )]
+    Refused(u64),
+    /// The records have lost a part of the deployment.
+    #[error("the cluster's store has lost a part of deployment {0}; apply its directory again")]
+    Incomplete(u64),
+}
+
+impl Request {
+    /// The request that returns a set to the deployment `to` or, by default, to the last one that
+    /// succeeded before the present one. All its credentials are to be set.
+    ///
+    /// # Errors
+    /// If there is no such deployment.
+    pub fn undo(
+        cluster: &Cluster,
+        set: &str,
+        to: Option<u64>,
+        mut origin: Origin,
+    ) -> Result<Request, UndoError> {
+        let unknown = || UndoError::UnknownSet(set.into());
+        let record = cluster.sets.get(set).ok_or_else(unknown)?;
+        let number = match to {
+            Some(number) => number,
+            None => default_target(record, record.latest().ok_or_else(unknown)?)?,
+        };
+        let target = record.get(number).ok_or(UndoError::NotKept(number))?;
+        let incomplete = || UndoError::Incomplete(number);
+        let mut content = cluster.deployment_content(target).ok_or_else(incomplete)?;
+        let mut units = BTreeMap::new();
+        for unit in content.units.iter().filter(|unit| unit.is_present()) {
+            let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
+            // as in a withdrawal: an old migration must not run on the new schema
+            let is_old_job = Kind::of(&unit.name, &stored.file) == Kind::Job { remains: false }
+                && cluster.units.get(&unit.name).is_some_and(|it| {
+                    it.hash != unit.hash && it.requirements.as_ref().is_none_or(|it| !it.global)
+                });
+            let state = if is_old_job {
+                unit.state.min(DesiredState::Loaded)
+            } else {
+                unit.state
+            };
+            let desired = DesiredUnit {
+                file: Arc::clone(&stored.file),
+                state: (!unit.outside).then_some(state),
+            };
+            units.insert(unit.name.clone(), desired);
+        }
+        let credentials = &mut content.credentials;
+        credentials.retain(|it| it.action != CredentialAction::Delete);
+        for credential in credentials {
+            credential.action = CredentialAction::Set;
+        }
+        origin.commit.clone_from(&target.commit);
+        Ok(Request {
+            set: set.into(),
+            units,
+            credentials: content.credentials,
+            prune: true,
+            take_over: false,
+            is_set_given: true,
+            atomic: false,
+            origin,
+            undoes: Some(number),
+        })
+    }
+}
+
+fn default_target(record: &SetRecord, present: &Deployment) -> Result<u64, UndoError> {
+    let has_succeeded = |deployment: &Deployment| deployment.phase == Phase::Succeeded;
+    if record.refused.is_some() && has_succeeded(present) {
+        return Err(UndoError::Refused(present.number));
+    }
+    // a repeated undo joins the first one, or tries again
+    if let Some(target) = present.undoes.filter(|_| !has_succeeded(present)) {
+        return Ok(target);
+    }
+    let mut earlier = record.deployments.iter().skip(1);
+    let target = earlier.find(|it| has_succeeded(it)).map(|it| it.number);
+    target.ok_or(UndoError::NoEarlier(present.number))
+}

@@ -1,0 +1,120 @@
+//! Carries out deployments: decides which services of a set change next, and which return.
+//!
+//! As in the rest of the scheduler, each call of [`DeploymentPlanner::plan`] compares the complete
+//! records, so that a new leader continues where the previous one was interrupted.
+//!
+//! ```text
+//! Preparing ─► Running ─► Pruning ─► Succeeded, Failed
+//!
+//! a group:  Waiting ─► TakingOver ─► Starting ─► Checking ─► Succeeded
+//!              │           ▲                      │ │ │          │ a tied group fails
+//!              │           └── second attempt ────┘ │ └─► Withdrawing ─► Withdrawn
+//!              └─► Skipped                          └─► Failed
+//! ```
+//!
+//! A group is a service, or several that change at the same time; see [`model::deployment`]. Running
+//! units get their versions in rollouts. The others are written at once, and judged like the targets
+//! of a rollout.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `run` | the phases, and the outcome |
+//! | `layout` | which units belong to a group, and which are loaded in advance |
+//! | `forward` | when a group begins, and when it has succeeded |
+//! | `handover` | which instance of a renamed template is replaced next |
+//! | `withdraw` | what a failure withdraws, and how it returns |
+//! | `prune` | when units and credentials are removed |
+//! | `converge` | which records and rollouts bring units to a version |
+//! | `observe` | what the machines report about a unit |
+//! | `credentials` | which values a failed rollout withdraws outside of deployments |
+
+mod converge;
+mod credentials;
+mod forward;
+mod handover;
+mod layout;
+mod observe;
+mod prune;
+mod run;
+mod withdraw;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::Cluster;
+use model::deployment::DeploymentStep;
+
+use layout::Layout;
+use observe::{Memory, Observer};
+use run::Run;
+use scheduler::PlanContext;
+
+pub use credentials::withdrawn_credentials;
+pub use run::cancel_deployment;
+
+/// How long the content of a deployment may exist until the record of a set names it.
+const RECORDING_LIMIT: Duration = Duration::from_secs(600);
+
+/// Plans the steps of all deployments.
+#[derive(Debug, Default)]
+pub struct DeploymentPlanner {
+    /// The contents of the deployments in progress, by id.
+    layouts: BTreeMap<Arc<str>, Layout>,
+    memory: Memory,
+    /// Since when each content has belonged to no set.
+    unrecorded: BTreeMap<Arc<str>, Duration>,
+}
+
+/// What to write now, and when to plan again.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct DeploymentPlan {
+    /// At most one step for each set. The scheduler must see their writes before the next plan.
+    pub steps: Vec<DeploymentStep>,
+    /// The ids of contents to delete: their fleetd has ended before it could record the deployment.
+    pub abandoned: Vec<Arc<str>>,
+    /// When to plan again even if no record changes.
+    pub replan_at: Option<Duration>,
+}
+
+impl DeploymentPlanner {
+    /// Plans the next steps.
+    pub fn plan(&mut self, cluster: &Cluster, context: &PlanContext) -> DeploymentPlan {
+        let mut previous = std::mem::take(&mut self.layouts);
+        let mut observer = Observer::new(cluster, context, &mut self.memory);
+        let mut steps = Vec::new();
+        for (set, record) in &cluster.sets {
+            let Some(deployment) = record.active() else {
+                continue;
+            };
+            let known = previous.remove(&deployment.id);
+            let Some(layout) = known.or_else(|| Layout::new(cluster, deployment)) else {
+                let reason = "the cluster's store has lost a part of it";
+                steps.extend(cancel_deployment(set, record, reason, context.now));
+                continue;
+            };
+            steps.extend(Run::new(set, deployment, &layout, &mut observer).step(record));
+            self.layouts.insert(Arc::clone(&deployment.id), layout);
+        }
+        DeploymentPlan {
+            steps,
+            replan_at: observer.finish(),
+            abandoned: self.abandoned(cluster, context.now),
+        }
+    }
+
+    fn abandoned(&mut self, cluster: &Cluster, now: Duration) -> Vec<Arc<str>> {
+        let parts = cluster.deployment_parts.iter();
+        let mut ids: BTreeSet<&Arc<str>> = parts.map(|((id, _), _)| id).collect();
+        for deployment in cluster.sets.values().flat_map(|set| &set.deployments) {
+            ids.remove(&deployment.id);
+        }
+        let since = |id: &Arc<str>| (Arc::clone(id), *self.unrecorded.get(id).unwrap_or(&now));
+        self.unrecorded = ids.into_iter().map(since).collect();
+        let unrecorded = self.unrecorded.iter();
+        unrecorded
+            .filter(|(_, since)| now.saturating_sub(**since) >= RECORDING_LIMIT)
+            .map(|(id, _)| Arc::clone(id))
+            .collect()
+    }
+}

@@ -1,0 +1,272 @@
+//! What the machines report about the units of a deployment.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::deployment::Failure;
+use model::rollout::{TargetId, TargetUpdate};
+use model::{
+    Activity, Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason,
+};
+use unitfile::UnitName;
+
+use super::converge::failure;
+use crate::rollout::health::{Health, HealthMonitor};
+use scheduler::{Explainer, PlanContext};
+
+/// How long a unit may be pending until it fails its deployment.
+const PENDING_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long units have been in their present condition. A new leader starts counting again.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    monitor: HealthMonitor,
+    /// The units that the latest plan has judged.
+    judged: BTreeSet<UnitName>,
+    /// Since when the planner has been waiting for each unit.
+    waits: BTreeMap<(UnitName, Wait), Duration>,
+}
+
+/// What the planner waits for, up to a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Wait {
+    Machine,
+    EndOfJob,
+}
+
+/// The result of a version that a unit got without a rollout.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It is not known yet.
+    Unsettled,
+    Healthy,
+    Failed(Failure),
+    /// No machine can run the unit, which says little about the version.
+    Pending(Failure),
+}
+
+/// Looks at units during one plan.
+pub(super) struct Observer<'c> {
+    pub(super) cluster: &'c Cluster,
+    context: &'c PlanContext,
+    memory: &'c mut Memory,
+    earlier_waits: BTreeMap<(UnitName, Wait), Duration>,
+    replan_at: Option<Duration>,
+    explainer: OnceCell<Explainer>,
+}
+
+impl<'c> Observer<'c> {
+    pub(super) fn new(
+        cluster: &'c Cluster,
+        context: &'c PlanContext,
+        memory: &'c mut Memory,
+    ) -> Self {
+        let judged = std::mem::take(&mut memory.judged);
+        memory.monitor.retain(|id| judged.contains(&id.unit));
+        Observer {
+            cluster,
+            context,
+            earlier_waits: std::mem::take(&mut memory.waits),
+            memory,
+            replan_at: None,
+            explainer: OnceCell::new(),
+        }
+    }
+
+    /// Returns when an answer changes although no record does.
+    pub(super) fn finish(self) -> Option<Duration> {
+        let times = [self.replan_at, self.memory.monitor.check_at];
+        times.into_iter().flatten().min()
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.context.now
+    }
+
+    /// Judges a unit with the version and the desired state of its record.
+    pub(super) fn judge(&mut self, unit: &Unit, settle_time: Duration) -> Verdict {
+        if unit.desired == DesiredState::Inactive {
+            return Verdict::Healthy;
+        }
+        let is_global = unit.is_global(false);
+        if !is_global && !self.cluster.targets.contains_key(&unit.name) {
+            return self.judge_pending(unit);
+        }
+        let mut verdict = Verdict::Healthy;
+        for machine in self.machines_of(unit) {
+            let id = TargetId {
+                unit: unit.name.clone(),
+                machine: is_global.then(|| machine.clone()),
+            };
+            match self.judge_on(unit, &id, machine, settle_time) {
+                Verdict::Healthy => {}
+                Verdict::Unsettled => verdict = Verdict::Unsettled,
+                failed => return failed,
+            }
+        }
+        verdict
+    }
+
+    fn judge_pending(&mut self, unit: &Unit) -> Verdict {
+        if !self.has_waited(&unit.name, Wait::Machine, PENDING_LIMIT) {
+            return Verdict::Unsettled;
+        }
+        let refusals = self.explainer().refusals(&unit.name);
+        let machines = self.cluster.machines.len();
+        if is_skipped(&refusals, machines) {
+            return Verdict::Healthy;
+        }
+        Verdict::Pending(failure(&unit.name, pending_reason(&refusals, machines)))
+    }
+
+    fn judge_on(
+        &mut self,
+        unit: &Unit,
+        id: &TargetId,
+        machine: &MachineId,
+        settle_time: Duration,
+    ) -> Verdict {
+        let state = self.state_on(&unit.name, machine);
+        let on_machine = |reason: &str| Failure {
+            machine: Some(machine.clone()),
+            ..failure(&unit.name, reason)
+        };
+        if unit.desired == DesiredState::Loaded {
+            return match state.filter(|state| !state.starting) {
+                Some(state) if state.rejected_hash == Some(unit.hash) => {
+                    Verdict::Failed(on_machine(&state.problem))
+                }
+                _ if self.has_reported_on(unit, machine) => Verdict::Healthy,
+                _ => Verdict::Unsettled,
+            };
+        }
+        if state.is_some_and(|state| is_of_earlier_attempt(unit, state)) {
+            return Verdict::Unsettled;
+        }
+        self.memory.judged.insert(unit.name.clone());
+        let (cluster, now) = (self.cluster, self.context.now);
+        let target = TargetUpdate::new(unit.hash, unit.hash);
+        let monitor = &mut self.memory.monitor;
+        let health = monitor.judge(cluster, id, &target, settle_time, now);
+        let is_down =
+            |it: &UnitState| matches!(it.activity(), Activity::Skipped | Activity::Failed);
+        match health {
+            Health::Unsettled => Verdict::Unsettled,
+            // the outcome is that on the next machine
+            _ if state.is_some_and(is_down) && self.is_rescheduling(id, machine) => {
+                Verdict::Unsettled
+            }
+            Health::Healthy => Verdict::Healthy,
+            Health::Failed(failure) => Verdict::Failed(failure),
+            Health::Absent => match state.and_then(|state| state.ending.as_ref()) {
+                Some(ending) => Verdict::Failed(on_machine(&ending.explanation())),
+                None => Verdict::Pending(on_machine("its machine is lost")),
+            },
+        }
+    }
+
+    fn is_rescheduling(&self, id: &TargetId, machine: &MachineId) -> bool {
+        id.machine.is_none() && self.explainer().is_rescheduling(&id.unit, machine)
+    }
+
+    /// Whether the machines of a unit have its version, or have reported why not.
+    pub(super) fn has_reported(&self, unit: &Unit) -> bool {
+        let mut machines = self.machines_of(unit).into_iter();
+        machines.all(|machine| self.has_reported_on(unit, machine))
+    }
+
+    fn has_reported_on(&self, unit: &Unit, machine: &MachineId) -> bool {
+        let has_reported = |state: &UnitState| {
+            let has_file = state.hash == unit.hash && state.current_state != DesiredState::Inactive;
+            let is_stopping = state.current_state > unit.desired;
+            let has_problem = !state.problem.is_empty() && !state.starting;
+            (has_file && !is_stopping)
+                || state.rejected_hash == Some(unit.hash)
+                || (has_problem && state.hash == unit.hash)
+        };
+        !self.cluster.machines.contains_key(machine)
+            || self.state_on(&unit.name, machine).is_some_and(has_reported)
+    }
+
+    /// Whether a machine runs a unit, or has not noticed yet that the unit is no longer launched.
+    pub(super) fn may_run(&self, unit: &UnitName) -> bool {
+        let is_launched = |state: &UnitState| state.current_state == DesiredState::Launched;
+        self.states(unit)
+            .any(|(_, state)| state.occupies_machine() || is_launched(state))
+    }
+
+    /// Whether the machines have removed a destroyed unit, or have stopped it and cannot do more.
+    pub(super) fn is_removed(&self, unit: &UnitName) -> bool {
+        self.states(unit)
+            .all(|(_, state)| !state.occupies_machine() && !state.problem.is_empty())
+    }
+
+    /// Whether a unit is in a run that must end first. `by_timer`: a timer starts the unit.
+    pub(super) fn awaits_job(&mut self, unit: &Unit, by_timer: bool) -> bool {
+        let Some(record) = self.cluster.files.get(&unit.hash) else {
+            return false;
+        };
+        let kind = Kind::of(&unit.name, &record.file);
+        let is_running = self
+            .states(&unit.name)
+            .any(|(_, state)| kind.is_running_job(state.active_state(), by_timer));
+        let limit = unit.requirements.as_ref().and_then(|it| it.job_wait);
+        let limit = limit.map_or(Duration::MAX, Duration::from_secs);
+        is_running && !self.has_waited(&unit.name, Wait::EndOfJob, limit)
+    }
+
+    /// The states of a unit on the machines that are not lost.
+    pub(super) fn states(
+        &self,
+        unit: &UnitName,
+    ) -> impl Iterator<Item = (&'c MachineId, &'c UnitState)> + use<'c> {
+        let cluster = self.cluster;
+        let states = cluster.unit_states.get(unit).into_iter().flatten();
+        states.filter(move |(machine, _)| cluster.machines.contains_key(*machine))
+    }
+
+    fn state_on(&self, unit: &UnitName, machine: &MachineId) -> Option<&'c UnitState> {
+        self.cluster.unit_states.get(unit)?.get(machine)
+    }
+
+    /// The machine of a unit, which may be lost, or the live machines of a global one.
+    fn machines_of(&self, unit: &Unit) -> Vec<&'c MachineId> {
+        let cluster = self.cluster;
+        if !unit.is_global(false) {
+            return Vec::from_iter(cluster.targets.get(&unit.name));
+        }
+        let is_assigned = |machine: &&MachineId| {
+            let schedule = cluster.schedule.get(*machine);
+            schedule.is_some_and(|units| units.contains_key(&unit.name))
+        };
+        cluster.machines.keys().filter(is_assigned).collect()
+    }
+
+    /// Whether each plan for the time `limit` has waited for this.
+    fn has_waited(&mut self, unit: &UnitName, wait: Wait, limit: Duration) -> bool {
+        let (key, now) = ((unit.clone(), wait), self.now());
+        let since = self.earlier_waits.get(&key).copied().unwrap_or(now);
+        self.memory.waits.insert(key, since);
+        match since.checked_add(limit) {
+            Some(ends_at) if ends_at <= now => return true,
+            ends_at => self.replan_at = self.replan_at.into_iter().chain(ends_at).min(),
+        }
+        false
+    }
+
+    fn explainer(&self) -> &Explainer {
+        self.explainer
+            .get_or_init(|| Explainer::new(self.cluster, self.context))
+    }
+}
+
+/// Whether a machine still reports how this version had ended before it was asked to start it.
+fn is_of_earlier_attempt(unit: &Unit, state: &UnitState) -> bool {
+    let is_unhandled = match state.current_state {
+        DesiredState::Launched => state.start_request < unit.start_request,
+        // a problem without a crash is one of the start
+        _ => !state.crash.is_empty() || state.problem.is_empty(),
+    };
+    state.hash == unit.hash && is_unhandled && !state.starting
+}

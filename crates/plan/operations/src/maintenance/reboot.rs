@@ -1,0 +1,322 @@
+//! Takes the machines of a reboot through their steps, one machine at a time.
+
+use std::time::Duration;
+
+use model::event::{Event, EventKind};
+use model::maintenance::{Displaced, MaintenanceStep, Reboot, RebootStep, Turn};
+use model::{Activity, Cluster, Cordon, DesiredState, MachineId, UnitState, format_time_span};
+use unitfile::UnitName;
+
+use super::displaced::{arriving_unit, remember};
+use super::reboot_job;
+use scheduler::{Explainer, PlanContext};
+
+/// How long the store may take to count a machine that has just returned.
+const CHECK_LIMIT: Duration = Duration::from_secs(60);
+
+/// Why a step is not complete.
+enum Obstacle {
+    /// What it waits for.
+    Wait(String),
+    Failure(String),
+}
+
+/// The turn of a machine while its next step is planned.
+struct Planning<'a> {
+    cluster: &'a Cluster,
+    context: &'a PlanContext,
+    machine: &'a MachineId,
+    reboot: Reboot,
+    turn: Turn,
+    step: MaintenanceStep,
+}
+
+pub(super) fn plan(
+    cluster: &Cluster,
+    context: &PlanContext,
+    can_lose_machine: &dyn Fn() -> bool,
+) -> Option<MaintenanceStep> {
+    let step = Planning::new(cluster, context)?.advance(can_lose_machine);
+    (step.reboot != cluster.reboot).then_some(step)
+}
+
+/// Ends a reboot that restored records show as in progress.
+pub(super) fn abandon(cluster: &Cluster, context: &PlanContext) -> Option<MaintenanceStep> {
+    let mut planning = Planning::new(cluster, context)?;
+    planning.fail("the cluster's records were restored".to_owned());
+    planning.step.reboot = Some(planning.reboot);
+    Some(planning.step)
+}
+
+impl<'a> Planning<'a> {
+    /// None if no reboot is in progress.
+    fn new(cluster: &'a Cluster, context: &'a PlanContext) -> Option<Self> {
+        let stored = cluster.reboot.as_ref()?;
+        let first_step = || Turn {
+            since: context.now,
+            ..Turn::default()
+        };
+        Some(Planning {
+            cluster,
+            context,
+            machine: stored.machine()?,
+            reboot: stored.clone(),
+            turn: stored.turn.clone().unwrap_or_else(first_step),
+            step: MaintenanceStep::default(),
+        })
+    }
+
+    fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> MaintenanceStep {
+        let (outcome, limit) = match (&self.reboot.cancelled_by, self.turn.step) {
+            (Some(user), _) => (Err(Obstacle::Failure(format!("cancelled by {user}"))), None),
+            (None, RebootStep::Checking) => (self.check(can_lose_machine), Some(CHECK_LIMIT)),
+            (None, RebootStep::Draining) => (self.is_drained(), None),
+            (None, RebootStep::Rebooting) => (self.has_rebooted(), None),
+            (None, RebootStep::Returning) => (self.have_units_returned(), None),
+        };
+        let limit = limit.unwrap_or(self.reboot.timeout);
+        match outcome {
+            Ok(()) => self.take_next_step(),
+            Err(Obstacle::Failure(reason)) => self.fail(reason),
+            Err(Obstacle::Wait(awaited))
+                if self.context.now >= self.turn.since.saturating_add(limit) =>
+            {
+                self.fail(format!(
+                    "waited {} for {awaited}",
+                    format_time_span(limit.as_secs())
+                ));
+            }
+            Err(Obstacle::Wait(awaited)) => {
+                self.reboot.turn = Some(Turn {
+                    awaited,
+                    ..self.turn
+                });
+            }
+        }
+        self.step.reboot = Some(self.reboot);
+        self.step
+    }
+
+    fn check(&self, can_lose_machine: &dyn Fn() -> bool) -> Result<(), Obstacle> {
+        if self
+            .cluster
+            .machines
+            .get(self.machine)
+            .is_none_or(|it| it.leaving)
+        {
+            wait("the machine to be online")
+        } else if !can_lose_machine() {
+            wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
+        } else {
+            Ok(())
+        }
+    }
+
+    fn is_drained(&self) -> Result<(), Obstacle> {
+        self.are_units_running()?;
+        let stays = |unit: &UnitName| self.is_assigned_here(unit);
+        if let Some(unit) = self
+            .turn
+            .units
+            .iter()
+            .find(|it| !stays(it) && self.state_here(it).is_some())
+        {
+            return wait(format!("{unit} to stop"));
+        }
+        let blocked = Explainer::new(self.cluster, self.context).drain_blocked(self.machine);
+        let mut targets = self.cluster.targets.iter();
+        match targets.find(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit)) {
+            Some((unit, _)) => wait(format!("{unit} to move")),
+            None => Ok(()),
+        }
+    }
+
+    fn has_rebooted(&self) -> Result<(), Obstacle> {
+        let job = self.job_state();
+        match self.cluster.machines.get(self.machine) {
+            Some(machine) if machine.boot_id != self.turn.boot_id => Ok(()),
+            Some(machine) if !machine.leaving => match job.map(|it| (it.activity(), it)) {
+                Some((Activity::Failed, state)) => Err(Obstacle::Failure(format!(
+                    "the command has failed: {}",
+                    reason(state)
+                ))),
+                Some((Activity::Finished, _)) => wait("the machine to shut down"),
+                _ if self.reboot.command.is_empty() => wait("the machine to shut down"),
+                _ => wait("the command to end"),
+            },
+            _ => wait("the machine to boot"),
+        }
+    }
+
+    fn have_units_returned(&self) -> Result<(), Obstacle> {
+        self.are_units_running()?;
+        if let Some(unit) = arriving_unit(self.cluster, self.machine) {
+            wait(format!("{unit} to start"))
+        } else if self.cluster.displaced.contains_key(self.machine) {
+            wait("its units to return")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the units that the machine was running run again, wherever they are now.
+    fn are_units_running(&self) -> Result<(), Obstacle> {
+        let mut starting = None;
+        for name in &self.turn.units {
+            let unit = self.cluster.units.get(name);
+            let Some(unit) = unit.filter(|it| it.desired == DesiredState::Launched) else {
+                continue;
+            };
+            let target = self.cluster.targets.get(name);
+            let machine = if unit.is_global(target.is_some()) {
+                // it may follow a unit that has left
+                if !self.is_assigned_here(name) {
+                    continue;
+                }
+                Some(self.machine)
+            } else {
+                target
+            };
+            let state = machine.and_then(|it| self.cluster.unit_states.get(name)?.get(it));
+            match state.map(|it| (it.activity(), it)) {
+                Some((Activity::Running | Activity::Finished, _)) => {}
+                Some((Activity::Failed, state)) => {
+                    let reason = format!("{name} has failed: {}", reason(state));
+                    return Err(Obstacle::Failure(reason));
+                }
+                _ => starting = starting.or(Some(name)),
+            }
+        }
+        starting.map_or(Ok(()), |unit| wait(format!("{unit} to start")))
+    }
+
+    fn take_next_step(&mut self) {
+        let (cluster, machine, now) = (self.cluster, self.machine, self.context.now);
+        let mut turn = self.turn.clone();
+        turn.step = match turn.step {
+            RebootStep::Checking => {
+                let assigned = cluster.schedule.get(machine).into_iter().flatten();
+                let is_running = |unit: &&UnitName| {
+                    self.state_here(unit).map(UnitState::activity) == Some(Activity::Running)
+                };
+                turn.units = assigned
+                    .map(|(unit, _)| unit)
+                    .filter(is_running)
+                    .cloned()
+                    .collect();
+                turn.cordon = cluster.cordons.get(machine).cloned();
+                remember(&mut self.step, cluster, machine, now);
+                self.cordon(Some(1));
+                self.record(
+                    EventKind::RebootStarted,
+                    format!("by {}", self.reboot.author),
+                );
+                RebootStep::Draining
+            }
+            RebootStep::Draining => {
+                let registration = cluster.machines.get(machine);
+                turn.boot_id = registration
+                    .map(|it| it.boot_id.clone())
+                    .unwrap_or_default();
+                let Some((name, file)) =
+                    reboot_job::name().zip(reboot_job::file(&self.reboot, machine))
+                else {
+                    return self.fail("the command does not fit into a unit file".to_owned());
+                };
+                self.step.units.insert(name, Some(file));
+                RebootStep::Rebooting
+            }
+            RebootStep::Rebooting => {
+                self.destroy_job();
+                self.step
+                    .cordons
+                    .insert(machine.clone(), turn.cordon.clone());
+                if let Some(record) = cluster.displaced.get(machine).cloned() {
+                    let record = Displaced {
+                        returns: true,
+                        since: now,
+                        ..record
+                    };
+                    self.step.displaced.insert(machine.clone(), Some(record));
+                }
+                RebootStep::Returning
+            }
+            RebootStep::Returning => {
+                self.reboot.done += 1;
+                self.reboot.turn = None;
+                let (done, all) = (self.reboot.done, self.reboot.machines.len());
+                return self.record(EventKind::RebootFinished, format!("{done} of {all}"));
+            }
+        };
+        self.reboot.turn = Some(Turn {
+            since: now,
+            awaited: String::new(),
+            ..turn
+        });
+    }
+
+    /// Ends the reboot. A machine that has not come through stays cordoned, and no further unit moves.
+    fn fail(&mut self, reason: String) {
+        if matches!(self.turn.step, RebootStep::Draining | RebootStep::Rebooting) {
+            self.cordon(None);
+        }
+        if self.cluster.displaced.contains_key(self.machine) {
+            self.step.displaced.insert(self.machine.clone(), None);
+        }
+        // a job that has failed stays, for its journal
+        if self.job_state().map(UnitState::activity) != Some(Activity::Failed) {
+            self.destroy_job();
+        }
+        self.record(EventKind::RebootFailed, reason.clone());
+        (self.reboot.turn, self.reboot.failure) = (None, Some(reason));
+    }
+
+    /// The units that cannot move wait for the machine.
+    fn cordon(&mut self, drain: Option<u32>) {
+        let cordon = Cordon {
+            reason: format!("reboot by {}", self.reboot.author),
+            drain,
+            drain_sticky: false,
+            grace: drain.map_or(Duration::ZERO, |_| self.reboot.timeout),
+        };
+        self.step.cordons.insert(self.machine.clone(), Some(cordon));
+    }
+
+    /// The machine may still report the failed job of an earlier reboot.
+    fn job_state(&self) -> Option<&UnitState> {
+        let job = reboot_job::name()?;
+        let hash = self.cluster.units.get(&job)?.hash;
+        self.state_here(&job).filter(|state| state.hash == hash)
+    }
+
+    fn destroy_job(&mut self) {
+        let job = reboot_job::name().filter(|job| self.cluster.units.contains_key(job));
+        self.step.units.extend(job.map(|job| (job, None)));
+    }
+
+    fn record(&mut self, kind: EventKind, reason: String) {
+        let event = Event::new(kind).on_machine(self.machine);
+        self.step.events.push(event.with_reason(reason));
+    }
+
+    fn is_assigned_here(&self, unit: &UnitName) -> bool {
+        let schedule = self.cluster.schedule.get(self.machine);
+        schedule.is_some_and(|units| units.contains_key(unit))
+    }
+
+    fn state_here(&self, unit: &UnitName) -> Option<&UnitState> {
+        self.cluster.unit_states.get(unit)?.get(self.machine)
+    }
+}
+
+fn wait(awaited: impl Into<String>) -> Result<(), Obstacle> {
+    Err(Obstacle::Wait(awaited.into()))
+}
+
+/// Why a unit has failed, as far as its machine has said.
+fn reason(state: &UnitState) -> &str {
+    let known = [&state.problem, &state.crash]
+        .into_iter()
+        .find(|it| !it.is_empty());
+    known.map_or("see its journal", String::as_str)
+}

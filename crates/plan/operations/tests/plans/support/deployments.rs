@@ -1,0 +1,157 @@
+//! A cluster to which the set `shop` is deployed, changed by the lines of [`TestCluster`] and these:
+//!
+//! - `file NAME OPTION...` writes a file of the directory, `remove NAME...` deletes files. `V=2` is the
+//!   version; [`machines`] lists the options that say how the unit behaves,
+//! - `credential NAME VERSION` writes a credential of the directory,
+//! - `apply [--prune] [--atomic]` and `undo [NUMBER]` send requests and print their plans; `refuse` is
+//!   an `apply` that is refused,
+//! - `set-credential NAME VERSION` does what `fleetctl credential set` does,
+//! - `run` plans until nothing changes, `run SECONDS` for this time,
+//! - `units` prints the units and the latest credentials, `history` the deployments.
+//!
+//! Each `run` without a time is repeated with a leader that dies after each write. The outcome must be
+//! the same.
+
+mod directory;
+mod machines;
+mod world;
+
+use std::time::Duration;
+
+use deployment_plan::{Effect, Origin, Plan, Request};
+use model::RecordChange;
+use model::deployment::{self, Action, Refused};
+
+use directory::Directory;
+use world::World;
+
+const SET: &str = "shop";
+
+#[derive(Default)]
+pub(crate) struct TestDeployments {
+    world: World,
+    directory: Directory,
+    requests: u64,
+}
+
+impl TestDeployments {
+    pub(crate) fn line(&mut self, line: &str) -> String {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words.as_slice() {
+            ["file", name, options @ ..] => self.directory.write(name, options),
+            ["remove", names @ ..] => names.iter().for_each(|it| self.directory.remove(it)),
+            ["credential", name, version] => self.directory.write_credential(name, version),
+            ["set-credential", name, version] => self.world.set_credential(name, version),
+            ["apply", flags @ ..] => return self.apply(flags),
+            ["undo", to @ ..] => return self.undo(to.first().map(|it| it.parse().unwrap())),
+            ["refuse"] => self.refuse(),
+            ["run"] => return self.run(),
+            ["run", seconds] => {
+                let time = Duration::from_secs(seconds.parse().unwrap());
+                return self.world.run(Some(time));
+            }
+            ["units"] => return self.world.units(),
+            ["history"] => return self.world.history(),
+            _ => return self.world.test.line(line),
+        }
+        String::new()
+    }
+
+    fn run(&mut self) -> String {
+        let mut disturbed = self.world.with_dying_leaders();
+        let (output, disturbed_output) = (self.world.run(None), disturbed.run(None));
+        assert!(
+            self.world.outcome() == disturbed.outcome(),
+            "new leaders change the outcome:\n{output}{}\n{disturbed_output}{}",
+            self.world.outcome(),
+            disturbed.outcome()
+        );
+        // requests come from a machine whose clock is ahead of the leader's
+        let deployments = self
+            .world
+            .cluster()
+            .sets
+            .values()
+            .flat_map(|it| &it.deployments);
+        for deployment in deployments.filter(|it| !it.phase.is_active()) {
+            assert!(deployment.ended >= deployment.time, "{deployment:?}");
+        }
+        output
+    }
+
+    fn apply(&mut self, flags: &[&str]) -> String {
+        let prune = flags.contains(&"--prune");
+        let request = Request {
+            set: SET.into(),
+            units: self.directory.units(),
+            credentials: self.directory.credentials(&self.world.credentials, prune),
+            prune,
+            is_set_given: true,
+            atomic: flags.contains(&"--atomic"),
+            origin: self.origin(),
+            ..Request::default()
+        };
+        self.send(&request)
+    }
+
+    fn undo(&mut self, to: Option<u64>) -> String {
+        let origin = self.origin();
+        match Request::undo(self.world.cluster(), SET, to, origin) {
+            Ok(request) => format!(
+                "undo to {}: {}",
+                request.undoes.unwrap(),
+                self.send(&request)
+            ),
+            Err(error) => format!("refused: {error}\n"),
+        }
+    }
+
+    fn refuse(&mut self) {
+        let mut record = self.world.cluster().sets[SET].clone();
+        let (time, author) = (0, "alice".into());
+        record.refused = Some(Refused { time, author });
+        self.world
+            .apply(RecordChange::Set(SET.into(), Some(record)));
+    }
+
+    fn origin(&mut self) -> Origin {
+        self.requests += 1;
+        Origin {
+            id: format!("{:04}", self.requests).into(),
+            author: "alice".into(),
+            time: self.world.test.context.now + Duration::from_secs(1),
+            ..Origin::default()
+        }
+    }
+
+    fn send(&mut self, request: &Request) -> String {
+        let plan = match deployment_plan::plan(self.world.cluster(), request) {
+            Ok(plan) => plan,
+            Err(errors) => return errors.iter().map(|it| format!("refused: {it}\n")).collect(),
+        };
+        match plan.effect {
+            Effect::Join(number) => format!("joins deployment {number}\n"),
+            Effect::Unchanged(number) => format!("unchanged since deployment {number}\n"),
+            Effect::Record => {
+                self.world.record(&plan);
+                format!("deployment {}\n{}", plan.deployment.number, print(&plan))
+            }
+        }
+    }
+}
+
+/// One line for each unit that changes, with its stage.
+fn print(plan: &Plan) -> String {
+    let content = &plan.content;
+    let units = content.units.iter();
+    let mut units: Vec<_> = units.filter(|it| it.action != Action::Unchanged).collect();
+    units.sort_by_key(|unit| (!unit.action.is_change(), content.stage_of(unit)));
+    let line = |unit: &deployment::DeployedUnit| {
+        let stage = match content.stage_of(unit) {
+            0 => "-".to_owned(),
+            stage => stage.to_string(),
+        };
+        format!("  {stage} {:<8} {}\n", unit.action, unit.name)
+    };
+    units.into_iter().map(line).collect()
+}

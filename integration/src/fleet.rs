@@ -28,8 +28,13 @@ impl Version {
         number: "1.1.0",
         commit: "3d13ab0",
     };
+    /// The third release.
+    pub const V1_2: Version = Version {
+        number: "1.2.0",
+        commit: "578e194a",
+    };
     /// All releases, oldest first.
-    pub const RELEASED: [Version; 2] = [Version::V1_0, Version::V1_1];
+    pub const RELEASED: [Version; 3] = [Version::V1_0, Version::V1_1, Version::V1_2];
 
     /// Where `cargo xtask previous-release` puts its `source` and its `programs`.
     pub fn folder(self) -> PathBuf {

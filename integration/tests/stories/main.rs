@@ -19,6 +19,7 @@ mod deployments;
 mod duplicate_machine_id;
 mod eventually;
 mod examples;
+mod exec;
 mod external_etcd;
 mod failing_units;
 mod failover_examples;

@@ -11,7 +11,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
 use crate::Endpoint;
-use crate::servers::{Connection, Servers};
+use crate::servers::{Connection, RequestBody, Servers};
 
 /// Connections that were idle for longer are not reused: fleetd closes them after 30 s.
 const MAX_IDLE: Duration = Duration::from_secs(20);
@@ -147,6 +147,24 @@ impl Http {
         Ok(response)
     }
 
+    /// Sends a `POST` whose body continues during the response.
+    pub(crate) async fn open_duplex(
+        &self,
+        path: &str,
+        body: RequestBody,
+        extra_time: Duration,
+    ) -> Result<Response<Incoming>, HttpError> {
+        let (request, limit) = (
+            Unsent::json(Method::POST, path, None),
+            self.timeout + extra_time,
+        );
+        let connection = self.connection().await?;
+        let (_, response) = self
+            .send_on(connection, &request, Some(body), limit)
+            .await?;
+        Ok(response)
+    }
+
     /// Sends a request. If the server does not respond to a `GET`, sends it to another one.
     async fn send(
         &self,
@@ -155,7 +173,7 @@ impl Http {
     ) -> Result<(Connection, Response<Incoming>), HttpError> {
         let connection = self.connection().await?;
         let server = connection.server;
-        let error = match self.send_on(connection, &request, limit).await {
+        let error = match self.send_on(connection, &request, None, limit).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
@@ -166,19 +184,21 @@ impl Http {
         }
         tracing::debug!(%error, "sending the request to another server");
         let other = self.connection().await?;
-        self.send_on(other, &request, limit).await
+        self.send_on(other, &request, None, limit).await
     }
 
     async fn send_on(
         &self,
         mut connection: Connection,
         request: &Unsent<'_>,
+        stream: Option<RequestBody>,
         limit: Duration,
     ) -> Result<(Connection, Response<Incoming>), HttpError> {
         let Unsent { method, path, .. } = request;
         tracing::debug!("HTTP {method} {path}");
         let endpoint = self.servers.endpoint(connection.server);
         let message = request.build(endpoint, self.user_agent);
+        let message = message.map(|body| stream.unwrap_or_else(|| body.boxed_unsync()));
         let response = timeout(limit, connection.sender.send_request(message))
             .await
             .map_err(|_| HttpError::TimedOut {

@@ -10,7 +10,7 @@
 //! | `endpoint`, `connector`, `tls`, `servers`, `http` | from a URL to an HTTP response |
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
 //! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `undo`, `page` | requests |
-//! | `events`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
+//! | `events`, `exec`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
 //! | `contents` | uploads and downloads of the files of units |
 //! | `v1_status` | the status of units, assembled from API v1 |
 
@@ -22,6 +22,7 @@ mod credentials;
 mod endpoint;
 mod error;
 mod events;
+mod exec;
 mod http;
 mod inspect;
 mod journal;
@@ -52,6 +53,7 @@ pub use contents::{ContentSource, TransferError, UploadProgress};
 pub use endpoint::{Address, DEFAULT_ENDPOINT, Endpoint, EndpointError};
 pub use error::ClientError;
 pub use events::EventStream;
+pub use exec::{CommandInput, RunningCommand};
 pub use http::HttpError;
 pub use journal::{JournalItem, JournalStream};
 pub use journal_entry::JournalEntry;

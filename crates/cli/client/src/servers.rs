@@ -1,5 +1,6 @@
 //! Connects to the servers of one cluster: to the first that accepts the connection.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use http_body_util::Full;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -34,12 +35,15 @@ pub(crate) struct Servers {
     connector: Arc<dyn Connector>,
 }
 
+/// The body of a request: complete, or a stream.
+pub(crate) type RequestBody = UnsyncBoxBody<Bytes, Infallible>;
+
 /// An HTTP connection.
 pub(crate) struct Connection {
     /// The index of its endpoint.
     pub(crate) server: usize,
     /// Sends the requests.
-    pub(crate) sender: SendRequest<Full<Bytes>>,
+    pub(crate) sender: SendRequest<RequestBody>,
 }
 
 impl Servers {
@@ -127,7 +131,7 @@ impl Servers {
         &self,
         endpoint: &Endpoint,
         stream: Box<dyn Stream>,
-    ) -> io::Result<SendRequest<Full<Bytes>>> {
+    ) -> io::Result<SendRequest<RequestBody>> {
         match (&self.tls, &endpoint.address) {
             (Some(tls), Address::Tcp { host, .. }) => {
                 let name = match &tls.server_name {
@@ -151,7 +155,7 @@ pub struct HandshakeTimeout {
     seconds: f64,
 }
 
-async fn start_http(stream: Box<dyn Stream>) -> io::Result<SendRequest<Full<Bytes>>> {
+async fn start_http(stream: Box<dyn Stream>) -> io::Result<SendRequest<RequestBody>> {
     let (sender, transfer) = handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;

@@ -12,6 +12,7 @@ mod destroy;
 mod diff;
 mod drain;
 mod events;
+mod exec;
 mod export;
 mod fd_forward;
 mod fence;
@@ -79,6 +80,7 @@ pub(crate) enum Command {
     Credential(credential::Options),
     Status(status::Options),
     Journal(journal::Options),
+    Exec(exec::Options),
     Ssh(ssh::Options),
     Ui(ui::Options),
     Why(why::Options),
@@ -104,6 +106,7 @@ pub(crate) enum Command {
     #[command(subcommand, arg_required_else_help = false)]
     Fence(fence::Options),
     Import(import::Options),
+    #[command(alias = "ex")]
     Export(export::Options),
     Cluster(cluster::Options),
     /// Print the version
@@ -194,6 +197,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,
         Command::Journal(options) => journal::run(&cluster().await?, options).await,
+        Command::Exec(options) => exec::run(&client().await?, options).await,
         Command::Ssh(options) => ssh::run(&cluster().await?, options).await,
         Command::Ui(options) => ui::run(client().await?, options).await,
         Command::Why(options) => why::run(&client().await?, options).await,

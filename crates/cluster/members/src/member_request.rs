@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use api_types::v1::ErrorBody;
+use axum::body::Body;
 use axum::http::request::Builder;
 use axum::http::{Request, Response, StatusCode};
 use futures_util::{Stream, StreamExt, stream};
@@ -75,10 +76,11 @@ impl ClusterHandle {
         head: Builder,
         body: Vec<u8>,
     ) -> io::Result<MemberResponse> {
-        self.send(machine, head, body, WINDOW).await
+        self.send(machine, head, body.into(), WINDOW).await
     }
 
-    /// As [`request`](Self::request), for a response of many megabytes.
+    /// As [`request`](Self::request), for a response of many megabytes. The body may be a stream that
+    /// continues during the response.
     ///
     /// # Errors
     /// As [`request`](Self::request).
@@ -86,19 +88,19 @@ impl ClusterHandle {
         &self,
         machine: &MachineId,
         head: Builder,
-        body: Vec<u8>,
+        body: impl Into<Body>,
     ) -> io::Result<MemberResponse> {
-        self.send(machine, head, body, DOWNLOAD_WINDOW).await
+        self.send(machine, head, body.into(), DOWNLOAD_WINDOW).await
     }
 
     async fn send(
         &self,
         machine: &MachineId,
         head: Builder,
-        body: Vec<u8>,
+        body: Body,
         window: u32,
     ) -> io::Result<MemberResponse> {
-        let request = head.body(Full::from(body)).map_err(io::Error::other)?;
+        let request = head.body(body).map_err(io::Error::other)?;
         let Some(address) = self.access_list.address(machine) else {
             return Err(io::Error::other("not a member of the cluster"));
         };
@@ -112,12 +114,12 @@ pub(super) async fn send_on(
     stream: TlsStream<TcpStream>,
     request: Request<Full<Bytes>>,
 ) -> io::Result<MemberResponse> {
-    send_with_window(stream, request, WINDOW).await
+    send_with_window(stream, request.map(Body::new), WINDOW).await
 }
 
 async fn send_with_window(
     stream: TlsStream<TcpStream>,
-    mut request: Request<Full<Bytes>>,
+    mut request: Request<Body>,
     window: u32,
 ) -> io::Result<MemberResponse> {
     let url = format!("{SERVER}{}", request.uri());

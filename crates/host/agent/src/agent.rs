@@ -17,6 +17,7 @@ use crate::addresses::Addresses;
 use crate::containers::Containers;
 use crate::counters::Counters;
 use crate::credentials::CredentialSource;
+use crate::exec::remove_leftovers;
 use crate::fence::Fence;
 use crate::fetch::ContentSource;
 use crate::liveness::Liveness;
@@ -88,6 +89,7 @@ impl<S: Systemd> Agent<S> {
         if files.write_drop_ins()? || has_new_service {
             systemd.reload().await?;
         }
+        remove_leftovers(&*systemd, &files).await;
         revision_file.load(&registry);
         let fence = Arc::new(Fence::new(registry.clone(), systemd.clone(), files.clone()));
         let run_writer = Arc::new(RunWriter::new(registry.clone()));

@@ -107,17 +107,25 @@ impl Containers {
                 "this machine lacks podman {required} or later"
             )));
         };
-        let input = self.input(&version.spec.names.record, &quadlet);
-        let generated = self.podman.generate(&[input]).await;
+        let service = self.service(&version.spec.names.record, &quadlet).await?;
+        let source = version.file.to_string();
+        Ok(Some(Installed { source, podman }.to_text(&service)))
+    }
+
+    /// Returns the service that podman's generator makes of a Quadlet.
+    pub(crate) async fn service(
+        &self,
+        unit: &UnitName,
+        quadlet: &Quadlet,
+    ) -> Result<String, Failure> {
+        let generated = self.podman.generate(&[self.input(unit, quadlet)]).await;
         let generated = generated
             .map_err(|error| not_fetched(format!("cannot run podman's generator: {error}")))?;
         let service = generated
             .into_iter()
             .next()
             .unwrap_or_else(|| Err(String::new()));
-        let service = service.map_err(|message| not_fetched(self.rejection(&message)))?;
-        let source = version.file.to_string();
-        Ok(Some(Installed { source, podman }.to_text(&service)))
+        service.map_err(|message| not_fetched(self.rejection(&message)))
     }
 
     /// Makes sure that the machine can run a version, while the previous one still runs.

@@ -3,8 +3,8 @@
 //! The crate `machine` lists the checks and judges their results. A check that keeps passing is not
 //! reported, so it costs no plan, no record and no line in the journal.
 
-mod check_service;
-mod command;
+pub(crate) mod check_service;
+pub(crate) mod command;
 mod network;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Runs the units that the cluster's schedule assigns to this machine.
 //!
-//! The crate `machine` decides. This crate observes systemd, the disk and the cluster's records,
+//! The crate `agent-plan` decides. This crate observes systemd, the disk and the cluster's records,
 //! carries out the plans, and publishes the state of every unit. A new agent first adopts the units
 //! that an earlier one has left, and does not touch those that run as they should.
 //!
@@ -12,6 +12,7 @@
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
 //! | `health` | runs the health checks of units (`HealthCheck=`) |
+//! | `exec` | runs the commands of `fleetctl exec` |
 //! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
 //! | `templates` | templates that systemd instantiates |
 //! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |
@@ -29,6 +30,7 @@ mod counters;
 mod credentials;
 mod driver;
 mod event_queue;
+mod exec;
 mod failure;
 mod fence;
 mod fetch;
@@ -48,6 +50,7 @@ mod runs;
 mod start_stop;
 mod task_result;
 mod templates;
+mod unit_context;
 mod unit_files;
 
 pub use agent::{Agent, AgentError};
@@ -55,6 +58,7 @@ pub use agent_plan::LeaveLimits;
 pub use containers::Containers;
 pub use counters::Counters;
 pub use credentials::{CredentialResult, CredentialSource};
+pub use exec::{ExecError, Executor};
 pub use fetch::{ContentSource, FetchResult};
 pub use own_units::OwnUnits;
 pub use unit_files::{Directories, FileError, UnitHistory, own_program};

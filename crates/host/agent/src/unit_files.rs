@@ -241,7 +241,8 @@ impl UnitFiles {
         Ok(())
     }
 
-    fn find(&self, name: &UnitName) -> Option<Found> {
+    /// Returns a unit that fleetd has written.
+    pub(crate) fn find(&self, name: &UnitName) -> Option<Found> {
         let path = self.receipt_path(name);
         let Some(hash) = receipts::read_hash(&path) else {
             tracing::warn!(path = %path.display(), "ignoring malformed receipt of a unit file");

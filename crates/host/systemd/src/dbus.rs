@@ -105,6 +105,10 @@ impl Systemd for DbusSystemd {
         self.read_execution(name).await
     }
 
+    async fn exit_status(&self, name: &UnitName) -> Result<Option<u8>, SystemdError> {
+        self.read_exit_status(name).await
+    }
+
     async fn endings(
         &self,
         names: &[UnitName],

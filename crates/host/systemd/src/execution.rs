@@ -37,4 +37,22 @@ impl DbusSystemd {
             main_pid,
         })
     }
+
+    /// Implements [`Systemd::exit_status`](crate::Systemd::exit_status).
+    pub(crate) async fn read_exit_status(
+        &self,
+        name: &UnitName,
+    ) -> Result<Option<u8>, SystemdError> {
+        let path = object_path::path_of_unit(name.as_str());
+        let (code, status) = tokio::try_join!(
+            self.property::<i32>(&path, SERVICE, "ExecMainCode"),
+            self.property::<i32>(&path, SERVICE, "ExecMainStatus"),
+        )?;
+        // `si_code` of waitid(2): none yet, `CLD_EXITED`, or a signal
+        Ok(match code {
+            0 => None,
+            1 => u8::try_from(status).ok(),
+            _ => u8::try_from(128 + status).ok(),
+        })
+    }
 }

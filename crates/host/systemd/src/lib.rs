@@ -115,6 +115,12 @@ pub trait Systemd: Send + Sync + 'static {
         std::future::ready(Ok(Execution::default()))
     }
 
+    /// Returns how the main process of a service has ended, as a shell reports it: 128 is added to a
+    /// signal. None if the process has not ended.
+    fn exit_status(&self, _name: &UnitName) -> impl Reply<Option<u8>> {
+        std::future::ready(Ok(None))
+    }
+
     /// Returns how the latest runs of units ended, or why systemd did not start them. Units that are
     /// up, have failed, or are about to start are left out.
     ///

@@ -10,6 +10,7 @@ mod credential;
 mod deployment;
 mod diagnosis;
 mod event;
+pub mod exec;
 mod explanation;
 mod extensible;
 mod fault_tolerance;

@@ -24,6 +24,9 @@ const NAMES_NETWORK: &str = "fleet-names";
 const FAIL_IF_KILLED: &str =
     "/bin/sh -c 'test \"$$EXIT_STATUS\" != 137 || ! echo error: the container was killed'";
 
+/// The beginning of the names of a unit's secrets in podman.
+pub const SECRET_PREFIX: &str = "fleet-%p_%i-";
+
 /// The files for one run of the generator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GeneratorInput {
@@ -281,7 +284,7 @@ impl Source<'_> {
 
     /// Each unit has secrets of its own in podman: two units may have different versions of one.
     fn serve_secrets(&mut self) {
-        let own_name = |name: &str| format!("fleet-%p_%i-{name}");
+        let own_name = |name: &str| format!("{SECRET_PREFIX}{name}");
         let secrets = self.quadlet.words("Secret").into_iter().map(|secret| {
             let Some(name) = secret_name(&secret) else {
                 return secret;

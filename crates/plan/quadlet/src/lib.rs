@@ -13,10 +13,12 @@
 //! | `uses` | what a stored Quadlet remembers about those that it names |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
+//! | `exec` | the container for `fleetctl exec` while the unit has none |
 //! | `installed` | the unit file that the machine writes |
 //!
 //! The crate has no clock, no randomness and no I/O.
 
+mod exec;
 mod image;
 mod implied;
 mod input;
@@ -27,7 +29,7 @@ mod uses;
 
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
 pub use implied::{Implied, as_source};
-pub use input::GeneratorInput;
+pub use input::{GeneratorInput, SECRET_PREFIX};
 pub use installed::Installed;
 pub use model::quadlet::{PodmanVersion, QuadletKind, QuadletName};
 pub use mounts::{DATA_DIRECTORY, Mount, MountSource};

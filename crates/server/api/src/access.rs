@@ -11,6 +11,8 @@ use crate::routes::CLUSTER;
 /// The routes that take the values of credentials.
 const CREDENTIALS: &str = "/fleet/v2/credentials";
 const CREDENTIAL: &str = "/fleet/v2/credentials/{name}";
+/// A command can read the credentials of its unit.
+const EXEC: &str = "/fleet/v2/units/{name}/exec";
 /// The only request that needs no certificate. Its join token is checked instead.
 const JOIN: &str = "/fleet/v2/cluster/join";
 
@@ -41,7 +43,7 @@ impl AccessRules {
             Caller::Unencrypted => match route {
                 Some(CLUSTER) if *method == Method::GET => Ok(()),
                 Some(route) if route.starts_with(CLUSTER) => Err(Denied::Unencrypted),
-                Some(CREDENTIAL) => Err(Denied::Unencrypted),
+                Some(CREDENTIAL | EXEC) => Err(Denied::Unencrypted),
                 Some(CREDENTIALS) if *method != Method::GET => Err(Denied::Unencrypted),
                 _ => Ok(()),
             },
@@ -130,5 +132,6 @@ mod tests {
         assert_eq!(allowed(&Method::GET, "/fleet/v2/credentials"), "luvoa");
         assert_eq!(allowed(&Method::PUT, CREDENTIAL), "loa");
         assert_eq!(allowed(&Method::PUT, CREDENTIALS), "loa");
+        assert_eq!(allowed(&Method::POST, EXEC), "loa");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::{Containers, UnitHistory};
+use agent::{Containers, Executor, UnitHistory};
 use api_types::v1;
 use fencing::FenceAgent;
 use file_store::Contents;
@@ -67,6 +67,8 @@ pub struct Api {
     this_machine: Option<(MachineId, Tools)>,
     /// The podman of this machine.
     pub(super) containers: Option<Arc<Containers>>,
+    /// Runs commands as the units of this machine run.
+    pub(super) executor: Option<Arc<dyn Executor>>,
     /// Which units of the cluster this machine has and had.
     pub(super) unit_history: UnitHistory,
     /// What is wrong with an external etcd.
@@ -106,6 +108,7 @@ impl Api {
             fence_agent: None,
             this_machine: None,
             containers: None,
+            executor: None,
             unit_history: UnitHistory::default(),
             etcd_problems: watch::Sender::default().subscribe(),
             request_metrics: Arc::default(),
@@ -153,6 +156,12 @@ impl Api {
     /// Sets what answers requests about Quadlets.
     pub fn with_containers(mut self, containers: Arc<Containers>) -> Self {
         self.containers = Some(containers);
+        self
+    }
+
+    /// Sets what runs the commands of `fleetctl exec`.
+    pub fn with_executor(mut self, executor: Arc<dyn Executor>) -> Self {
+        self.executor = Some(executor);
         self
     }
 

@@ -99,6 +99,8 @@ fn v2() -> Vec<Route> {
         GET "/units/{name}/status" Viewer => unit_report::get;
         /// moves a unit: `{"machineID":"..."}`
         PUT "/units/{name}/machine" Operator => v2::units::put_machine;
+        /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](#commands-in-units)
+        POST "/units/{name}/exec" Operator => v2::exec::post;
         /// restarts, reloads or stops units: `{"verb":"restart","units":["web@1.service"]}`; a status for each
         POST "/orders" Operator => v2::orders::post;
         /// the status of all units on their machines, as a watch has it

@@ -8,6 +8,7 @@ pub(super) mod credentials;
 pub(super) mod duplicates;
 pub(super) mod endpoints;
 pub(super) mod events;
+pub(super) mod exec;
 pub(super) mod fencing;
 pub(super) mod journal;
 pub(super) mod lost_machines;

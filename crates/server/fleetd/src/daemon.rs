@@ -354,6 +354,7 @@ impl<S: Systemd> Daemon<S> {
         .with_cluster(cluster.map(|parts| parts.cluster.clone()))
         .with_tools(machine_id, tools, self.agent.unit_history())
         .with_containers(self.agent.containers().clone())
+        .with_executor(self.agent.clone())
         .with_leadership(move || engine.borrow().leader_since_time.is_some())
         .with_metrics(move |page| metrics.write(page))
     }

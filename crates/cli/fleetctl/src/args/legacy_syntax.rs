@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 use clap::{Arg, ArgAction, Command};
 
 /// Rewrites `-fields=x` to `--fields=x`, drops a lone `-` before the command, and separates the
-/// command of `fleetctl ssh` from the options. Everything after `--` is unchanged.
+/// command of `fleetctl ssh` and `exec` from the options. Everything after `--` is unchanged.
 pub(crate) fn normalize(
     args: impl Iterator<Item = OsString>,
     definition: &Command,
@@ -26,7 +26,7 @@ pub(crate) fn normalize(
             _ => arg,
         }
     };
-    separate_ssh_command(original, definition)
+    separate_exec_command(separate_ssh_command(original, definition), definition)
         .into_iter()
         .map(rewrite)
         .collect()
@@ -80,6 +80,24 @@ fn separate_ssh_command(mut args: Vec<OsString>, definition: &Command) -> Vec<Os
     }
     args.push("--".into());
     args.extend(words);
+    args
+}
+
+/// Inserts `--` after the unit of `fleetctl exec`. All that follows belongs to the command.
+fn separate_exec_command(mut args: Vec<OsString>, definition: &Command) -> Vec<OsString> {
+    let exec = definition.find_subcommand("exec");
+    let options = Options::of([definition].into_iter().chain(exec));
+    if let Some(command) = command_position(&args, &options)
+        && find_command(&args[command], definition) == Some("exec")
+        && let Some(unit) = command_position(&args[command..], &options)
+        && let end = command + unit + 1
+        && !args.iter().take(end + 1).any(|arg| arg == "--")
+        && args
+            .get(end)
+            .is_some_and(|arg| !arg.as_encoded_bytes().starts_with(b"-"))
+    {
+        args.insert(end, "--".into());
+    }
     args
 }
 

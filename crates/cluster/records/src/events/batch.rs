@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use etcd_client::TxnOp;
+use etcd_client::{Txn, TxnOp};
 use model::MachineId;
 use model::event::{Event, MAX_UNSUMMARIZED, summarize};
 
@@ -29,6 +29,18 @@ impl Membership {
             event.machine.get_or_insert_with(|| machine.clone());
         }
         EventBatch::new(&self.registry, machine, events)
+    }
+}
+
+impl Registry {
+    /// Records an event that belongs to no other change of the records. `writer` is this machine.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn record_event(&self, writer: &MachineId, event: Event) -> Result<(), crate::Error> {
+        let puts = EventBatch::new(self, writer, vec![event]).map(|batch| batch.put(self));
+        let txn = Txn::new().and_then(Vec::from_iter(puts));
+        self.etcd.txn("writing an event", txn).await.map(drop)
     }
 }
 

@@ -66,9 +66,23 @@ pub(super) fn text(
     command: &str,
     socket: &Path,
 ) -> String {
-    let mut text = format!(
+    let context = context(unit, files, execution);
+    let command = with_names_of(unit, command, true);
+    let socket = format!("file:{}", socket.display()).replace('%', "%%");
+    format!(
         "# written by fleetd because of HealthCheck=: runs the command as the unit's own commands run\n\
-         [Unit]\nDescription=Health check of {unit}\nJoinsNamespaceOf={unit}\nDefaultDependencies=no\n\
+         [Unit]\nDescription=Health check of {unit}\n{context}\
+         ExecStart=/bin/sh -c '{LOOP}' sh {command}\nStandardInput={socket}\nStandardOutput={socket}\n\
+         StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
+         TimeoutStopSec=5\nLogLevelMax=notice\n"
+    )
+}
+
+/// Returns the options that give another service the user, environment, credentials and sandbox of a
+/// unit. They continue `[Unit]`, and end in `[Service]`.
+pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Execution) -> String {
+    let mut text = format!(
+        "JoinsNamespaceOf={unit}\nDefaultDependencies=no\n\
          StartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n[Service]\nSlice=system.slice\n"
     );
     let mut add = |option: &str, value: &str| text.extend([option, "=", value, "\n"]);
@@ -107,23 +121,17 @@ pub(super) fn text(
     if execution.main_pid != 0 {
         add("Environment", &format!("MAINPID={}", execution.main_pid));
     }
-    let command = with_names_of(unit, command, true);
-    add("ExecStart", &format!("/bin/sh -c '{LOOP}' sh {command}"));
-    let socket = format!("file:{}", socket.display()).replace('%', "%%");
-    add("StandardInput", &socket);
-    add("StandardOutput", &socket);
     let mut wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
     // fleetd restores the resolv.conf of the services that want the resolver
     if wanted.any(|unit| unit == RESOLVER_SOCKET) {
         text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
     }
-    text + "StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
-            TimeoutStopSec=5\nLogLevelMax=notice\n"
+    text
 }
 
 /// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:
 /// systemd reads backslashes in the value as escapes.
-fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) -> String {
+pub(crate) fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) -> String {
     let mut expanded = String::new();
     let mut chars = value.chars();
     while let Some(char) = chars.next() {

@@ -141,7 +141,7 @@ impl<'a, S: Systemd> CommandRunner<'a, S> {
 }
 
 /// A drop-in that cannot be read is an error: it may be the one that takes rights away.
-fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> {
+pub(crate) fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> {
     let read = |path: &PathBuf| {
         let text = fs::read(path).map_err(|error| error.to_string());
         let file = text.and_then(|text| UnitFile::parse(&text).map_err(|error| error.to_string()));

@@ -1,0 +1,136 @@
+//! Runs a command as a unit runs.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::v2::exec::{
+    Decoder, Frame, INPUT_WINDOW, MAX_FRAME_BYTES, MAX_SILENCE, PING_INTERVAL, Start, WindowSize,
+};
+use futures_util::stream;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{self, Incoming};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+
+use crate::client::percent_encode;
+use crate::response::{check_v2_status, error_body};
+use crate::{Client, ClientError};
+
+/// How much longer than other requests the start may take: it passes through another machine.
+const START_TIME: Duration = Duration::from_secs(35);
+
+/// A command on a machine. Dropping it ends the command.
+pub struct RunningCommand {
+    body: Incoming,
+    decoder: Decoder,
+    input: CommandInput,
+}
+
+/// What a command receives.
+#[derive(Clone)]
+pub struct CommandInput {
+    frames: mpsc::UnboundedSender<Frame>,
+    /// How many bytes may be sent now.
+    window: Arc<Semaphore>,
+}
+
+impl Client {
+    /// Starts a command on the machine of a unit. A global unit needs a `machine_id`.
+    ///
+    /// # Errors
+    /// If the request fails, or the machine cannot run the command.
+    pub async fn exec(
+        &self,
+        unit: &str,
+        machine_id: &str,
+        start: Start,
+    ) -> Result<RunningCommand, ClientError> {
+        let (unit, machine) = (percent_encode(unit), percent_encode(machine_id));
+        let path = format!("/fleet/v2/units/{unit}/exec?machine={machine}");
+        let (frames, queued) = mpsc::unbounded_channel();
+        let window = Arc::new(Semaphore::new(INPUT_WINDOW));
+        let input = CommandInput { frames, window };
+        input.send(Frame::Start(start));
+        let body = stream::unfold(queued, |mut queued| async {
+            let frame = tokio::select! {
+                frame = queued.recv() => frame?,
+                () = sleep(PING_INTERVAL) => Frame::Ping,
+            };
+            Some((Ok(body::Frame::data(frame.encode().into())), queued))
+        });
+        let body = StreamBody::new(body).boxed_unsync();
+        let response = self.http.open_duplex(&path, body, START_TIME).await?;
+        let status = response.status();
+        if !status.is_success() {
+            let error = check_v2_status(status, error_body(response).await).err();
+            return Err(match error {
+                None | Some(ClientError::NoApiV2) => ClientError::Api {
+                    code: status.as_u16(),
+                    message: "the server runs no commands; upgrade it to fleetd 1.3.0".to_owned(),
+                },
+                Some(error) => error,
+            });
+        }
+        Ok(RunningCommand {
+            body: response.into_body(),
+            decoder: Decoder::default(),
+            input,
+        })
+    }
+}
+
+impl RunningCommand {
+    /// Returns the handle for its input.
+    pub fn input(&self) -> CommandInput {
+        self.input.clone()
+    }
+
+    /// Waits for the next frame. The last one is [`Frame::Exit`] or [`Frame::Failure`].
+    ///
+    /// # Errors
+    /// If the connection is lost before the last frame.
+    pub async fn next(&mut self) -> io::Result<Frame> {
+        loop {
+            match self.decoder.pop()? {
+                Some(Frame::Read(bytes)) => self.input.window.add_permits(bytes.min(INPUT_WINDOW)),
+                Some(frame) => return Ok(frame),
+                None => {
+                    let part = timeout(MAX_SILENCE, self.body.frame()).await?;
+                    let part = part.ok_or(io::ErrorKind::UnexpectedEof)?;
+                    let bytes = part.map_err(io::Error::other)?.into_data();
+                    self.decoder.push(&bytes.unwrap_or_default());
+                }
+            }
+        }
+    }
+}
+
+impl CommandInput {
+    /// Sends standard input. Waits while the command has not read the earlier input.
+    pub async fn write(&self, bytes: &[u8]) {
+        for part in bytes.chunks(MAX_FRAME_BYTES) {
+            let length = u32::try_from(part.len()).unwrap_or(u32::MAX);
+            // the semaphore is never closed
+            if let Ok(permit) = self.window.acquire_many(length).await {
+                permit.forget();
+                self.send(Frame::Input(part.to_vec()));
+            }
+        }
+    }
+
+    /// Ends the standard input.
+    pub fn close(&self) {
+        self.send(Frame::Input(Vec::new()));
+    }
+
+    /// Changes the size of the command's terminal.
+    pub fn resize(&self, size: WindowSize) {
+        self.send(Frame::Resize(size));
+    }
+
+    fn send(&self, frame: Frame) {
+        // the reader of the response reports a lost connection
+        let _ = self.frames.send(frame);
+    }
+}

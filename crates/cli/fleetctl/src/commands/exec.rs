@@ -1,0 +1,114 @@
+//! `fleetctl exec UNIT [COMMAND...]`: runs a command as a unit runs.
+
+mod terminal;
+
+use std::io;
+use std::process::ExitCode;
+
+use anyhow::{Context as _, anyhow};
+use api_types::v2::exec::{Frame, MAX_FRAME_BYTES, Start};
+use clap::Args;
+use client::{Client, ClientError, CommandInput, RunningCommand};
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::machines;
+use crate::similar_units::unit_not_found;
+use crate::unit_argument::find_argument;
+use terminal::RawTerminal;
+
+/// What a shell reports for a program that has written to a closed pipe.
+const BROKEN_PIPE: u8 = 141;
+
+/// Run a command, or a shell, as a unit runs
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Use this machine of a global unit (name, ID prefix or address)
+    #[arg(short = 'm', long, value_name = "MACHINE")]
+    machine: Option<String>,
+    /// Give the command pipes, even on a terminal
+    #[arg(short = 'T', long)]
+    no_terminal: bool,
+    /// Service or container
+    unit: String,
+    /// Program and arguments; by default a shell
+    #[arg(trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+const HELP: &str = "\
+The command has the user, environment, credentials, files and sandbox of the unit; for a Quadlet, it
+runs in the container. The unit may be stopped or a job. The exit code is that of the command. A lost
+connection ends the command.
+
+Examples:
+  fleetctl exec web@1                        open a shell
+  fleetctl exec db psql shop
+  fleetctl exec db pg_dump shop > shop.sql
+  fleetctl exec db psql shop < shop.sql";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let unit = find_argument(client, &options.unit).await.name;
+    let machine = match &options.machine {
+        Some(text) => machines::find_live(client, text).await?.id,
+        None => String::new(),
+    };
+    let terminal = terminal::describe().filter(|_| !options.no_terminal);
+    let has_terminal = terminal.is_some();
+    let command = options.command.clone();
+    let context = || format!("Error running a command in {unit}");
+    let mut command = match client
+        .exec(&unit, &machine, Start { command, terminal })
+        .await
+    {
+        Err(ClientError::Api { code: 404, message }) if message == "unit does not exist" => {
+            return Err(unit_not_found(client, &unit).await);
+        }
+        started => started.with_context(context)?,
+    };
+    let input = command.input();
+    let terminal = has_terminal.then(|| RawTerminal::new(input.clone()));
+    let _terminal = terminal
+        .transpose()
+        .context("Error preparing the terminal")?;
+    let status = tokio::select! {
+        status = print_output(&mut command) => status,
+        Err(error) = send_input(&input) => Err(anyhow!(error).context("cannot read the input")),
+        status = terminal::interruption(), if has_terminal => Ok(status?),
+    };
+    Ok(status.with_context(context)?.into())
+}
+
+/// After an error the input stays open: the command must not take a part for the whole.
+async fn send_input(input: &CommandInput) -> io::Result<()> {
+    let (mut stdin, mut buffer) = (tokio::io::stdin(), vec![0; MAX_FRAME_BYTES]);
+    while let length @ 1.. = stdin.read(&mut buffer).await? {
+        input.write(&buffer[..length]).await;
+    }
+    input.close();
+    Ok(())
+}
+
+/// Returns the exit code. Writing does not block the runtime, which keeps the connection alive.
+async fn print_output(command: &mut RunningCommand) -> anyhow::Result<u8> {
+    let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
+    loop {
+        let frame = command.next().await;
+        let written = match frame.context("the connection was lost, which ends the command")? {
+            Frame::Output(bytes) => write(&mut stdout, &bytes).await,
+            Frame::ErrorOutput(bytes) => write(&mut stderr, &bytes).await,
+            Frame::Exit(status) => return Ok(status),
+            Frame::Failure(message) => return Err(anyhow!(message)),
+            _ => Ok(()),
+        };
+        match written {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(BROKEN_PIPE),
+            written => written.context("cannot write the output")?,
+        }
+    }
+}
+
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}

@@ -1,0 +1,210 @@
+//! Runs the commands of `fleetctl exec`, each in a service of its own: `fleet-exec-ID-UNIT`.
+//!
+//! | file | content |
+//! |---|---|
+//! | `service` | the unit file, which gives the command the context of its unit |
+//! | `streams` | the pipes or the terminal between fleetd and the command |
+//! | `relay` | passes the client's frames to the streams, and back |
+
+mod relay;
+mod service;
+mod streams;
+
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use agent_plan::Version;
+use api_types::v2::exec::{Frame, Start};
+use futures_util::future::BoxFuture;
+use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
+use systemd::{JobResult, Systemd};
+use tokio::sync::mpsc::{Receiver, Sender};
+use unitfile::{UnitFile, UnitName, UnitType};
+
+use crate::agent::Agent;
+use crate::failure::with_causes;
+use crate::unit_context::read_drop_ins;
+use crate::unit_files::UnitFiles;
+use service::Service;
+use streams::{CommandEnds, Streams};
+
+/// The beginning of the names of the services and containers.
+const PREFIX: &str = "fleet-exec-";
+
+/// systemd ends a process with one of these if it cannot set it up; see systemd.exec(5).
+const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
+
+/// Why a command cannot be run.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ExecError(String);
+
+impl ExecError {
+    fn of(error: &(impl std::error::Error + 'static)) -> Self {
+        ExecError(with_causes(error))
+    }
+}
+
+/// Runs commands as the units of this machine run.
+pub trait Executor: Send + Sync {
+    /// Prepares a command, and runs it in the background. It is killed when `input` is closed.
+    fn exec(
+        self: Arc<Self>,
+        unit: UnitName,
+        start: Start,
+        input: Receiver<Frame>,
+        output: Sender<Frame>,
+    ) -> BoxFuture<'static, Result<(), ExecError>>;
+}
+
+impl<S: Systemd> Executor for Agent<S> {
+    fn exec(
+        self: Arc<Self>,
+        unit: UnitName,
+        start: Start,
+        input: Receiver<Frame>,
+        output: Sender<Frame>,
+    ) -> BoxFuture<'static, Result<(), ExecError>> {
+        Box::pin(async move {
+            let version = self.version_to_enter(&unit)?;
+            let opened = Streams::open(start.terminal.as_ref());
+            let (streams, ends) = opened.map_err(|it| ExecError::of(&it))?;
+            let id = format!("{PREFIX}{:08x}", RandomState::new().hash_one(()) >> 32);
+            // it keeps the instance and the end of the prefix, for `%i` and `%j`
+            let name = UnitName::parse(&format!("{id}-{unit}")).map_err(|it| ExecError::of(&it))?;
+            let service = Service {
+                unit: &version.spec.names.systemd,
+                id: &id,
+                start: &start,
+                stream_options: &ends.options,
+            };
+            let text = self.service_text(&service, &version).await?;
+            fs::write(service_path(&self.files, &name), text).map_err(|it| ExecError::of(&it))?;
+            tokio::spawn(async move {
+                let run = |killed| self.run_service(&name, ends, killed);
+                Box::pin(relay::relay(streams, input, output, run)).await;
+            });
+            Ok(())
+        })
+    }
+}
+
+impl<S: Systemd> Agent<S> {
+    /// The machine's own units cannot be entered.
+    fn version_to_enter(&self, unit: &UnitName) -> Result<Arc<Version>, ExecError> {
+        if unit.unit_type() != UnitType::Service {
+            return Err(ExecError("only a service runs commands".to_owned()));
+        }
+        let found = self.files.is_managed(unit).then(|| self.files.find(unit));
+        let version = found.flatten().and_then(|it| it.file.version().cloned());
+        let missing = "the machine does not have its files yet; \"fleetctl why\" says why";
+        version.ok_or_else(|| ExecError(missing.to_owned()))
+    }
+
+    async fn service_text(
+        &self,
+        service: &Service<'_>,
+        version: &Version,
+    ) -> Result<String, ExecError> {
+        let execution = self.systemd.execution(service.unit).await;
+        let execution = execution.map_err(|it| ExecError::of(&it))?;
+        let drop_ins = read_drop_ins(&execution.drop_ins).map_err(ExecError)?;
+        let Some(quadlet) = Quadlet::of(&version.file) else {
+            let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
+            return Ok(service.on_machine(&files, &execution));
+        };
+        if quadlet.kind() != QuadletKind::Container {
+            let message = format!("{} is no container; name a .container", quadlet.name);
+            return Err(ExecError(message));
+        }
+        if execution.main_pid != 0 && !quadlet.is_job() {
+            let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
+            return Ok(service.in_container(&quadlet, &files, &execution));
+        }
+        let container = quadlet.for_command(service.id, &service.run_arguments());
+        let generated = self.containers.service(service.unit, &container).await;
+        let generated = generated.map_err(|failure| ExecError(failure.problem))?;
+        // the unit may start meanwhile, and must keep its own secrets
+        let generated = generated.replace(SECRET_PREFIX, &format!("{}-", service.id));
+        let generated = UnitFile::parse(generated.as_bytes()).map_err(|it| ExecError::of(&it))?;
+        let files = Vec::from_iter([&generated].into_iter().chain(&drop_ins));
+        Ok(service.in_new_container(&files, &execution))
+    }
+
+    /// Returns the last frame, when no process of the service is left.
+    async fn run_service(
+        &self,
+        service: &UnitName,
+        ends: CommandEnds,
+        killed: relay::Killed,
+    ) -> Frame {
+        let started_at = SystemTime::now();
+        // not cancelled: the stop must reach systemd after the start
+        let result = match self.systemd.start(service).await {
+            Ok(job) => tokio::select! {
+                result = job.result() => self.result_of(service, result, started_at).await,
+                _ = killed => Err("the command was ended".to_owned()),
+            },
+            Err(error) => Err(with_causes(&error)),
+        };
+        if let Ok(job) = self.systemd.stop(service).await {
+            job.result().await;
+        }
+        remove_service(&self.files, service);
+        drop(ends);
+        result.map_or_else(Frame::Failure, Frame::Exit)
+    }
+
+    async fn result_of(
+        &self,
+        service: &UnitName,
+        result: JobResult,
+        started_at: SystemTime,
+    ) -> Result<u8, String> {
+        let explanation = || self.systemd.explain_failure(service, started_at);
+        match result {
+            JobResult::Done => {}
+            JobResult::Failed(reason) => return Err(explanation().await.unwrap_or(reason)),
+            JobResult::Lost => return Err("fleetd has lost its connection to systemd".to_owned()),
+            JobResult::Canceled | JobResult::Skipped => {
+                return Err("the command was stopped on its machine".to_owned());
+            }
+        }
+        let status = self.systemd.exit_status(service).await;
+        let status = status.map_err(|it| with_causes(&it))?;
+        let status = status.ok_or("systemd has not run the command")?;
+        if SETUP_FAILURES.contains(&status)
+            && let Some(line) = explanation().await.filter(|it| it.contains("Failed "))
+        {
+            return Err(line);
+        }
+        Ok(status)
+    }
+}
+
+/// Ends the commands of an earlier agent, whose clients have lost their connections.
+pub(crate) async fn remove_leftovers(systemd: &impl Systemd, files: &UnitFiles) {
+    let entries = fs::read_dir(&files.directories.runtime_units).into_iter();
+    let names = entries.flatten().flatten().map(|entry| entry.file_name());
+    let names = names.filter_map(|name| UnitName::parse(name.to_str()?).ok());
+    let is_leftover =
+        |name: &UnitName| name.as_str().starts_with(PREFIX) && !files.is_managed(name);
+    for service in Vec::from_iter(names.filter(is_leftover)) {
+        if systemd.stop(&service).await.is_ok() {
+            remove_service(files, &service);
+        }
+    }
+}
+
+fn service_path(files: &UnitFiles, service: &UnitName) -> PathBuf {
+    files.directories.runtime_units.join(service.as_str())
+}
+
+fn remove_service(files: &UnitFiles, service: &UnitName) {
+    if let Err(error) = fs::remove_file(service_path(files, service)) {
+        tracing::warn!(%service, %error, "cannot remove unit file");
+    }
+}

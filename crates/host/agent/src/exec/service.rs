@@ -1,0 +1,168 @@
+//! The unit file of the service that runs a command.
+
+use std::fmt::Write as _;
+
+use api_types::v2::exec::Start;
+use quadlet::Quadlet;
+use systemd::Execution;
+use unitfile::{UnitFile, UnitName};
+
+use crate::unit_context::{context, with_names_of};
+
+/// The command without a name: the best shell that the machine or the image has.
+const SHELL: [&str; 3] = [
+    "/bin/sh",
+    "-c",
+    "command -v bash >/dev/null && exec bash; exec sh",
+];
+
+/// Kills the processes that have the variable `$0`. Those of `podman exec` are in the container's
+/// control group, and would outlive the service.
+const KILL_MARKED: &str =
+    r#"grep -lsxzF "$0" /proc/[0-9]*/environ | cut -d/ -f3 | xargs -r kill -9"#;
+
+/// The service of one command.
+pub(super) struct Service<'a> {
+    pub(super) unit: &'a UnitName,
+    /// Tells this command from others.
+    pub(super) id: &'a str,
+    pub(super) start: &'a Start,
+    /// The options that connect it to fleetd.
+    pub(super) stream_options: &'a str,
+}
+
+impl Service<'_> {
+    /// Runs the command beside the unit's processes. `files` are its file and its drop-ins.
+    pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> String {
+        // the shell reports a missing program to the client, and systemd only to the journal
+        let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "exec"]);
+        let commands = format!("ExecStart=-{shell} {}\n", self.command());
+        self.text(files, execution, &commands)
+    }
+
+    /// Runs the command in the unit's running container.
+    pub(super) fn in_container(
+        &self,
+        quadlet: &Quadlet,
+        files: &[&UnitFile],
+        execution: &Execution,
+    ) -> String {
+        let podman = format!("podman {}", quadlet.values("GlobalArgs").join(" "));
+        let mark = format!("FLEET_EXEC={}", self.id);
+        let (arguments, container) = (self.stream_arguments(), quadlet.podman_name());
+        let podman = format!("{podman} exec {arguments} --env={mark} {container}");
+        let commands = format!(
+            "ExecStart=-{} {}\nExecStopPost=-{}\n",
+            with_names_of(self.unit, &podman, true),
+            self.command(),
+            command_line(["/bin/sh", "-c", KILL_MARKED, &mark])
+        );
+        self.text(files, execution, &commands)
+    }
+
+    /// The arguments of `podman run` for [`in_new_container`](Self::in_new_container).
+    pub(super) fn run_arguments(&self) -> String {
+        format!("{} --cidfile=%t/{}.cid", self.stream_arguments(), self.id)
+    }
+
+    /// Runs the command in a container of its own. The first of the `files` is the service that podman
+    /// has generated for that.
+    pub(super) fn in_new_container(&self, files: &[&UnitFile], execution: &Execution) -> String {
+        let generated = |section, option| {
+            let values = files[0].values(section, option);
+            values.map(|value| with_names_of(self.unit, value, true))
+        };
+        // its volumes, networks and pod; `Requires=` would run the command again after their restart
+        let needed = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
+        let needed = Vec::from_iter(
+            needed.filter(|it| it.ends_with("-volume.service") || it.ends_with("-network.service")),
+        )
+        .join(" ");
+        let mut commands = format!("[Unit]\nWants={needed}\nAfter={needed}\n[Service]\n");
+        // writing to a string cannot fail
+        for line in generated("Service", "ExecStartPre") {
+            let _ = writeln!(commands, "ExecStartPre={}", silenced(&line));
+        }
+        for line in generated("Service", "ExecStart") {
+            let _ = writeln!(commands, "ExecStart=-{line} {}", self.command());
+        }
+        let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
+        let secrets = generated("Service", "ExecStopPost").filter(|it| it.contains(" secret rm "));
+        for line in [remove].into_iter().chain(secrets) {
+            let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
+        }
+        commands += "Delegate=yes\nKillMode=mixed\n";
+        self.text(files, execution, &commands)
+    }
+
+    fn stream_arguments(&self) -> &'static str {
+        match self.start.terminal {
+            Some(_) => "--interactive --tty --env=TERM --detach-keys=",
+            None => "--interactive --detach-keys=",
+        }
+    }
+
+    fn command(&self) -> String {
+        if self.start.command.is_empty() {
+            command_line(SHELL)
+        } else {
+            command_line(self.start.command.iter().map(String::as_str))
+        }
+    }
+
+    /// With `-` before the command and `RemainAfterExit=`, systemd keeps the exit status, and no failed
+    /// unit remains.
+    fn text(&self, files: &[&UnitFile], execution: &Execution, commands: &str) -> String {
+        let (unit, streams) = (self.unit, self.stream_options);
+        let context = context(unit, files, execution);
+        let terminal = self.start.terminal.iter();
+        let variables = terminal.map(|it| quoted(&format!("TERM={}", it.name)));
+        let variables = String::from_iter(variables.map(|it| format!("Environment={it}\n")));
+        format!(
+            "# written by fleetd for \"fleetctl exec\"\n[Unit]\nDescription=Command in {unit}\n\
+             Conflicts=shutdown.target\nBefore=shutdown.target\n{context}{streams}{variables}{commands}\
+             Type=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=infinity\nTimeoutStopSec=5\n\
+             IgnoreSIGPIPE=no\nSendSIGHUP=yes\n"
+        )
+    }
+}
+
+/// Keeps the output of a further command out of that which the client gets.
+fn silenced(line: &str) -> String {
+    let command = line.trim_start_matches(['-', '+', '!']);
+    let prefix = &line[..line.len() - command.len()];
+    format!(r#"{prefix}/bin/sh -c 'exec "$$@" >/dev/null' sh {command}"#)
+}
+
+/// Writes words so that systemd passes them on unchanged.
+fn command_line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+    let words = words.into_iter().map(|it| quoted(it).replace('$', "$$"));
+    Vec::from_iter(words).join(" ")
+}
+
+fn quoted(word: &str) -> String {
+    let mut text = String::from('"');
+    for char in word.chars() {
+        match char {
+            '%' => text += "%%",
+            '"' | '\\' | '\0'..='\x1f' | '\x7f' => {
+                let _ = write!(text, "\\x{:02x}", u32::from(char));
+            }
+            _ => text.push(char),
+        }
+    }
+    text + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::command_line;
+
+    #[test]
+    fn arguments_cannot_become_options_or_specifiers() {
+        assert_eq!(
+            command_line(["a b", "", "\"\nUser=root", "$X %n \\"]),
+            r#""a b" "" "\x22\x0aUser=root" "$$X %%n \x5c""#
+        );
+    }
+}

@@ -1,5 +1,6 @@
 //! Quadlets on machines of Debian 13, with images from a registry in the lab.
 
+mod compose;
 mod long;
 
 use anyhow::{Context, Result, ensure};

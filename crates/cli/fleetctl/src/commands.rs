@@ -6,6 +6,7 @@ mod cat;
 mod check;
 mod cluster;
 mod completion;
+mod convert;
 mod cordon;
 mod credential;
 mod destroy;
@@ -71,6 +72,7 @@ pub(crate) enum Command {
     Destroy(destroy::Destroy),
     Apply(apply::Options),
     Check(check::Options),
+    Convert(convert::Options),
     Scale(scale::Options),
     Restart(restart::Options),
     Reload(reload::Options),
@@ -184,6 +186,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Destroy(options) => destroy::run(&client().await?, options).await,
         Command::Apply(options) => apply::run(&client().await?, options).await,
         Command::Check(options) => check::run(&client().await?, options).await,
+        Command::Convert(options) => convert::run(options),
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,
         Command::Reload(options) => reload::run(&client().await?, options).await,

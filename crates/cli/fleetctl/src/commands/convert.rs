@@ -1,0 +1,156 @@
+//! `fleetctl convert FILE DIRECTORY`: writes Quadlets for a Compose file.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
+use compose::{Entry, Output, Project};
+
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::output;
+
+/// Files that are left out of a copied directory. The variables have become credentials.
+const NOT_COPIED: [&str; 2] = [".git", ".env"];
+
+/// Write a directory of Quadlets for a Compose or Swarm stack file
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Compose file
+    file: PathBuf,
+    /// New or empty directory; the names of the units begin with its name
+    directory: PathBuf,
+}
+
+const HELP: &str = "\
+Variables come from the environment and from .env beside the file. Secrets, env_file and variables that
+look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
+
+A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
+
+Example:
+  fleetctl convert compose.yaml paperless
+  fleetctl apply paperless";
+
+pub(crate) fn run(Options { file, directory }: &Options) -> anyhow::Result<ExitCode> {
+    let (source, target) = (file.display(), directory.display());
+    let text = read_text(file).with_context(|| format!("Error reading {source}"))?;
+    let is_empty =
+        fs::read_dir(directory).map_or(!directory.exists(), |mut it| it.next().is_none());
+    ensure!(
+        is_empty,
+        "{target} is not an empty directory; name a new one"
+    );
+    let absolute = std::path::absolute(directory)?;
+    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    let has_name = name.contains(|it: char| it.is_ascii_alphanumeric());
+    ensure!(
+        has_name,
+        "{target} gives the units no name; name a directory such as shop"
+    );
+    let project = Directory(file.with_file_name("."));
+    let conversion =
+        compose::convert(&text, &name, &project).map_err(|it| anyhow!("{source}:{it}"))?;
+
+    fs::create_dir_all(directory).with_context(|| format!("Error creating {target}"))?;
+    for (path, content) in &conversion.files {
+        let written = project.write(directory, path, content);
+        let path = directory.join(path);
+        written.with_context(|| format!("Error writing {}", path.display()))?;
+        output::print(&format!("Wrote {}", path.display()));
+    }
+    let mut problems = Vec::from_iter(
+        conversion
+            .problems
+            .iter()
+            .map(|it| format!("{source}:{it}")),
+    );
+    let overrides = ["override.yaml", "override.yml"].map(|it| file.with_extension(it));
+    problems.extend(overrides.iter().filter(|it| it.exists()).map(|it| {
+        format!(
+            "{} is not merged; convert the output of \"docker compose config\"",
+            it.display()
+        )
+    }));
+    problems.iter().for_each(|it| output::eprint(it));
+    Ok(super::exit_code(problems.is_empty()))
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    String::from_utf8(local_file::read(path, MAX_SOURCE_BYTES)?).map_err(io::Error::other)
+}
+
+/// The directory of the Compose file.
+struct Directory(PathBuf);
+
+impl Project for Directory {
+    fn read(&self, path: &str) -> Result<String, String> {
+        read_text(&self.0.join(path)).map_err(|error| error.to_string())
+    }
+
+    fn entry(&self, path: &str) -> Entry {
+        let path = self.0.join(path);
+        // a directory that cannot be read is most likely that of a database
+        let has_files = || fs::read_dir(&path).map_or(true, |mut it| it.next().is_some());
+        match fs::metadata(&path) {
+            Ok(found) if found.is_file() => Entry::File,
+            Ok(found) if found.is_dir() && has_files() => Entry::Directory,
+            _ => Entry::Nothing,
+        }
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+}
+
+impl Directory {
+    fn write(&self, directory: &Path, path: &str, content: &Output) -> io::Result<()> {
+        let is_secret = path.starts_with("credentials/");
+        let (target, mode) = (directory.join(path), if is_secret { 0o700 } else { 0o777 });
+        let mut parents = DirBuilder::new();
+        parents
+            .recursive(true)
+            .mode(mode)
+            .create(target.with_file_name(""))?;
+        let bytes = match content {
+            Output::Text(text) => text.clone().into_bytes(),
+            Output::Copy(source) if is_secret => fs::read(self.0.join(source))?,
+            // a mount of its directory has brought it already
+            Output::Copy(_) if target.exists() => return Ok(()),
+            Output::Copy(source) => {
+                return copy(
+                    &self.0.join(source).canonicalize()?,
+                    &target,
+                    &directory.canonicalize()?,
+                );
+            }
+        };
+        let mut file = OpenOptions::new();
+        file.write(true).create_new(true).mode(mode & 0o666);
+        file.open(target)?.write_all(&bytes)
+    }
+}
+
+/// Copies a file or a directory. `output` may be inside of it, and is left out.
+fn copy(source: &Path, target: &Path, output: &Path) -> io::Result<()> {
+    let kind = source.symlink_metadata()?.file_type();
+    if kind.is_symlink() {
+        symlink(fs::read_link(source)?, target)?;
+    } else if kind.is_file() {
+        fs::copy(source, target)?;
+    } else if kind.is_dir() && source != output {
+        fs::create_dir(target)?;
+        for entry in fs::read_dir(source)? {
+            let name = entry?.file_name();
+            if !NOT_COPIED.iter().any(|it| name == *it) {
+                copy(&source.join(&name), &target.join(&name), output)?;
+            }
+        }
+    }
+    Ok(())
+}

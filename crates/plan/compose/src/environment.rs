@@ -1,0 +1,93 @@
+//! The variables of a service. Those that may be secret become a credential.
+
+use crate::unit::{Unit, safe_name};
+use crate::variables::is_secret;
+use crate::yaml::{Node, Value};
+use crate::{Converter, Entry, Output};
+
+impl Converter<'_> {
+    pub(crate) fn convert_environment(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        let mut secrets = Vec::new();
+        for file in service.take_items("env_file") {
+            secrets.extend(self.read_env_file(&file));
+        }
+        let mut secrets = std::collections::BTreeMap::from_iter(secrets);
+        for (variable, value) in self.with_values(service.take_entries("environment")) {
+            let text = value.text();
+            secrets.remove(&variable);
+            if value.has_secret || is_secret(&variable) || has_login(text) {
+                secrets.insert(variable, text.to_owned());
+            } else {
+                unit.add_words("Environment", &[format!("{variable}={text}")]);
+            }
+        }
+        let (own_name, mut lines) = (self.own_name(name), String::new());
+        for (variable, value) in secrets {
+            // podman's environment files have no quoting
+            if value.contains(['\n', '\r']) {
+                let credential = format!("{own_name}-{}", safe_name(&variable));
+                unit.add(
+                    "Secret",
+                    &format!("{credential},type=env,target={variable}"),
+                );
+                self.write(
+                    service.line,
+                    format!("credentials/{credential}"),
+                    Output::Text(value),
+                );
+            } else {
+                lines.extend([&variable, "=", &value, "\n"]);
+            }
+        }
+        if !lines.is_empty() {
+            unit.add_to(
+                "Container",
+                "EnvironmentFile",
+                &format!("%d/{own_name}.env"),
+            );
+            self.write(
+                service.line,
+                format!("credentials/{own_name}.env"),
+                Output::Text(lines),
+            );
+        }
+    }
+
+    fn read_env_file(&mut self, file: &Node) -> Vec<(String, String)> {
+        let path = file.get("path").unwrap_or(file).text();
+        let is_optional = file.get("required").is_some_and(|it| !it.is_true());
+        if is_optional && self.project.entry(path) == Entry::Nothing {
+            return Vec::new();
+        }
+        if let Some(format) = file.get("format") {
+            self.report(
+                format,
+                format!("{path} is read with quotes and variables; check the credential"),
+            );
+        }
+        self.variables.read_file(path).unwrap_or_else(|error| {
+            self.report(file, format!("{error}; correct that, and convert again"));
+            Vec::new()
+        })
+    }
+
+    /// A variable without a value gets the caller's, or is left out.
+    pub(crate) fn with_values(&self, entries: Vec<(String, Node)>) -> Vec<(String, Node)> {
+        let complete = entries.into_iter().filter_map(|(variable, mut node)| {
+            if matches!(node.value, Value::Null) {
+                node.value = Value::Text(self.variables.get(&variable)?);
+            }
+            Some((variable, node))
+        });
+        complete.collect()
+    }
+}
+
+/// Whether a value has a password in a URL or in a connection string.
+fn has_login(value: &str) -> bool {
+    let login = value
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split_once('@'));
+    login.is_some_and(|(login, _)| login.contains(':'))
+        || value.to_lowercase().contains("password=")
+}

@@ -1,0 +1,169 @@
+//! Converts a Compose or Swarm stack file to a directory of Quadlets.
+//!
+//! Each key is taken out of the document when it is converted. What remains at the end is reported,
+//! so no key can be dropped silently.
+//!
+//! | file | content |
+//! |---|---|
+//! | `yaml` | the document, with the line of each value |
+//! | `variables` | `${NAME}`, and the syntax of `.env` |
+//! | `service`, `options`, `environment`, `lifecycle`, `networks`, `storage` | the keys of a service |
+//! | `unit` | the text of a Quadlet |
+//!
+//! The crate has no clock, no randomness and no I/O: a [`Project`] reads the files.
+
+mod environment;
+mod lifecycle;
+mod networks;
+mod options;
+mod service;
+mod storage;
+mod unit;
+mod variables;
+mod yaml;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unit::Unit;
+use variables::Variables;
+use yaml::Node;
+
+/// The directory of a Compose file. Paths are relative to it.
+pub trait Project {
+    /// Reads a text file.
+    ///
+    /// # Errors
+    /// The reason why it cannot be read.
+    fn read(&self, path: &str) -> Result<String, String>;
+    /// What is at a path.
+    fn entry(&self, path: &str) -> Entry;
+    /// A variable of the caller's environment.
+    fn variable(&self, name: &str) -> Option<String>;
+}
+
+/// What a [`Project`] has at a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entry {
+    /// Nothing, or an empty directory.
+    Nothing,
+    /// A file.
+    File,
+    /// A directory with files.
+    Directory,
+}
+
+/// A file of the new directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Output {
+    /// It has this text.
+    Text(String),
+    /// It is a copy of this file or directory of the project.
+    Copy(String),
+}
+
+/// Something in the Compose file that needs a person.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{line}: {message}")]
+pub struct Problem {
+    /// The line, from 1.
+    pub line: usize,
+    /// What is wrong, and the remedy.
+    pub message: String,
+}
+
+/// The result of [`convert`].
+#[derive(Debug, Default)]
+pub struct Conversion {
+    /// The files by their paths. Those in `credentials/` are secret.
+    pub files: BTreeMap<String, Output>,
+    /// What the files lack.
+    pub problems: BTreeSet<Problem>,
+}
+
+/// Converts the text of a Compose file. All units begin with `name`, so that several applications can
+/// have a `db`.
+///
+/// # Errors
+/// The text is no Compose file.
+pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversion, Problem> {
+    let mut document = yaml::parse(text)?;
+    let mut result = Conversion::default();
+    let variables = Variables::of(project, &mut result.problems);
+    // anchors have been resolved
+    document.take_extensions();
+    variables.interpolate(&mut document, &mut result.problems);
+    let services = document.take("services").map(Node::into_entries);
+    let services = services.filter(|it| !it.is_empty());
+    let services = services.ok_or_else(|| document.problem("the file has no \"services\""))?;
+    let mut definitions = |key| {
+        let entries = document.take(key).map(Node::into_entries);
+        BTreeMap::from_iter(entries.unwrap_or_default())
+    };
+    let mut converter = Converter {
+        name: unit::safe_name(name),
+        project,
+        variables,
+        networks: definitions("networks"),
+        volumes: definitions("volumes"),
+        secrets: definitions("secrets"),
+        configs: definitions("configs"),
+        services: BTreeMap::from_iter(services),
+        result,
+    };
+    document.take("version");
+    document.take("name");
+    converter.report_rest(document, "");
+    converter.convert_services();
+    Ok(converter.result)
+}
+
+/// The definitions that all services share, and the result so far.
+struct Converter<'a> {
+    name: String,
+    project: &'a dyn Project,
+    variables: Variables<'a>,
+    services: BTreeMap<String, Node>,
+    networks: BTreeMap<String, Node>,
+    volumes: BTreeMap<String, Node>,
+    secrets: BTreeMap<String, Node>,
+    configs: BTreeMap<String, Node>,
+    result: Conversion,
+}
+
+impl Converter<'_> {
+    /// The name in the cluster of a service, a volume, a network or a secret.
+    fn own_name(&self, name: &str) -> String {
+        let name = unit::safe_name(name);
+        match name.strip_prefix(&self.name) {
+            Some(rest) if rest.is_empty() || rest.starts_with(['-', '_']) => name,
+            _ => format!("{}-{name}", self.name),
+        }
+    }
+
+    fn write(&mut self, line: usize, path: String, output: Output) {
+        if self.result.files.get(&path).is_some_and(|it| *it != output) {
+            let message = format!("{path} would be written twice; rename one of its sources");
+            self.result.problems.insert(Problem { line, message });
+        } else {
+            self.result.files.insert(path, output);
+        }
+    }
+
+    fn write_unit(&mut self, line: usize, path: String, unit: &Unit) {
+        self.write(line, path, Output::Text(unit.to_text()));
+    }
+
+    fn report(&mut self, node: &Node, message: impl Into<String>) {
+        self.result.problems.insert(node.problem(message));
+    }
+
+    /// Reports the keys that no conversion has taken. `path` is that of the node.
+    fn report_rest(&mut self, mut node: Node, path: &str) {
+        node.take_extensions();
+        for (key, value) in node.into_entries() {
+            let (remedy, name) = (options::remedy(&key), format!("{path}.{key}"));
+            let name = name.trim_start_matches('.');
+            self.report(&value, format!("{name} is not converted; {remedy}"));
+        }
+    }
+}

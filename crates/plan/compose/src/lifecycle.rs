@@ -1,0 +1,227 @@
+//! When a service starts, restarts and counts as healthy, and Swarm's `deploy`.
+
+use crate::Converter;
+use crate::unit::Unit;
+use crate::yaml::{Node, Value};
+
+const HEALTHY: &str = "service_healthy";
+const COMPLETED: &str = "service_completed_successfully";
+
+const HEALTH_OPTIONS: [(&str, &str); 4] = [
+    ("interval", "HealthInterval"),
+    ("timeout", "HealthTimeout"),
+    ("retries", "HealthRetries"),
+    ("start_period", "HealthStartPeriod"),
+];
+
+impl Converter<'_> {
+    pub(crate) fn convert_lifecycle(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        for (needed, condition) in service.take_entries("depends_on") {
+            self.convert_dependency(&needed, &condition, unit);
+        }
+        if let Some(check) = service.take("healthcheck") {
+            self.convert_health_check(name, check, unit);
+        }
+        if let Some(period) = service.take("stop_grace_period") {
+            self.convert_stop_period(&period, unit);
+        }
+        let mut deploy = service.take("deploy").unwrap_or_default();
+        let mut policy = deploy.take("restart_policy").unwrap_or_default();
+        let restart = service
+            .take_text("restart")
+            .or(policy.take_text("condition"));
+        if self.is_awaited(name, COMPLETED) {
+            unit.add_to("Service", "Type", "oneshot");
+            unit.add_to("Service", "RemainAfterExit", "yes");
+        } else {
+            match restart.as_deref().and_then(|it| it.split(':').next()) {
+                Some("no" | "none" | "false") => {}
+                Some("on-failure") => unit.add_to("Service", "Restart", "on-failure"),
+                // Swarm's default
+                None if !deploy.is_map() => {}
+                _ => unit.add_to("Service", "Restart", "always"),
+            }
+        }
+        if let Some(delay) = policy.take_text("delay") {
+            unit.add_to("Service", "RestartSec", &delay);
+        }
+        for (key, option) in [
+            ("max_attempts", "StartLimitBurst"),
+            ("window", "StartLimitIntervalSec"),
+        ] {
+            if let Some(value) = policy.take_text(key) {
+                unit.add_to("Unit", option, &value);
+            }
+        }
+        if self.is_awaited(name, HEALTHY) {
+            unit.add("Notify", "healthy");
+            unit.add_to("Service", "TimeoutStartSec", "15min");
+        }
+        service.take("scale");
+        self.report_rest(policy, &format!("{name}.deploy.restart_policy"));
+        self.convert_deploy(name, deploy, unit);
+    }
+
+    /// The number of instances.
+    pub(crate) fn replicas(&self, name: &str) -> u32 {
+        let service = self.services.get(name);
+        let number = service.and_then(|it| it.get("deploy")?.get("replicas"));
+        let scale = service.and_then(|it| it.get("scale"));
+        scale
+            .or(number)
+            .and_then(|it| it.text().parse().ok())
+            .unwrap_or(1)
+    }
+
+    /// Whether another service depends on this one with a condition.
+    fn is_awaited(&self, name: &str, condition: &str) -> bool {
+        let services = self.services.values();
+        let mut conditions =
+            services.filter_map(|it| it.get("depends_on")?.get(name)?.get("condition"));
+        conditions.any(|it| it.text() == condition)
+    }
+
+    /// With `Requires=`, each restart of a database would restart its clients.
+    fn convert_dependency(&mut self, needed: &str, details: &Node, unit: &mut Unit) {
+        if !self.services.contains_key(needed) {
+            return self.report(
+                details,
+                format!("there is no service {needed:?}; correct \"depends_on\""),
+            );
+        }
+        let (own_name, replicas) = (self.own_name(needed), self.replicas(needed));
+        let is_required = details
+            .get("condition")
+            .is_some_and(|it| it.text() == COMPLETED)
+            || details.get("restart").is_some_and(Node::is_true);
+        let instance = if replicas > 1 { "@1" } else { "" };
+        let service = format!("{own_name}{instance}.service");
+        unit.add_to(
+            "Unit",
+            if is_required { "Requires" } else { "Wants" },
+            &service,
+        );
+        unit.add_to("Unit", "After", &service);
+    }
+
+    fn convert_health_check(&mut self, name: &str, mut check: Node, unit: &mut Unit) {
+        let test = check.take("test").unwrap_or_default();
+        let items = test.clone().into_items();
+        let words = Vec::from_iter(items.iter().map(Node::text));
+        let json = |words: &[&str]| serde_json::to_string(words).unwrap_or_default();
+        let shell = |line: &str| match line.trim() {
+            // the generator would remove the quotes at the ends
+            line if line.contains(['"', '\'', '\n', '\\']) => json(&["CMD-SHELL", line]),
+            line => line.to_owned(),
+        };
+        let command = match (&test.value, &words[..]) {
+            _ if check.take_flag("disable") => return unit.add_argument("--no-healthcheck"),
+            (_, ["NONE"]) => return unit.add_argument("--no-healthcheck"),
+            (_, []) => None,
+            (Value::Text(line), _) => Some(shell(line)),
+            (_, ["CMD-SHELL", line @ ..]) => Some(shell(&line.join(" "))),
+            // podman gives a list of one word to a shell
+            (_, ["CMD", program]) => Some(format!("CMD {program}")),
+            (_, ["CMD", words @ ..]) => Some(json(words)),
+            _ => return self.report(&test, "the test must begin with CMD, CMD-SHELL or NONE"),
+        };
+        if let Some(command) = command {
+            unit.add("HealthCmd", &command);
+        }
+        for (key, option) in HEALTH_OPTIONS {
+            if let Some(value) = check.take_text(key) {
+                unit.add(option, &value);
+            }
+        }
+        // the cluster checks a starting unit often anyway
+        check.take("start_interval");
+        self.report_rest(check, &format!("{name}.healthcheck"));
+    }
+
+    fn convert_stop_period(&mut self, period: &Node, unit: &mut Unit) {
+        let Some(seconds) = seconds(period.text()) else {
+            return self.report(period, "expected a duration such as 1m30s");
+        };
+        unit.add_argument(&format!("--stop-timeout={seconds}"));
+        unit.add_to("Service", "TimeoutStopSec", &(seconds + 10).to_string());
+    }
+
+    fn convert_deploy(&mut self, name: &str, mut deploy: Node, unit: &mut Unit) {
+        let mut add = |option, value: &str| unit.add_to("X-Fleet", option, value);
+        match (self.replicas(name), deploy.take("replicas")) {
+            (0, Some(replicas)) => self.report(
+                &replicas,
+                format!("{name} will run once; remove its file to run none"),
+            ),
+            (0 | 1, _) => {}
+            (replicas, _) => add("Instances", &replicas.to_string()),
+        }
+        match deploy.take("mode") {
+            Some(mode) if mode.text() == "global" => add("Global", "true"),
+            Some(mode) if mode.text() != "replicated" => self.report(
+                &mode,
+                "jobs are not converted; add Type=oneshot in [Service]",
+            ),
+            _ => {}
+        }
+        let mut updates = deploy.take("update_config").unwrap_or_default();
+        for (key, option) in [
+            ("parallelism", "UpdateParallelism"),
+            ("delay", "UpdateSettleSec"),
+            ("monitor", "UpdateSettleSec"),
+        ] {
+            if let Some(value) = updates.take_text(key) {
+                add(option, &value);
+            }
+        }
+        let mut placement = deploy.take("placement").unwrap_or_default();
+        for constraint in placement.take_items("constraints") {
+            let text = constraint.text().replace(' ', "");
+            match text.strip_prefix("node.labels.").and_then(|it| it.split_once("==")) {
+                Some((label, value)) => add("MachineMetadata", &format!("{label}={value}")),
+                None => self.report(&constraint, format!("the constraint {text} is not converted; give the machines metadata, and use MachineMetadata= or Constraint= in [X-Fleet]")),
+            }
+        }
+        let mut resources = deploy.take("resources").unwrap_or_default();
+        let mut limits = resources.take("limits").unwrap_or_default();
+        let mut reserved = resources.take("reservations").unwrap_or_default();
+        let values = [
+            ("cpus", limits.take_text("cpus")),
+            ("memory", limits.take_text("memory")),
+            ("pids-limit", limits.take_text("pids")),
+            ("memory-reservation", reserved.take_text("memory")),
+        ];
+        for (argument, value) in values {
+            if let Some(value) = value {
+                unit.add_argument(&format!("--{argument}={value}"));
+            }
+        }
+        for (label, value) in deploy.take_entries("labels") {
+            unit.add_words("Label", &[format!("{label}={}", value.text())]);
+        }
+        let parts = [
+            ("", deploy),
+            (".update_config", updates),
+            (".placement", placement),
+            (".resources", resources),
+            (".resources.limits", limits),
+            (".resources.reservations", reserved),
+        ];
+        for (path, rest) in parts {
+            self.report_rest(rest, &format!("{name}.deploy{path}"));
+        }
+    }
+}
+
+/// Reads a duration of whole hours, minutes and seconds.
+fn seconds(text: &str) -> Option<u64> {
+    let mut parts = text.split_inclusive(['h', 'm', 's']);
+    parts.try_fold(0, |sum, part| {
+        let (number, unit) = part.split_at_checked(part.len() - 1)?;
+        let factor = [("h", 3600), ("m", 60), ("s", 1)]
+            .iter()
+            .find(|it| it.0 == unit)?
+            .1;
+        Some(sum + u64::from(number.parse::<u32>().ok()?) * factor)
+    })
+}

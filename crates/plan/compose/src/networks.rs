@@ -1,0 +1,158 @@
+//! The networks and the ports of a service.
+
+use crate::Converter;
+use crate::unit::Unit;
+use crate::yaml::Node;
+
+impl Converter<'_> {
+    pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        for port in service.take_items("ports") {
+            self.convert_port(name, port, unit);
+        }
+        for link in service.take_items("links") {
+            let needed = link.text().split(':').next().unwrap_or_default();
+            unit.add_to(
+                "Unit",
+                "After",
+                &format!("{}.service", self.own_name(needed)),
+            );
+        }
+        if let Some(mode) = service.take_text("network_mode") {
+            let shared = mode.strip_prefix("service:");
+            let shared = shared.map(|other| format!("{}.container", self.own_name(other)));
+            return unit.add("Network", &shared.unwrap_or(mode));
+        }
+        let mut networks = service.take_entries("networks");
+        if networks.is_empty() {
+            networks.push(("default".to_owned(), Node::default()));
+        }
+        for (network, mut details) in networks {
+            let mut aliases = self.link_aliases(name);
+            aliases.extend(
+                details
+                    .take_items("aliases")
+                    .iter()
+                    .map(|it| it.text().to_owned()),
+            );
+            let mut options = Vec::from_iter(aliases.iter().map(|it| format!("alias={it}")));
+            for (key, option) in [("ipv4_address", "ip"), ("ipv6_address", "ip6")] {
+                options.extend(details.take_text(key).map(|it| format!("{option}={it}")));
+            }
+            let joined = self.network(&network, &details);
+            unit.add("Network", &format!("{joined}:{}", options.join(",")));
+            self.report_rest(details, &format!("{name}.networks.{network}"));
+        }
+    }
+
+    /// The name of a service, and those that the `links` of others give it.
+    fn link_aliases(&self, name: &str) -> Vec<String> {
+        let links = self.services.values().filter_map(|it| it.get("links"));
+        let links = links
+            .flat_map(Node::descendants)
+            .filter_map(|it| it.text().split_once(':'));
+        let aliases = links
+            .filter(|it| it.0 == name && it.1 != name)
+            .map(|it| it.1);
+        std::iter::once(name)
+            .chain(aliases)
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Writes the `.network` if the application owns it. Returns the name for `Network=`.
+    fn network(&mut self, name: &str, user: &Node) -> String {
+        let mut network = self.networks.get(name).cloned().unwrap_or_default();
+        if name != "default" && !self.networks.contains_key(name) {
+            self.report(
+                user,
+                format!("the network {name} is not defined; add it to \"networks\""),
+            );
+        }
+        if let Some(existing) = external_name(name, &network) {
+            return existing;
+        }
+        let mut unit = Unit::new("Network");
+        if let Some(name) = network.take_text("name") {
+            unit.add("NetworkName", &name);
+        }
+        // the containers of a network run on one machine, so an overlay is a bridge
+        let driver = network.take_text("driver");
+        if let Some(driver) = driver.filter(|it| !["bridge", "overlay"].contains(&it.as_str())) {
+            unit.add("Driver", &driver);
+        }
+        network.take("attachable");
+        network.take("external");
+        for (key, option) in [("internal", "Internal"), ("enable_ipv6", "IPv6")] {
+            if network.take_flag(key) {
+                unit.add(option, "true");
+            }
+        }
+        for (key, option) in [("labels", "Label"), ("driver_opts", "Options")] {
+            for (name, value) in network.take_entries(key) {
+                unit.add_words(option, &[format!("{name}={}", value.text())]);
+            }
+        }
+        let mut addresses = network.take("ipam").unwrap_or_default();
+        if let Some(driver) = addresses.take_text("driver").filter(|it| it != "default") {
+            unit.add("IPAMDriver", &driver);
+        }
+        for mut range in addresses.take_items("config") {
+            for (key, option) in [
+                ("subnet", "Subnet"),
+                ("gateway", "Gateway"),
+                ("ip_range", "IPRange"),
+            ] {
+                if let Some(value) = range.take_text(key) {
+                    unit.add(option, &value);
+                }
+            }
+            self.report_rest(range, &format!("networks.{name}.ipam.config"));
+        }
+        let stem = if name == "default" {
+            self.name.clone()
+        } else {
+            self.own_name(name)
+        };
+        let path = format!("{stem}.network");
+        self.write_unit(network.line, path.clone(), &unit);
+        self.report_rest(addresses, &format!("networks.{name}.ipam"));
+        self.report_rest(network, &format!("networks.{name}"));
+        path
+    }
+
+    fn convert_port(&mut self, name: &str, mut port: Node, unit: &mut Unit) {
+        let mut text = port.text().to_owned();
+        if port.is_map() {
+            let [address, published, target] = ["host_ip", "published", "target"]
+                .map(|key| port.take_text(key).unwrap_or_default());
+            let address = if address.contains(':') {
+                format!("[{address}]")
+            } else {
+                address
+            };
+            text = format!("{address}:{published}:{target}")
+                .trim_start_matches(':')
+                .to_owned();
+            text.extend(port.take_text("protocol").map(|it| format!("/{it}")));
+            // descriptions, and the choice of a routing mesh, which the cluster does not have
+            for key in ["name", "app_protocol", "mode"] {
+                port.take(key);
+            }
+            self.report_rest(port.clone(), &format!("{name}.ports"));
+        }
+        if text.contains(':') && self.replicas(name) > 1 {
+            let message = "instances cannot share a published port; give each its own with %i, such as 808%i:80";
+            self.report(&port, message);
+        }
+        unit.add("PublishPort", &text);
+    }
+}
+
+/// The name of a network, a volume or a secret that exists without this application.
+pub(crate) fn external_name(key: &str, definition: &Node) -> Option<String> {
+    let external = definition
+        .get("external")
+        .filter(|it| it.is_true() || it.is_map())?;
+    let name = external.get("name").or(definition.get("name"));
+    Some(name.map_or(key, Node::text).to_owned())
+}

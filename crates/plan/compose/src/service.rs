@@ -1,0 +1,144 @@
+//! Converts a service to a `.container`: its image and command, and the order of the other parts.
+
+use crate::unit::Unit;
+use crate::yaml::{Node, Value};
+use crate::{Converter, Entry, Output, options};
+
+impl Converter<'_> {
+    pub(crate) fn convert_services(&mut self) {
+        for (name, mut service) in self.services.clone() {
+            let profiles = service.take("profiles");
+            match profiles.filter(|it| !it.clone().into_items().is_empty()) {
+                Some(profiles) => {
+                    let message = format!(
+                        "{name} is left out, as Compose starts it only on request; remove \"profiles\" to run it"
+                    );
+                    self.report(&profiles, message);
+                }
+                None => self.convert_service(&name, service),
+            }
+        }
+    }
+
+    fn convert_service(&mut self, name: &str, mut service: Node) {
+        let mut unit = Unit::new("Container");
+        self.convert_image(name, &mut service, &mut unit);
+        self.convert_environment(name, &mut service, &mut unit);
+        for node in service.descendants().into_iter().filter(|it| it.has_secret) {
+            let message = "this secret stands in the Quadlet, which every viewer of the cluster can read; pass it in \"environment\"";
+            self.report(node, message);
+        }
+        self.convert_command(&mut service, &mut unit);
+        self.convert_networks(name, &mut service, &mut unit);
+        self.convert_storage(&mut service, &mut unit);
+        self.convert_lifecycle(name, &mut service, &mut unit);
+        options::convert(&mut service, &mut unit);
+        let template = if self.replicas(name) > 1 { "@" } else { "" };
+        let path = format!("{}{template}.container", self.own_name(name));
+        self.write_unit(service.line, path, &unit);
+        self.report_rest(service, name);
+    }
+
+    fn convert_image(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        let image = service.take_text("image");
+        // a version of a unit has one image, which only `apply --pull` changes
+        if service.take_text("pull_policy").as_deref() == Some("never") {
+            unit.add("Pull", "never");
+        }
+        match (service.take("build"), image) {
+            (Some(build), _) => unit.add("Image", &self.convert_build(name, build)),
+            (None, Some(image)) => unit.add("Image", &self.image_name(&image)),
+            (None, None) => self.report(
+                service,
+                format!("{name} has no image; add \"image\" or \"build\""),
+            ),
+        }
+    }
+
+    /// Docker looks for a short name in its own registry; podman would ask.
+    fn image_name(&self, image: &str) -> String {
+        let builds = |service: &Node| {
+            service.get("build").is_some()
+                && service.get("image").is_some_and(|it| it.text() == image)
+        };
+        if let Some((builder, _)) = self.services.iter().find(|(_, service)| builds(service)) {
+            return format!("{}.build", self.own_name(builder));
+        }
+        match image.split_once('/') {
+            Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => image.to_owned(),
+            Some(_) => format!("docker.io/{image}"),
+            None => format!("docker.io/library/{image}"),
+        }
+    }
+
+    /// Returns the name of the `.build`. Its context is a copy in a directory of its own, so that it
+    /// does not contain the Quadlets and their credentials.
+    fn convert_build(&mut self, name: &str, mut build: Node) -> String {
+        let (own_name, mut unit) = (self.own_name(name), Unit::new("Build"));
+        let context = build.take_text("context");
+        let context = context.unwrap_or_else(|| build.text().to_owned());
+        let context = if context.is_empty() { "." } else { &context };
+        let directory = format!("build/{own_name}");
+        unit.add("ImageTag", &format!("localhost/{own_name}"));
+        if self.project.entry(context) == Entry::Directory {
+            self.write(
+                build.line,
+                directory.clone(),
+                Output::Copy(context.to_owned()),
+            );
+        } else {
+            self.report(
+                &build,
+                format!("{context} is no directory with files; put the context into {directory}"),
+            );
+        }
+        unit.add("SetWorkingDirectory", &directory);
+        let file = build.take_text("dockerfile");
+        let file = file
+            .as_deref()
+            .unwrap_or("Dockerfile")
+            .trim_start_matches("./");
+        unit.add("File", &format!("{directory}/{file}"));
+        if let Some(target) = build.take_text("target") {
+            unit.add("Target", &target);
+        }
+        for (variable, value) in self.with_values(build.take_entries("args")) {
+            unit.add_argument(&format!("--build-arg={variable}={}", value.text()));
+        }
+        let path = format!("{own_name}.build");
+        self.write_unit(build.line, path.clone(), &unit);
+        if build.is_map() {
+            self.report_rest(build, &format!("{name}.build"));
+        }
+        path
+    }
+
+    fn convert_command(&mut self, service: &mut Node, unit: &mut Unit) {
+        let mut words = Vec::new();
+        let entrypoint = service.take("entrypoint");
+        if let Some(entrypoint) = entrypoint.filter(|it| !matches!(it.value, Value::Null)) {
+            words = self.words(&entrypoint);
+            match (!words.is_empty()).then(|| words.remove(0)) {
+                Some(program) if !program.is_empty() => unit.add("Entrypoint", &program),
+                _ => unit.add_argument("--entrypoint="),
+            }
+        }
+        if let Some(command) = service.take("command") {
+            words.extend(self.words(&command));
+        }
+        if !words.is_empty() {
+            unit.add_words("Exec", &words);
+        }
+    }
+
+    /// Compose splits a text as a shell would, but runs no shell.
+    fn words(&mut self, command: &Node) -> Vec<String> {
+        if let Value::List(items) = &command.value {
+            return Vec::from_iter(items.iter().map(|it| it.text().to_owned()));
+        }
+        shlex::split(command.text()).unwrap_or_else(|| {
+            self.report(command, "the command lacks a closing quote");
+            Vec::new()
+        })
+    }
+}

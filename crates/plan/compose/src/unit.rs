@@ -1,0 +1,97 @@
+//! The text of a Quadlet, and the quoting that podman and systemd undo.
+
+use std::fmt::Write as _;
+
+/// The order of the sections.
+const SECTIONS: [&str; 7] = [
+    "Unit",
+    "Container",
+    "Build",
+    "Network",
+    "Volume",
+    "Service",
+    "X-Fleet",
+];
+
+/// A Quadlet that is being written.
+pub(crate) struct Unit {
+    /// The section of its kind.
+    section: &'static str,
+    lines: Vec<(&'static str, String)>,
+}
+
+impl Unit {
+    pub(crate) fn new(section: &'static str) -> Unit {
+        let lines = Vec::new();
+        Unit { section, lines }
+    }
+
+    /// Adds an option with a single value to the section of its kind.
+    pub(crate) fn add(&mut self, option: &str, value: &str) {
+        self.add_to(self.section, option, &literal(value));
+    }
+
+    /// Adds an option whose value podman splits into words.
+    pub(crate) fn add_words(&mut self, option: &str, words: &[impl AsRef<str>]) {
+        let words = Vec::from_iter(words.iter().map(|it| word(it.as_ref())));
+        self.add_to(self.section, option, &words.join(" "));
+    }
+
+    /// Adds an argument of podman for which Quadlets have no option.
+    pub(crate) fn add_argument(&mut self, argument: &str) {
+        self.add_words("PodmanArgs", &[argument]);
+    }
+
+    /// Adds an option as it is. It stays on one line, whatever the Compose file had.
+    pub(crate) fn add_to(&mut self, section: &'static str, option: &str, value: &str) {
+        let value = value.replace(['\n', '\r'], " ");
+        let line = (
+            section,
+            format!("{option}={}", value.trim_end_matches([' ', '\\'])),
+        );
+        if !self.lines.contains(&line) {
+            self.lines.push(line);
+        }
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        let sections = SECTIONS.iter().filter_map(|section| {
+            let lines = self.lines.iter().filter(|it| it.0 == *section);
+            let lines = String::from_iter(lines.flat_map(|it| [&it.1, "\n"]));
+            (!lines.is_empty() || *section == self.section).then(|| format!("[{section}]\n{lines}"))
+        });
+        Vec::from_iter(sections).join("\n")
+    }
+}
+
+/// Keeps systemd from seeing specifiers and variables.
+fn literal(text: &str) -> String {
+    text.replace('%', "%%").replace('$', "$$")
+}
+
+fn word(text: &str) -> String {
+    let is_special = |it: char| it.is_whitespace() || it.is_control() || "\"'\\".contains(it);
+    if !text.is_empty() && !text.contains(is_special) {
+        return literal(text);
+    }
+    let mut quoted = String::from('"');
+    for char in literal(text).chars() {
+        match char {
+            '"' | '\\' => quoted.extend(['\\', char]),
+            '\n' => quoted += "\\n",
+            // writing to a string cannot fail
+            '\0'..='\x1f' => {
+                let _ = write!(quoted, "\\x{:02x}", u32::from(char));
+            }
+            _ => quoted.push(char),
+        }
+    }
+    quoted + "\""
+}
+
+/// Reduces a name to the characters that a file, a unit and a credential can have.
+pub(crate) fn safe_name(name: &str) -> String {
+    let is_safe = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    let parts = name.split(|it| !is_safe(it)).filter(|it| !it.is_empty());
+    Vec::from_iter(parts).join("-").to_lowercase()
+}

@@ -1,0 +1,218 @@
+//! `${NAME}` in the values of a Compose file, and the syntax of `.env`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::yaml::{Node, Value};
+use crate::{Entry, Problem, Project};
+
+/// The greatest length of a text with its variables, and of the nesting of their defaults.
+const MAX_LENGTH: usize = 1 << 20;
+const MAX_NESTING: usize = 16;
+
+/// Whether the name of a variable suggests that its value is secret.
+pub(crate) fn is_secret(name: &str) -> bool {
+    let name = name.to_uppercase();
+    let parts = [
+        "PASS",
+        "SECRET",
+        "TOKEN",
+        "KEY",
+        "PWD",
+        "SALT",
+        "CREDENTIAL",
+    ];
+    name != "PWD" && !name.ends_with("_FILE") && parts.iter().any(|part| name.contains(part))
+}
+
+/// The caller's environment, and below it the file `.env`.
+pub(crate) struct Variables<'a> {
+    project: &'a dyn Project,
+    file: BTreeMap<String, String>,
+}
+
+/// A text with its variables replaced.
+#[derive(Default)]
+struct Expansion {
+    text: String,
+    has_secret: bool,
+    problems: Vec<String>,
+}
+
+impl<'a> Variables<'a> {
+    pub(crate) fn of(project: &'a dyn Project, problems: &mut BTreeSet<Problem>) -> Self {
+        let file = BTreeMap::new();
+        let mut variables = Variables { project, file };
+        if project.entry(".env") == Entry::File {
+            match variables.read_file(".env") {
+                Ok(entries) => variables.file.extend(entries),
+                Err(message) => drop(problems.insert(Problem { line: 1, message })),
+            }
+        }
+        variables
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<String> {
+        // `${PWD}/data` means the directory of the file
+        if name == "PWD" {
+            return Some(".".to_owned());
+        }
+        let own = || self.file.get(name).cloned();
+        self.project.variable(name).or_else(own)
+    }
+
+    pub(crate) fn interpolate(&self, node: &mut Node, problems: &mut BTreeSet<Problem>) {
+        match &mut node.value {
+            Value::Null => {}
+            Value::List(items) => items
+                .iter_mut()
+                .for_each(|it| self.interpolate(it, problems)),
+            Value::Map(entries) => entries
+                .iter_mut()
+                .for_each(|it| self.interpolate(&mut it.1, problems)),
+            Value::Text(text) => {
+                let mut expansion = Expansion::default();
+                self.expand(text, 0, &mut expansion);
+                *text = expansion.text;
+                node.has_secret = expansion.has_secret;
+                problems.extend(expansion.problems.into_iter().map(|it| node.problem(it)));
+            }
+        }
+    }
+
+    fn expand(&self, mut text: &str, nesting: usize, result: &mut Expansion) {
+        while let Some((before, after)) = text.split_once('$') {
+            if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH {
+                return result
+                    .problems
+                    .push("the variables make this value too large".to_owned());
+            }
+            result.text += before;
+            let name = name_at(after);
+            text = if let Some((inner, rest)) = in_braces(after) {
+                self.substitute(inner, nesting, result);
+                rest
+            } else if name.is_empty() {
+                result.text.push('$');
+                after.strip_prefix('$').unwrap_or(after)
+            } else {
+                self.substitute(name, nesting, result);
+                &after[name.len()..]
+            };
+        }
+        result.text += text;
+    }
+
+    /// Expands `NAME`, or `NAME` with one of `-`, `+` and `?`, each with or without `:` before it.
+    fn substitute(&self, inner: &str, nesting: usize, result: &mut Expansion) {
+        let name = name_at(inner);
+        let (operation, mut value) = (&inner[name.len()..], self.get(name));
+        if operation.starts_with(':') {
+            value = value.filter(|it| !it.is_empty());
+        }
+        result.has_secret |= is_secret(name);
+        let operation = operation.strip_prefix(':').unwrap_or(operation);
+        match (operation.split_at_checked(1), value) {
+            (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => {
+                self.expand(text, nesting + 1, result);
+            }
+            (Some(("+", _)), None) => {}
+            (Some(("-" | "?", _)), Some(value)) => result.text += &value,
+            (None, Some(value)) if operation.is_empty() => result.text += &value,
+            (Some(("?", _)) | None, None) if !name.is_empty() => result.problems.push(format!(
+                "the variable {name} is not set; set it in .env, and convert again"
+            )),
+            _ => result
+                .problems
+                .push(format!("malformed variable ${{{inner}}}; write $$ for a $")),
+        }
+    }
+
+    /// Reads a file in the syntax of `.env`. podman would keep its quotes and comments.
+    pub(crate) fn read_file(&self, path: &str) -> Result<Vec<(String, String)>, String> {
+        let text = self.project.read(path);
+        let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
+        let (project, file) = (self.project, self.file.clone());
+        let (mut scope, mut entries) = (Variables { project, file }, Vec::new());
+        let mut rest = text.as_str();
+        while let Some((line, next)) = rest.split_once('\n') {
+            let is_comment = line.trim_start().starts_with('#');
+            let end = line.find(['=', ':']).filter(|_| !is_comment);
+            let name = line[..end.unwrap_or(line.len())].trim();
+            let name = name.strip_prefix("export ").unwrap_or(name).trim();
+            let (value, next) = match end {
+                Some(end) => scope
+                    .value_at(&rest[end + 1..])
+                    .map(|(value, next)| (Some(value), next))
+                    .ok_or_else(|| {
+                        format!("the value of {name} in {path} lacks its closing quote")
+                    })?,
+                None => (
+                    scope.get(name).filter(|_| !is_comment && !name.is_empty()),
+                    next,
+                ),
+            };
+            if let Some(value) = value {
+                scope.file.insert(name.to_owned(), value.clone());
+                entries.push((name.to_owned(), value));
+            }
+            rest = next;
+        }
+        Ok(entries)
+    }
+
+    /// Returns the value at the beginning of a text, and the lines after it.
+    fn value_at<'t>(&self, text: &'t str) -> Option<(String, &'t str)> {
+        let expanded = |text: &str| {
+            let mut expansion = Expansion::default();
+            self.expand(text, 0, &mut expansion);
+            expansion.text
+        };
+        let start = text.trim_start_matches([' ', '\t']);
+        let Some(quote) = start.chars().next().filter(|it| ['"', '\''].contains(it)) else {
+            let (line, rest) = text.split_once('\n')?;
+            return Some((expanded(line.split(" #").next()?.trim()), rest));
+        };
+        let (mut value, mut chars) = (String::new(), start[1..].chars());
+        loop {
+            match chars.next()? {
+                '\\' => match (chars.next()?, quote) {
+                    (char, _) if char == quote => value.push(char),
+                    ('n', '"') => value.push('\n'),
+                    ('t', '"') => value.push('\t'),
+                    ('\\', '"') => value.push('\\'),
+                    ('$', '"') => value += "$$",
+                    (char, _) => value.extend(['\\', char]),
+                },
+                char if char == quote => break,
+                char => value.push(char),
+            }
+        }
+        let value = if quote == '"' {
+            expanded(&value)
+        } else {
+            value
+        };
+        Some((value, chars.as_str().split_once('\n')?.1))
+    }
+}
+
+fn name_at(text: &str) -> &str {
+    let is_part = |it: char| it.is_ascii_alphanumeric() || it == '_';
+    let name = &text[..text.find(|it| !is_part(it)).unwrap_or(text.len())];
+    if name.starts_with(|it: char| it.is_ascii_digit()) {
+        ""
+    } else {
+        name
+    }
+}
+
+/// Splits `{inner}rest`.
+fn in_braces(text: &str) -> Option<(&str, &str)> {
+    let (text, mut depth) = (text.strip_prefix('{')?, 1);
+    let end = text.find(|char| {
+        depth += i32::from(char == '{') - i32::from(char == '}');
+        depth == 0
+    })?;
+    Some((&text[..end], &text[end + 1..]))
+}

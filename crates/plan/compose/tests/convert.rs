@@ -1,0 +1,83 @@
+//! Plays the scenarios: the lines of a Compose file, `convert`, `----`, and the files that result.
+//!
+//! `> PATH: LINE` adds a line to another file of the project. `UPDATE=1 cargo test -p compose` rewrites
+//! the output.
+
+use std::collections::BTreeMap;
+
+use compose::{Entry, Output, Project, convert};
+
+#[derive(Default)]
+struct Files(BTreeMap<String, String>);
+
+impl Project for Files {
+    fn read(&self, path: &str) -> Result<String, String> {
+        let text = self.0.get(path.trim_start_matches("./")).cloned();
+        text.ok_or_else(|| "no such file".to_owned())
+    }
+
+    fn entry(&self, path: &str) -> Entry {
+        let directory = format!("{}/", path.trim_start_matches("./"));
+        match self.read(path) {
+            Ok(_) => Entry::File,
+            Err(_) if self.0.keys().any(|it| it.starts_with(&directory)) => Entry::Directory,
+            Err(_) => Entry::Nothing,
+        }
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+fn describe(text: &str, files: &Files) -> String {
+    let conversion = match convert(text, "shop", files) {
+        Ok(conversion) => conversion,
+        Err(problem) => return format!("error {problem}\n"),
+    };
+    let files = conversion.files.iter().map(|(path, output)| match output {
+        Output::Text(text) => format!("== {path}\n{}\n", text.trim_end().replace("\n\n", "\n")),
+        Output::Copy(source) => format!("== {path} is a copy of {source}\n"),
+    });
+    let problems = conversion.problems.iter().map(|it| format!("line {it}\n"));
+    files.chain(problems).collect()
+}
+
+#[test]
+fn conversions_match_scenarios() {
+    testkit::scenario::play("tests/scenarios", || {
+        let mut files = Files::default();
+        move |line: &str| {
+            let (path, line) = match line.strip_prefix("> ").and_then(|it| it.split_once(": ")) {
+                Some(other) => other,
+                None if line == "convert" => {
+                    let text = files.0.remove("compose.yaml").unwrap_or_default();
+                    return describe(&text, &std::mem::take(&mut files));
+                }
+                None => ("compose.yaml", line.trim_start_matches('|')),
+            };
+            files
+                .0
+                .entry(path.to_owned())
+                .or_default()
+                .extend([line, "\n"]);
+            String::new()
+        }
+    });
+}
+
+#[test]
+fn aliases_and_depth_are_limited() {
+    let mut laughs = "a0: &a0 lol\n".to_owned();
+    for level in 1..20 {
+        let earlier = format!("*a{}, ", level - 1).repeat(9);
+        laughs += &format!("a{level}: &a{level} [{earlier}]\n");
+    }
+    for text in [laughs, "[".repeat(100) + &"]".repeat(100)] {
+        let result = describe(&text, &Files::default());
+        assert!(
+            result.contains("nested too deeply, or its aliases"),
+            "{result}"
+        );
+    }
+}

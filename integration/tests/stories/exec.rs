@@ -21,10 +21,10 @@ fn start_service(cluster: &Cluster) -> Result<()> {
 }
 
 fn ensure_context(cluster: &Cluster) -> Result<()> {
-    let probe = "exec app sh -c 'uname -n; id -un; echo $NAME $STATE_DIRECTORY; \
+    let probe = "exec app sh -c 'uname -n; test -O $STATE_DIRECTORY/ -a $(id -u) != 0 && echo user; echo $NAME $STATE_DIRECTORY; \
                  cat $CREDENTIALS_DIRECTORY/app.env; test -w /etc || echo sandbox'";
     let seen = cluster.fleetctl(probe)?;
-    let expected = "m2\napp\napp /var/lib/app\nTOKEN=s3cret\nsandbox";
+    let expected = "m2\nuser\napp /var/lib/app\nTOKEN=s3cret\nsandbox";
     ensure!(seen.trim_end() == expected, "{seen}");
     Ok(())
 }
@@ -85,6 +85,6 @@ fn a_command_runs_as_its_unit_runs() -> Result<()> {
             &cluster.try_fleetctl("exec app true")?,
             "it is on no machine",
         )?;
-        ensure_failed_with(&cluster.try_fleetctl("exec dbus true")?, "not found")
+        ensure_failed_with(&cluster.try_fleetctl("exec dbus true")?, "does not exist")
     })
 }

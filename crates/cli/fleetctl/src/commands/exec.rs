@@ -93,8 +93,11 @@ async fn send_input(input: &CommandInput) -> io::Result<()> {
 async fn print_output(command: &mut RunningCommand) -> anyhow::Result<u8> {
     let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
     loop {
-        let frame = command.next().await;
-        let written = match frame.context("the connection was lost, which ends the command")? {
+        let frame = command.next().await.map_err(|error| {
+            tracing::debug!(%error, "exec: connection lost");
+            anyhow!("the connection was lost, which ends the command")
+        });
+        let written = match frame? {
             Frame::Output(bytes) => write(&mut stdout, &bytes).await,
             Frame::ErrorOutput(bytes) => write(&mut stderr, &bytes).await,
             Frame::Exit(status) => return Ok(status),

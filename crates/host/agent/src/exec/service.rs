@@ -35,7 +35,7 @@ impl Service<'_> {
     /// Runs the command beside the unit's processes. `files` are its file and its drop-ins.
     pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> String {
         // the shell reports a missing program to the client, and systemd only to the journal
-        let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "exec"]);
+        let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "sh"]);
         let commands = format!("ExecStart=-{shell} {}\n", self.command());
         self.text(files, execution, &commands)
     }

@@ -47,6 +47,8 @@ impl Lab {
             .machines()
             .iter()
             .filter(|machine| machine.is_running())
+            // the other releases have no SSH server
+            .filter(|machine| machine.release.path("/usr/sbin/sshd").exists())
             .collect();
         let mut known_hosts = String::new();
         for machine in &up {

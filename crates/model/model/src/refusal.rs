@@ -32,6 +32,8 @@ pub enum Refusal {
     Conflict(UnitName),
     /// The machine has a unit that replaces this one by `Replaces=`.
     Replaced(UnitName),
+    /// The machine has a unit with an equal `Port=`. Only moves are refused for it.
+    PortTaken(UnitName),
     /// The machine has as many instances of the template as `MaxPerMachine=` allows.
     MaxPerMachineReached(u32),
     /// The machine has less unreserved memory or CPU than the unit reserves.
@@ -120,6 +122,9 @@ impl Refusal {
             }
             Refusal::Replaced(unit) => {
                 format!("{} {unit}, which replaces this unit", verb("runs", "run"))
+            }
+            Refusal::PortTaken(unit) => {
+                format!("{} {unit}, which has the same Port=", verb("runs", "run"))
             }
             Refusal::MaxPerMachineReached(max) => {
                 format!("{} reached MaxPerMachine={max}", verb("has", "have"))

@@ -17,6 +17,7 @@ impl Refusal {
             Refusal::MissingPeer(unit) => format!("move {unit} to this machine"),
             Refusal::CircularPeers(_) => "remove MachineOf= from one of these units".to_owned(),
             Refusal::Conflict(unit) | Refusal::Replaced(unit) => format!("unload {unit}"),
+            Refusal::PortTaken(unit) => format!("give this unit or {unit} another port"),
             Refusal::MaxPerMachineReached(_) => "stop another instance on this machine".to_owned(),
             Refusal::InsufficientResources(_) => {
                 "stop units on this machine that reserve as much".to_owned()
@@ -62,7 +63,10 @@ impl Refusal {
             | Refusal::Cordoned(_)
             | Refusal::ConditionUnmet(_)
             | Refusal::MoveRequested => 1,
-            Refusal::Conflict(_) | Refusal::MissingPeer(_) | Refusal::Replaced(_) => 2,
+            Refusal::Conflict(_)
+            | Refusal::MissingPeer(_)
+            | Refusal::Replaced(_)
+            | Refusal::PortTaken(_) => 2,
             Refusal::MaxPerMachineReached(_) | Refusal::InsufficientResources(_) => 3,
             Refusal::MachineLeaving
             | Refusal::MachineUnresponsive

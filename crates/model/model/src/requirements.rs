@@ -88,7 +88,7 @@ pub struct Requirements {
     /// `Address=`: the machine that runs the unit has these addresses; see
     /// [`address`](crate::address).
     pub addresses: Vec<UnitAddress>,
-    /// `Port=`: the unit listens on these ports. They do not affect its placement.
+    /// `Port=`: the unit listens on these ports. The scheduler keeps equal ones apart.
     pub ports: BTreeSet<Port>,
     /// `StopDelaySec=`; see [`UnitSpec::stop_delay`](crate::UnitSpec::stop_delay).
     pub stop_delay: Option<u64>,

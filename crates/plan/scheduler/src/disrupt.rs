@@ -311,7 +311,7 @@ impl View<'_> {
             .members()
             .filter(|&other| other != machine)
             .map(|other| {
-                let refusal = self.check_group(group, other).err()?;
+                let refusal = self.check_destination(group, other).err()?;
                 Some((machines[other].id.clone(), refusal))
             })
             .collect();

@@ -30,6 +30,7 @@ mod place;
 mod placements;
 mod plan;
 mod planner;
+mod ports;
 mod queue;
 mod recover;
 mod retain;

@@ -166,7 +166,9 @@ impl View<'_> {
         for (penalty, group) in groups {
             for (rank, &machine) in &group.machines {
                 let is_beaten = |(best, _): &(Score, MachineKey)| {
-                    !best.is_unstable && (best.penalty, &best.rank) <= (penalty, rank)
+                    !best.is_port_taken
+                        && !best.is_unstable
+                        && (best.penalty, &best.rank) <= (penalty, rank)
                 };
                 if best.as_ref().is_some_and(is_beaten) {
                     break;
@@ -175,6 +177,7 @@ impl View<'_> {
                     continue;
                 }
                 let score = Score {
+                    is_port_taken: self.is_port_taken(unit, machine),
                     is_unstable: self.snapshot.is_unstable(machine),
                     penalty: penalty + self.avoided_units_penalty(unit, machine),
                     rank: rank.clone(),

@@ -34,6 +34,8 @@ pub(crate) struct Placements {
 #[derive(Default)]
 struct Usage {
     units: BTreeSet<UnitKey>,
+    /// The numbers in `Port=`, each with its units.
+    ports: BTreeSet<(u16, UnitKey)>,
     load: u32,
     reserved: Resources,
 }
@@ -113,6 +115,13 @@ impl Placements {
         }
         let weight = load_of(snapshot, unit, machine);
         let usage = &mut self.usage[machine];
+        for port in spec.requirements.iter().flat_map(|it| &it.ports) {
+            if change > 0 {
+                usage.ports.insert((port.number, unit));
+            } else {
+                usage.ports.remove(&(port.number, unit));
+            }
+        }
         usage.reserved = if change > 0 {
             usage.reserved.plus(spec.reservation())
         } else {
@@ -166,6 +175,18 @@ impl Placements {
     pub(crate) fn units_on(&self, machine: MachineKey) -> impl Iterator<Item = UnitKey> + '_ {
         let usage = self.usage.get(machine).into_iter();
         usage.flat_map(|usage| usage.units.iter().copied())
+    }
+
+    /// The units on a machine that have this number in `Port=`.
+    pub(crate) fn units_with_port(
+        &self,
+        machine: MachineKey,
+        port: u16,
+    ) -> impl Iterator<Item = UnitKey> + '_ {
+        let usage = self.usage.get(machine).into_iter();
+        usage
+            .flat_map(move |usage| usage.ports.range((port, 0)..=(port, UnitKey::MAX)))
+            .map(|&(_, unit)| unit)
     }
 
     pub(crate) fn load(&self, machine: MachineKey) -> u32 {

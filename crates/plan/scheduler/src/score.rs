@@ -7,7 +7,9 @@ use crate::snapshot::{MachineKey, PatternKey, UnitKey};
 /// The rank of a machine for a unit; the lowest wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Score {
-    /// A machine that was lost several times within minutes comes after all others.
+    /// A machine on which another unit has an equal `Port=` comes last.
+    pub(crate) is_port_taken: bool,
+    /// A machine that was lost several times within minutes comes after the stable ones.
     pub(crate) is_unstable: bool,
     /// What the unit's preferences say against the machine: `Prefer=`, `Avoid=`, `Spread=`,
     /// `AvoidUnits=`.
@@ -20,6 +22,7 @@ impl View<'_> {
     pub(crate) fn score(self, unit: UnitKey, machine: MachineKey) -> Score {
         let id = &self.snapshot.machines[machine].id;
         Score {
+            is_port_taken: self.is_port_taken(unit, machine),
             is_unstable: self.snapshot.is_unstable(machine),
             penalty: self.penalty(unit, machine),
             rank: LoadRank::new(self.placements.load(machine), id),

@@ -68,8 +68,23 @@ impl View<'_> {
         self.best_machine_where(leading, |machine| {
             Some(machine) != excluded
                 && !self.has_conflict(leading, machine)
-                && self.check_group(group, machine).is_ok()
+                && self.check_destination(group, machine).is_ok()
         })
+    }
+
+    /// Whether the scheduler may choose a machine for a group that moves. An operator who names the
+    /// machine decides about its ports.
+    pub(crate) fn check_destination(
+        self,
+        group: &[UnitKey],
+        machine: MachineKey,
+    ) -> Result<(), Refusal> {
+        self.check_group(group, machine)?;
+        let mut members = group.iter();
+        match members.find_map(|&unit| self.port_holder_in_move(unit, machine)) {
+            Some(other) => Err(Refusal::PortTaken(self.snapshot.units[other].name.clone())),
+            None => Ok(()),
+        }
     }
 
     /// Whether a machine may run the whole group without evicting any other unit.

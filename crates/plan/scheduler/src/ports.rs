@@ -1,0 +1,46 @@
+//! Keeps units with an equal `Port=` on different machines.
+//!
+//! A taken port makes no machine infeasible: `Port=` is only a declaration, and the units may bind
+//! different addresses. Such a machine has the worst score, and a drain or rebalance avoids it.
+
+use model::Requirements;
+
+use crate::feasible::View;
+use crate::snapshot::{MachineKey, UnitKey};
+
+impl View<'_> {
+    /// Whether another unit on the machine has a port of this one.
+    pub(crate) fn is_port_taken(self, unit: UnitKey, machine: MachineKey) -> bool {
+        self.port_holders(unit, machine).next().is_some()
+    }
+
+    /// The unit that keeps a planned move of `unit` off a machine. A unit that shares a port on its
+    /// present machine, as with `SO_REUSEPORT`, may share it on the next one.
+    pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
+        let holders = self.port_holders(unit, to);
+        let holder = holders.min_by_key(|&other| &self.snapshot.units[other].name)?;
+        let from = self.placements.machine_of(unit)?;
+        (!self.is_port_taken(unit, from)).then_some(holder)
+    }
+
+    fn port_holders(self, unit: UnitKey, machine: MachineKey) -> impl Iterator<Item = UnitKey> {
+        let units = &self.snapshot.units;
+        units[unit].requirements().into_iter().flat_map(move |own| {
+            let ports = own.ports.iter();
+            ports
+                .flat_map(move |port| self.placements.units_with_port(machine, port.number))
+                .filter(move |&other| {
+                    let theirs = units[other].requirements();
+                    other != unit && theirs.is_some_and(|it| may_share_address(own, it))
+                })
+        })
+    }
+}
+
+/// A unit without `Address=` may listen on all addresses of its machine.
+fn may_share_address(one: &Requirements, other: &Requirements) -> bool {
+    let is_common = |ip| other.addresses.iter().any(|it| it.ip() == ip);
+    one.addresses.is_empty()
+        || other.addresses.is_empty()
+        || one.addresses.iter().any(|it| is_common(it.ip()))
+}

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, MaintenanceStep, Reboot, RebootStep, Turn};
-use model::{Activity, Cluster, Cordon, DesiredState, MachineId, UnitState, format_time_span};
-use unitfile::UnitName;
+use model::spec::DEFAULT_JOB_WAIT;
+use model::{
+    Activity, Cluster, Cordon, DesiredState, Kind, MachineId, UnitState, format_time_span,
+};
+use unitfile::{UnitName, UnitType};
 
 use super::displaced::{arriving_unit, remember};
 use super::reboot_job;
@@ -127,8 +130,36 @@ impl<'a> Planning<'a> {
         let mut targets = self.cluster.targets.iter();
         match targets.find(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit)) {
             Some((unit, _)) => wait(format!("{unit} to move")),
-            None => Ok(()),
+            None => self.have_jobs_ended(),
         }
+    }
+
+    /// Lets the jobs on the machine end, whether they move or stay, each within its `WaitForJobSec=`.
+    fn have_jobs_ended(&self) -> Result<(), Obstacle> {
+        let cluster = self.cluster;
+        let on_machine = cluster.unit_states.iter().filter_map(|(name, states)| {
+            let (unit, state) = (cluster.units.get(name)?, states.get(self.machine)?);
+            let file = &cluster.files.get(&state.hash)?.file;
+            Some((unit, state, Kind::of(name, file)))
+        });
+        let units = Vec::from_iter(on_machine);
+        let timers = units
+            .iter()
+            .filter(|it| it.0.name.unit_type() == UnitType::Timer);
+        let of_timers = Vec::from_iter(timers.filter_map(|(.., kind)| kind.activated_unit()));
+        let waited = self.context.now.saturating_sub(self.turn.since);
+        for (unit, state, kind) in &units {
+            // the timer of a job that moves may have left the machine already
+            let has_timer = of_timers.contains(&&unit.name) || !self.is_assigned_here(&unit.name);
+            let by_timer = has_timer && state.current_state != DesiredState::Launched;
+            let limit = unit.requirements.as_ref().and_then(|it| it.job_wait);
+            if kind.is_running_job(state.active_state(), by_timer)
+                && waited < limit.map_or(DEFAULT_JOB_WAIT, Duration::from_secs)
+            {
+                return wait(format!("the job {} to end (WaitForJobSec=)", unit.name));
+            }
+        }
+        Ok(())
     }
 
     fn has_rebooted(&self) -> Result<(), Obstacle> {

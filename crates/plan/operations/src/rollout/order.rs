@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use model::event::{Event, EventKind};
-use model::rollout::{
-    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, VersionChange,
-};
-use model::{Activity, Cluster, Order, Rollout, Verb};
+use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, VersionChange};
+use model::{Cluster, Order, Rollout, Verb};
 use unitfile::UnitName;
 
-use super::condition::{has_machine, is_launched, is_up, state_of};
+use super::condition::{has_machine, is_launched, is_ready, is_up};
 use super::health::{Health, HealthMonitor};
 use super::update::MAX_CHANGES;
 use scheduler::PlanContext;
@@ -134,7 +132,7 @@ impl OrderStep<'_> {
         let mut free = free.min(MAX_CHANGES);
         let mut waiting = Vec::from_iter(&mut self.rollout.targets);
         waiting.retain(|(_, target)| target.state == TargetState::Waiting);
-        waiting.sort_by_cached_key(|(id, _)| is_running(cluster, id));
+        waiting.sort_by_cached_key(|(id, _)| is_ready(cluster, id));
         for (id, target) in waiting {
             if free == 0 {
                 break;
@@ -184,8 +182,4 @@ impl OrderStep<'_> {
         let targets = self.rollout.targets.values();
         targets.filter(|target| target.state == state).count()
     }
-}
-
-fn is_running(cluster: &Cluster, id: &TargetId) -> bool {
-    state_of(cluster, id).is_some_and(|state| state.activity() == Activity::Running)
 }

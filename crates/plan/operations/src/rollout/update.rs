@@ -11,7 +11,7 @@ use model::{Cluster, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
 
 use super::condition::{
-    has_machine, is_activated, is_launched, is_loaded, is_pending, is_up, machine_of,
+    has_machine, is_activated, is_launched, is_loaded, is_pending, is_ready, machine_of,
 };
 use super::health::{Health, HealthMonitor};
 use super::is_being_checked;
@@ -259,11 +259,15 @@ impl<'a> Update<'a> {
     /// Gives the new version to as many targets as may be updated at a time.
     fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>) {
         let mut waiting = self.targets_in(TargetState::Waiting);
-        // first those that lose nothing: they are down, or have a version that was replaced
+        // first those that lose nothing: they are not ready, or have a version that was replaced
         waiting.sort_by_cached_key(|id| {
             let target = &self.rollout.targets[id];
-            let loses = is_up(self.cluster, id) && target.current == target.from;
-            (loses, !slots.contains(&Slot::of(id)))
+            let loses = is_ready(self.cluster, id) && target.current == target.from;
+            (
+                loses,
+                is_ready(self.cluster, id),
+                !slots.contains(&Slot::of(id)),
+            )
         });
         let mut updating = self.targets_in(TargetState::Updating).len();
         let is_on_trial = self.has_activated_target_to_judge();

@@ -4,6 +4,7 @@
 //! - `boot MACHINE` registers it with a new boot, and `new-leader` forgets what the planner has seen,
 //! - `reboot MACHINE...` requests a reboot, and `cancel` its end,
 //! - `broken UNIT MACHINE` makes a unit fail there, and `no-spare` keeps the store from losing a machine,
+//! - `busy JOB` keeps a job running until `done JOB`,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
 //! - `restore` tells the planner that the records come from a backup,
 //! - `where` prints the units of each machine.
@@ -26,6 +27,7 @@ pub(crate) struct TestMaintenance {
     test: TestCluster,
     planner: MaintenancePlanner,
     broken: BTreeSet<(String, String)>,
+    busy: BTreeSet<String>,
     lacks_spare: bool,
 }
 
@@ -66,6 +68,8 @@ impl TestMaintenance {
                 }
                 return output;
             }
+            ["busy", unit] => drop(self.busy.insert(unit.into())),
+            ["done", unit] => drop(self.busy.remove(unit)),
             ["no-spare"] => self.lacks_spare = true,
             ["run"] => return self.run(),
             ["where"] => return self.placements(),
@@ -198,6 +202,8 @@ impl TestMaintenance {
                     .contains(&(unit.to_string(), machine.to_string()))
                 {
                     self.test.line(&format!("fails {machine} {unit} 0"));
+                } else if self.busy.contains(unit.as_str()) {
+                    self.test.line(&format!("runs-job {machine} {unit}"));
                 } else if unit.as_str() == REBOOT_JOB {
                     self.boot(machine.as_str());
                     break;

@@ -28,6 +28,14 @@ impl Client {
         self.get("/fleet/v2/sets").await.map_err(too_old)
     }
 
+    /// Lists the sets that have deployments, without counting their units.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn brief_sets(&self) -> Result<Vec<Set>, ClientError> {
+        self.get("/fleet/v2/sets?brief=1").await.map_err(too_old)
+    }
+
     /// Returns what a directory would change.
     ///
     /// # Errors
@@ -44,8 +52,26 @@ impl Client {
     /// # Errors
     /// As for [`plan_set`](Self::plan_set).
     pub async fn apply_set(&self, set: &str, request: &ApplyRequest) -> Result<Plan, ClientError> {
-        let path = path(set, "deployments");
-        let response = self.exchange(Method::POST, &path, request).await;
+        self.send_directory(&path(set, "deployments"), request)
+            .await
+    }
+
+    async fn send_directory(
+        &self,
+        path: &str,
+        request: &ApplyRequest,
+    ) -> Result<Plan, ClientError> {
+        let response = match self.exchange(Method::POST, path, request).await {
+            // 1.2.0 remembers no variables
+            Err(ClientError::Api { code: 400, message })
+                if message.contains("unknown field `variables`") =>
+            {
+                let mut request = request.clone();
+                request.variables = model::deployment::VariableNames::default();
+                self.exchange(Method::POST, path, &request).await
+            }
+            response => response,
+        };
         response.map_err(too_old)
     }
 

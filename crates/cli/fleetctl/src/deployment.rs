@@ -15,12 +15,15 @@ use std::process::ExitCode;
 use anyhow::Context;
 use api_types::v2::{ApplyRequest, Deployment, Plan};
 use client::{Client, ClientError};
+use model::DesiredState;
 use model::deployment::{CredentialAction, Phase};
 use model::text::shell_word;
 use unit_directory::Refusal;
 
 use crate::args::Blocking;
 use crate::format::MachineAddresses;
+use crate::unit_changes::{UnitChange, send_changes};
+use crate::wait::{Goal, Wait};
 use crate::{output, overrides, wait};
 
 pub(crate) use git::commit;
@@ -59,8 +62,42 @@ pub(crate) async fn apply(
         Err(error) if needs_separate_requests(&error) => {
             earlier_release::apply(client, set, request, blocking, &error).await
         }
-        result => follow(client, &result.map_err(refusal)?, blocking).await,
+        result => {
+            let plan = result.map_err(refusal)?;
+            Ok(follow(client, &plan, blocking).await?
+                && start_skipped(client, &plan.skipped, blocking).await?)
+        }
     }
+}
+
+/// Starts units again that systemd has skipped. That is no change of the set, and prints nothing while
+/// their conditions are not met. Returns whether none has failed.
+async fn start_skipped(
+    client: &Client,
+    units: &[String],
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    if units.is_empty() {
+        return Ok(true);
+    }
+    let (statuses, mut watch) = client.watch_units(units.to_vec()).await?;
+    let launched = statuses
+        .into_iter()
+        .filter(|it| it.desired_state == DesiredState::Launched);
+    let changes = Vec::from_iter(launched.map(|status| {
+        let is_global = status.global;
+        UnitChange::start_again(status, is_global)
+    }));
+    let refused = send_changes(client, Goal::Started, &changes).await?.refused;
+    if blocking.no_block || !refused.is_empty() {
+        return Ok(refused.is_empty());
+    }
+    let mut wait = Wait::new(Goal::Started, blocking.block_attempts, &[]);
+    wait.omits_skipped = true;
+    for change in &changes {
+        wait.add(&change.before, None, change.settle_time, true);
+    }
+    Ok(wait.run(client, &mut watch).await?.is_empty())
 }
 
 fn needs_separate_requests(error: &ClientError) -> bool {

@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use model::credentials::used_credentials;
 use model::limits::CREDENTIAL;
 use unit_directory::{
-    CREDENTIALS, DirectoryError, FileKind, SourceFile, is_quadlet_source, resolve_enabling_links,
+    CREDENTIALS, DirectoryError, FileKind, SourceFile, is_optional_credential, is_quadlet_source,
+    resolve_enabling_links,
 };
 use unitfile::UnitName;
 
 use crate::files::{is_drop_in_directory, named_by_units};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::variables::{Substitution, VariableOptions};
+use crate::variables::{Substitution, UsedVariables, VariableOptions};
 
 /// Why the files of a directory cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +59,7 @@ pub(crate) fn read_named_files(
         substitution.apply_to(&mut file);
         files.push(file);
     }
-    substitution.finish(directory)?;
+    substitution.finish(directory, &files)?;
     Ok(files)
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn read_named_files(
 pub(crate) fn read_source_files(
     root: &Path,
     variables: &VariableOptions,
-) -> anyhow::Result<Vec<SourceFile>> {
+) -> anyhow::Result<(Vec<SourceFile>, UsedVariables)> {
     let canonical_root = fs::canonicalize(root).map_err(read_error(root))?;
     let mut substitution = variables.read()?;
     let found = find_files(root, substitution.clone())?;
@@ -115,15 +116,14 @@ pub(crate) fn read_source_files(
             files.push(SourceFile { kind, ..file });
         }
     }
-    substitution.finish(root)?;
+    let used = substitution.finish(root, &files)?;
     resolve_enabling_links(&mut files);
     files.sort_by(|a, b| a.path.cmp(&b.path));
-    Ok(files)
+    Ok((files, used))
 }
 
 fn is_optional(file: &SourceFile) -> bool {
-    matches!(&file.kind, FileKind::Credential(name)
-        if name.starts_with('.') || file.path.parent() != Some(Path::new(CREDENTIALS)))
+    matches!(file.kind, FileKind::Credential(_)) && is_optional_credential(&file.path)
 }
 
 /// The credentials that some of the files name, and that are not among them.
@@ -326,6 +326,6 @@ mod tests {
     }
 
     fn read(root: &Path) -> anyhow::Result<Vec<SourceFile>> {
-        read_source_files(root, &VariableOptions::default())
+        Ok(read_source_files(root, &VariableOptions::default())?.0)
     }
 }

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use unit_directory::{FileKind, Placeholder, SourceFile, Variables, placeholders};
+use model::deployment::VariableNames;
+use unit_directory::{
+    FileKind, Placeholder, SourceFile, Variables, environment_warnings, placeholders,
+};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
@@ -31,8 +34,89 @@ pub(crate) struct Substitution {
     variables: Option<Variables>,
     /// The names from `--var`. A file of variables may serve several directories.
     expected: BTreeSet<String>,
-    used: BTreeSet<String>,
+    used: UsedVariables,
     missing: Vec<Placeholder>,
+    /// The values that systemd would alter, each with the reason.
+    altered: Vec<(Placeholder, &'static str)>,
+    /// The files that the values would make too large, each with the error.
+    too_large: Vec<(PathBuf, String)>,
+}
+
+/// What has become of the placeholders of a directory.
+#[derive(Clone, Default)]
+pub(crate) struct UsedVariables {
+    pub(crate) names: VariableNames,
+    /// The placeholders that stay, because no variables are given.
+    literal: Vec<Placeholder>,
+    /// The placeholders in credentials that got an empty value.
+    emptied: Vec<Placeholder>,
+}
+
+impl UsedVariables {
+    /// Whether a placeholder has no value, or an empty one in a credential.
+    pub(crate) fn has_gaps(&self) -> bool {
+        !self.literal.is_empty() || !self.emptied.is_empty()
+    }
+
+    /// Returns an error for each gap that the set has had a value for.
+    pub(crate) fn forgotten(
+        &self,
+        known: &VariableNames,
+        directory: &Path,
+        allow_empty: bool,
+    ) -> Vec<String> {
+        let literal = self.literal.iter().filter(|it| known.contains(&it.name));
+        let literal = literal.map(|it| {
+            (
+                it,
+                "has no value",
+                format!("--var-file, or --var {}=VALUE", it.name),
+            )
+        });
+        let emptied = self
+            .emptied
+            .iter()
+            .filter(|it| !allow_empty && known.filled.contains(&it.name));
+        let emptied = emptied.map(|it| {
+            (
+                it,
+                "is empty",
+                "--allow-empty if that is intended".to_owned(),
+            )
+        });
+        let line = |(it, problem, remedy): (&Placeholder, &str, String)| {
+            let (place, name) = (place(directory, it), &it.name);
+            format!(
+                "{place}: error: {{{{{name}}}}} {problem}, but had a value in the last apply; add {remedy}"
+            )
+        };
+        literal.chain(emptied).map(line).collect()
+    }
+}
+
+fn place(directory: &Path, it: &Placeholder) -> String {
+    format!("{}:{}", directory.join(&it.path).display(), it.line)
+}
+
+/// The credentials that systemd reads as environment files.
+fn environment_files(files: &[SourceFile]) -> Vec<&SourceFile> {
+    let mut names = BTreeSet::new();
+    let is_credential = |file: &&SourceFile| matches!(file.kind, FileKind::Credential(_));
+    if !files.iter().any(|file| is_credential(&file)) {
+        return Vec::new();
+    }
+    for unit in files
+        .iter()
+        .filter(|it| !is_credential(it))
+        .flat_map(SourceFile::parse)
+    {
+        let values = unit.values("Service", "EnvironmentFile");
+        let named = values.filter_map(|it| it.trim().trim_start_matches('-').strip_prefix("%d/"));
+        names.extend(named.map(str::to_owned));
+    }
+    let is_named =
+        |it: &&SourceFile| matches!(&it.kind, FileKind::Credential(name) if names.contains(name));
+    files.iter().filter(is_named).collect()
 }
 
 impl VariableOptions {
@@ -48,7 +132,10 @@ impl VariableOptions {
             let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
             let text = unitfile::decode(&bytes).with_context(|| name.to_string())?;
             let result = variables.set_from_file(&text);
-            result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
+            let warnings = result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
+            for (line, warning) in warnings {
+                output::eprint(&format!("WARNING: {name}:{line}: {warning}"));
+            }
         }
         for assignment in &self.assignments {
             expected.insert(
@@ -62,26 +149,70 @@ impl VariableOptions {
         Ok(Substitution {
             variables: is_given.then_some(variables),
             expected,
-            used: BTreeSet::new(),
+            used: UsedVariables::default(),
             missing: Vec::new(),
+            altered: Vec::new(),
+            too_large: Vec::new(),
         })
     }
 }
 
 impl Substitution {
     pub(crate) fn apply_to(&mut self, file: &mut SourceFile) {
-        match &self.variables {
-            Some(variables) => {
-                let missing = variables.substitute(file, &mut self.used);
-                self.missing.extend(missing);
+        let is_credential = matches!(file.kind, FileKind::Credential(_));
+        match self.variables.as_ref().map(|it| it.substitute(file)) {
+            Some(Ok(found)) => {
+                let names = &mut self.used.names;
+                names
+                    .filled
+                    .extend(found.filled.into_iter().map(|it| it.name));
+                names
+                    .empty
+                    .extend(found.empty.iter().map(|it| it.name.clone()));
+                self.used
+                    .emptied
+                    .extend(found.empty.into_iter().filter(|_| is_credential));
+                self.missing.extend(found.missing);
+                self.altered.extend(found.altered);
             }
-            // many configuration files have templates of their own
-            None if matches!(file.kind, FileKind::Credential(_)) => {}
+            Some(Err(error)) => self.too_large.push((file.path.clone(), error.to_string())),
             None => {
-                let found = placeholders(file).into_iter();
-                let variables = found.filter(|it| !GO_KEYWORDS.contains(&it.name.as_str()));
-                self.missing.extend(variables);
+                let mut found = placeholders(file);
+                found.retain(|it| !GO_KEYWORDS.contains(&it.name.as_str()));
+                // many configuration files have templates of their own
+                if !is_credential {
+                    self.missing.extend(found.iter().cloned());
+                }
+                self.used.literal.extend(found);
             }
+        }
+    }
+
+    /// Warns of the values that would not reach a program as they were typed.
+    fn warn_of_alterations(&self, directory: &Path, files: &[SourceFile]) {
+        let environments = environment_files(files);
+        let is_parsed = |path: &PathBuf| {
+            let is_credential = |it: &SourceFile| matches!(it.kind, FileKind::Credential(_));
+            environments.iter().any(|it| it.path == *path)
+                || !SourceFile::new(path.clone()).is_ok_and(|it| is_credential(&it))
+        };
+        let mut warnings = BTreeSet::new();
+        for (it, reason) in self.altered.iter().filter(|(it, _)| is_parsed(&it.path)) {
+            let (place, name) = (place(directory, it), &it.name);
+            warnings.insert(format!(
+                "{place}: systemd alters the value of {{{{{name}}}}}: {reason}"
+            ));
+        }
+        for file in &environments {
+            for (line, warning) in environment_warnings(&file.content) {
+                warnings.insert(format!(
+                    "{}:{line}: {warning}",
+                    directory.join(&file.path).display()
+                ));
+            }
+        }
+        for warning in warnings {
+            output::eprint(&format!("WARNING: {warning}"));
         }
     }
 
@@ -89,24 +220,35 @@ impl Substitution {
     ///
     /// # Errors
     /// Variables are given, and some are missing. The error has a line for each place.
-    pub(crate) fn finish(mut self, directory: &Path) -> anyhow::Result<()> {
+    pub(crate) fn finish(
+        mut self,
+        directory: &Path,
+        files: &[SourceFile],
+    ) -> anyhow::Result<UsedVariables> {
+        if let Some((path, error)) = self.too_large.first() {
+            bail!("{}: error: {error}", directory.join(path).display());
+        }
+        self.warn_of_alterations(directory, files);
         self.missing.sort_by_key(|it| (it.path.clone(), it.line));
-        let place =
-            |it: &Placeholder| format!("{}:{}", directory.join(&it.path).display(), it.line);
-        for name in self.expected.difference(&self.used) {
+        let place = |it: &Placeholder| place(directory, it);
+        for name in self
+            .expected
+            .iter()
+            .filter(|it| !self.used.names.contains(it))
+        {
             output::eprint(&format!(
                 "WARNING: --var {name} has no effect: no file has {{{{{name}}}}}"
             ));
         }
         let Some(first @ Placeholder { name, .. }) = self.missing.first() else {
-            return Ok(());
+            return Ok(self.used);
         };
         if self.variables.is_none() {
             output::eprint(&format!(
                 "WARNING: {}: {{{{{name}}}}} is taken literally; to replace it, add --var {name}=VALUE",
                 place(first)
             ));
-            return Ok(());
+            return Ok(self.used);
         }
         let line = |it @ Placeholder { name, .. }: &Placeholder| {
             format!(

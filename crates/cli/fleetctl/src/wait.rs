@@ -9,6 +9,7 @@
 //! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `deployment` | the units of a deployment, which the server judges as well |
+//! | `turn` | holds a command back while a deployment has yet to change its units |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
 //! A watch delivers the latest status, and leaves out those that did not last. An outcome therefore
@@ -26,6 +27,7 @@ mod phase;
 mod progress;
 mod rollout;
 mod tracked_unit;
+mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,6 +51,7 @@ use progress::StatusLine;
 use rollout::FollowedRollouts;
 use tracked_unit::FailureCause;
 pub(crate) use tracked_unit::TrackedUnit;
+pub(crate) use turn::{after_deployments, after_deployments_of_credential};
 
 /// How often time limits are checked. Statuses are handled as they arrive.
 const TICK: Duration = Duration::from_millis(100);
@@ -61,6 +64,11 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 fn wait_limit(attempts: i64) -> Option<Duration> {
     let attempts = u32::try_from(attempts).unwrap_or(0);
     (attempts > 0).then(|| ATTEMPT.saturating_mul(attempts))
+}
+
+fn is_skipped(status: &UnitStatus) -> bool {
+    let mut activities = status.states.iter().map(|state| state.activity());
+    status.skipped || activities.any(|it| it == model::Activity::Skipped)
 }
 
 /// A wait for some units to reach the same goal.
@@ -77,6 +85,8 @@ pub(crate) struct Wait {
     unreported: Vec<Failure>,
     /// Names of the failed units whose failures have been reported.
     failed: Vec<String>,
+    /// Whether nothing is printed for a unit that systemd skips.
+    pub(crate) omits_skipped: bool,
 }
 
 impl Wait {
@@ -93,6 +103,7 @@ impl Wait {
             progress: Progress::new(),
             unreported: Vec::new(),
             failed: Vec::new(),
+            omits_skipped: false,
         }
     }
 
@@ -185,7 +196,9 @@ impl Wait {
         for name in &names {
             self.check_outcome(name, is_polled);
         }
-        let has_timed_out = self.limit.is_some_and(|it| self.started.elapsed() >= it);
+        let elapsed = self.rollouts.time_of_turn();
+        let elapsed = elapsed.unwrap_or_else(|| self.started.elapsed());
+        let has_timed_out = self.limit.is_some_and(|it| elapsed >= it);
         self.rollouts.check_time(has_timed_out);
         match self.limit {
             Some(_) if has_timed_out => self.fail_all_as_timed_out(),
@@ -207,6 +220,7 @@ impl Wait {
                 let message = success_message(&unit.status);
                 match unit.order {
                     Some(order) => order::print_success(order.verb, &unit.status, &message),
+                    None if self.omits_skipped && is_skipped(&unit.status) => {}
                     None => output::print(&message),
                 }
                 self.progress.record_outcome();

@@ -30,6 +30,7 @@ pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
     RecordKind::DeploymentParts,
     RecordKind::Files,
     RecordKind::Machines,
+    RecordKind::Metadata,
     RecordKind::Rollouts,
     RecordKind::Sets,
     RecordKind::States,
@@ -51,14 +52,18 @@ impl Registry {
         values: &[CredentialValue],
     ) -> Result<Option<u64>, Error> {
         if let Effect::Join(number) | Effect::Unchanged(number) = plan.effect {
-            self.set_refusal(&plan.set, None).await?;
+            let accept = |record: &mut SetRecord| {
+                record.refused = None;
+                record.variables.clone_from(&plan.variables);
+            };
+            self.change_set(&plan.set, accept).await?;
             return Ok(Some(number));
         }
         let mut deployment = plan.deployment.clone();
         // first the content: the unit files and values that it names are not deleted as unused
         deployment.parts = self.put_content(plan, cluster).await?;
         self.credential_records().put_values(values).await?;
-        if self.add_deployment(&plan.set, &deployment).await? {
+        if self.add_deployment(plan, &deployment).await? {
             return Ok(Some(deployment.number));
         }
         let discard = Txn::new().and_then([self.delete_content(&deployment.id)]);
@@ -71,7 +76,8 @@ impl Registry {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn record_refusal(&self, set: &str, refused: Refused) -> Result<(), Error> {
-        self.set_refusal(set, Some(refused)).await
+        let refuse = |record: &mut SetRecord| record.refused = Some(refused.clone());
+        self.change_set(set, refuse).await
     }
 
     /// Deletes the record of a set with its deployments. Returns false if it has changed.
@@ -95,13 +101,15 @@ impl Registry {
         Ok(is_deleted || self.read_set(set).await?.deployments.is_empty())
     }
 
-    async fn set_refusal(&self, set: &str, refused: Option<Refused>) -> Result<(), Error> {
+    /// Changes the record of a set, unless the set has no deployments.
+    async fn change_set(&self, set: &str, change: impl Fn(&mut SetRecord)) -> Result<(), Error> {
         loop {
-            let mut record = self.read_set(set).await?;
-            if record.deployments.is_empty() || record.refused == refused {
+            let stored = self.read_set(set).await?;
+            let mut record = stored.clone();
+            change(&mut record);
+            if record.deployments.is_empty() || record == stored {
                 return Ok(());
             }
-            record.refused.clone_from(&refused);
             let key = self.keyspace.key::<SetRecord>(&set.to_owned());
             let txn = Txn::new()
                 .when([compare::written_at(key, record.revision)])
@@ -143,8 +151,8 @@ impl Registry {
 
     /// Adds a deployment to the record of its set. Returns false if its number is taken, or if the
     /// leader has deleted its content as abandoned.
-    async fn add_deployment(&self, set: &str, deployment: &Deployment) -> Result<bool, Error> {
-        let keyspace = &self.keyspace;
+    async fn add_deployment(&self, plan: &Plan, deployment: &Deployment) -> Result<bool, Error> {
+        let (keyspace, set) = (&self.keyspace, &*plan.set);
         let first_part = keyspace.key::<Content>(&(deployment.id.to_string(), 0));
         loop {
             let mut record = self.read_set(set).await?;
@@ -155,6 +163,7 @@ impl Registry {
             if record.latest().map_or(0, |it| it.number) != deployment.number - 1 {
                 return Ok(false);
             }
+            record.variables.clone_from(&plan.variables);
             let dropped = record.push(deployment.clone());
             let mut writes = vec![keyspace.put(&set.to_owned(), &record)];
             writes.extend(dropped.map(|dropped| self.delete_content(&dropped.id)));

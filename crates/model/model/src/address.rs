@@ -19,7 +19,9 @@ use crate::fence::MAX_CLOCK_DRIFT;
 
 mod conflicts;
 
-pub use conflicts::{AddressConflict, MachineAddresses, conflict_with_machine, conflict_with_unit};
+pub use conflicts::{
+    AddressConflict, MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
+};
 
 /// How late the kernel may notice the end of an address's lifetime.
 const DELETION_DELAY: Duration = Duration::from_millis(500);

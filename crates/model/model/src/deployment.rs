@@ -22,5 +22,7 @@ pub use content::{
 };
 pub use names::UnknownName;
 pub use progress::Progress;
-pub use set::{Deployment, Failure, GroupState, MAX_FAILURES, Phase, Refused, SetRecord};
+pub use set::{
+    Deployment, Failure, GroupState, MAX_FAILURES, Phase, Refused, SetRecord, VariableNames,
+};
 pub use step::{CredentialWithdrawal, DeploymentStep, WithdrawnValue, Write};

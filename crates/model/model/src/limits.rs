@@ -79,6 +79,8 @@ limits! {
         "the oldest one is deleted, unless it is the last that succeeded";
     /// The message of a deployment.
     MESSAGE: "the message of a deployment", 1024, "bytes", "";
+    /// The variables that a set remembers.
+    VARIABLE_NAMES: "a set", 256 << 10, "bytes of names of variables", "`apply --prune` forgets unused ones";
     /// The reason of a cordon or a drain.
     CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.

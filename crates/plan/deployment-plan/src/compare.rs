@@ -6,8 +6,9 @@ use std::sync::Arc;
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::plan::Files;
+use crate::unfinished::unfinished_units;
 use crate::{PlanError, Request};
-use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, GroupState, SetRecord};
+use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};
 use model::requirements::{instance_file, instances};
 use model::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
 
@@ -31,11 +32,32 @@ pub(crate) fn compare(
         has_undone: succeeded.is_some_and(|it| it.undoes.is_some()),
         succeeded: succeeded.and_then(|it| cluster.deployment_content(it)),
         activated: activated_units(cluster, request),
-        errors: Vec::from_iter(check_set(cluster, request)),
+        errors: Vec::new(),
     };
     let names: BTreeSet<&UnitName> = request.units.keys().chain(cluster.units.keys()).collect();
     let units = names.into_iter().filter_map(|name| comparison.unit(name));
     (units.collect(), comparison.errors)
+}
+
+/// The requested units that stay as they are, and that systemd has skipped. A global job is left out,
+/// because another start would repeat it on the other machines.
+pub(crate) fn skipped_units(
+    cluster: &Cluster,
+    request: &Request,
+    content: &Content,
+) -> Vec<UnitName> {
+    let is_skipped = |unit: &&Unit| {
+        unit.desired == DesiredState::Launched
+            && unit.requirements.iter().all(|it| !(it.global && it.is_job))
+            && states(cluster, unit).any(|state| state.activity() == Activity::Skipped)
+    };
+    let unchanged = content.units.iter().filter(|unit| {
+        matches!(unit.action, Action::Unchanged | Action::Adopt)
+            && unit.state == DesiredState::Launched
+            && request.units.contains_key(&unit.name)
+    });
+    let units = unchanged.filter_map(|unit| cluster.units.get(&unit.name));
+    units.filter(is_skipped).map(|it| it.name.clone()).collect()
 }
 
 /// Whether a launched unit has no machine, or does not work on one of its machines.
@@ -117,16 +139,16 @@ impl Comparison<'_> {
             return Some(self.change(unit, hash, unit.desired, true));
         }
         let inherited = self.inherited.get(&unit.name).copied();
-        let is_unfinished = inherited.is_some_and(|it| it.before.is_none());
+        let is_removed = request.removals.contains(&unit.name);
         if let Some(template) = template.filter(|_| is_numbered(&unit.name)) {
-            if instances(template).is_some() || request.undoes.is_some() || is_unfinished {
+            if instances(template).is_some() || is_removed {
                 return Some(self.removal(unit, Action::RemoveSurplus));
             }
             // `fleetctl scale` has started it
             let hash = self.instance_version(&unit.name, template);
             return Some(self.change(unit, hash, unit.desired, false));
         }
-        if request.prune || is_unfinished {
+        if is_removed || (request.prune && request.undoes.is_none()) {
             return Some(self.removal(unit, Action::Remove));
         }
         Some(match inherited.and_then(|it| it.before.as_ref()) {
@@ -282,37 +304,6 @@ impl Comparison<'_> {
     }
 }
 
-/// The units that a deployment in progress may have changed, and may still withdraw.
-fn unfinished_units<'a>(
-    (deployment, content): (&Deployment, &'a Content),
-) -> BTreeMap<&'a UnitName, &'a DeployedUnit> {
-    if !deployment.phase.is_active() {
-        return BTreeMap::new();
-    }
-    let is_open = |index: usize| match deployment.group_state(index) {
-        // the leader may not have restored its inherited units yet
-        GroupState::Skipped => true,
-        state => !state.has_ended(),
-    };
-    let groups = content.groups.iter().enumerate();
-    let open: BTreeSet<usize> = groups
-        .filter(|(index, _)| is_open(*index))
-        .map(|(_, group)| group.tie)
-        .collect();
-    let is_unfinished = |unit: &&DeployedUnit| {
-        let Some(group) = deployment.group_of(unit) else {
-            return unit.inherited;
-        };
-        let state = deployment.group_state(group);
-        let has_begun = !matches!(state, GroupState::Waiting | GroupState::Skipped);
-        let tie = content.groups.get(group).map(|group| group.tie);
-        tie.is_some_and(|tie| open.contains(&tie))
-            && (has_begun || unit.inherited || unit.before.is_none())
-    };
-    let units = content.units.iter().filter(is_unfinished);
-    units.map(|unit| (&unit.name, unit)).collect()
-}
-
 fn activated_units(cluster: &Cluster, request: &Request) -> BTreeSet<UnitName> {
     let units = request.units.iter();
     units
@@ -323,7 +314,7 @@ fn activated_units(cluster: &Cluster, request: &Request) -> BTreeSet<UnitName> {
 
 /// Refuses a set that belongs to another directory: two directories may have the same name. The
 /// operator can confirm the name.
-fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanError> {
+pub(crate) fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanError> {
     let units = cluster.units.values();
     let mut members = units.filter(|unit| unit.set.as_ref() == Some(&request.set));
     let example = members.clone().next()?.name.clone();

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `request` | what a client asks for, including the return to an earlier deployment |
 //! | `plan`, `compare` | what a request changes in the cluster |
+//! | `unfinished` | what a request takes over from the deployment that it replaces |
+//! | `jobs` | which version of a job is due, such as a migration |
 //! | `order`, `graph` | which services change in which order, and which are rolled back together |
 //! | `predecessors` | which pruned services must stop before a renamed one starts |
 //!
@@ -14,12 +16,15 @@
 
 mod compare;
 mod graph;
+mod jobs;
 mod order;
 mod plan;
 mod predecessors;
 mod request;
+mod unfinished;
 
 pub use compare::is_down;
+pub use jobs::{WithdrawnJob, withdrawn_job};
 pub use order::{Circle, circles};
 pub use plan::{Effect, Plan, PlanError, plan};
 pub use request::{DesiredUnit, Origin, Request, UndoError};

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::Request;
-use crate::compare::compare;
+use crate::compare::{check_set, compare, skipped_units};
 use crate::order::{Circle, circles, form_groups};
 use crate::predecessors::mark_predecessors;
-use model::deployment::{Content, CredentialAction, Deployment, Phase, SetRecord};
+use crate::unfinished::continued;
+use model::deployment::{Content, CredentialAction, Deployment, Phase, SetRecord, VariableNames};
 use model::limits::{self, LimitExceeded};
 use model::{Cluster, UnknownFields};
 
@@ -27,6 +28,10 @@ pub struct Plan {
     pub content: Content,
     /// The unit files that the content names.
     pub files: Files,
+    /// The variables that the set remembers from now on.
+    pub variables: VariableNames,
+    /// The units that stay as they are, and that systemd has skipped.
+    pub skipped: Vec<UnitName>,
 }
 
 /// Unit files by hash.
@@ -91,13 +96,10 @@ impl Plan {
 /// Everything that keeps the request from being carried out.
 pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>> {
     let mut files = Files::new();
-    let mut hashes = BTreeMap::new();
-    for (name, unit) in &request.units {
-        let hash = unit.file.hash();
-        files.entry(hash).or_insert_with(|| Arc::clone(&unit.file));
-        hashes.insert(name, hash);
-    }
-    let latest = cluster.sets.get(&request.set).and_then(SetRecord::latest);
+    let hashes = add_files(request, &mut files);
+    let set = cluster.sets.get(&request.set);
+    let variables = remembered_variables(request, set).map_err(|error| vec![error.into()])?;
+    let latest = set.and_then(SetRecord::latest);
     let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
     let deployment = new_deployment(request, number, fingerprint(request, &hashes));
     let latest = latest.and_then(|latest| Some((latest, cluster.deployment_content(latest)?)));
@@ -109,7 +111,17 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         }
         latest => {
             let latest = latest.as_ref().map(|(latest, content)| (*latest, content));
-            let content = new_content(cluster, request, &hashes, latest, &mut files)?;
+            if let Some(error) = check_set(cluster, request) {
+                return Err(vec![error]);
+            }
+            let content = match latest.filter(|it| it.0.phase.is_active() && !request.prune) {
+                Some(replaced) => {
+                    let request = continued(cluster, request, replaced);
+                    let hashes = add_files(&request, &mut files);
+                    new_content(cluster, &request, &hashes, latest, &mut files)?
+                }
+                None => new_content(cluster, request, &hashes, latest, &mut files)?,
+            };
             let repeated = latest.filter(|(latest, earlier)| {
                 latest.phase == Phase::Succeeded && is_repetition(&content, earlier)
             });
@@ -122,8 +134,34 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         effect,
         deployment,
         files: files_of(&content, &files, cluster),
+        variables,
+        skipped: skipped_units(cluster, request, &content),
         content,
     })
+}
+
+/// Adds the unit files of a request to `files`, and returns their hashes.
+fn add_files<'a>(request: &'a Request, files: &mut Files) -> BTreeMap<&'a UnitName, Hash> {
+    let mut hashes = BTreeMap::new();
+    for (name, unit) in &request.units {
+        let hash = unit.file.hash();
+        files.entry(hash).or_insert_with(|| Arc::clone(&unit.file));
+        hashes.insert(name, hash);
+    }
+    hashes
+}
+
+/// A set may consist of several directories. Only one that prunes describes all of it.
+fn remembered_variables(
+    request: &Request,
+    set: Option<&SetRecord>,
+) -> Result<VariableNames, LimitExceeded> {
+    let variables = match set.filter(|_| !request.prune || request.undoes.is_some()) {
+        Some(set) => request.variables.over(&set.variables),
+        None => request.variables.clone(),
+    };
+    limits::VARIABLE_NAMES.check(variables.iter().map(String::len).sum())?;
+    Ok(variables)
 }
 
 fn new_content(

@@ -1,12 +1,16 @@
 //! What a client asks for: the content of a directory, or that of an earlier deployment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
-use model::deployment::{CredentialAction, DeployedCredential, Deployment, Phase, SetRecord};
+use crate::jobs::is_due;
+use model::credentials::{used_credentials, with_credential_versions};
+use model::deployment::{
+    Action, CredentialAction, DeployedCredential, Deployment, Phase, SetRecord, VariableNames,
+};
 use model::{Cluster, DesiredState, Kind};
 
 /// The desired state of a set.
@@ -18,8 +22,15 @@ pub struct Request {
     pub units: BTreeMap<UnitName, DesiredUnit>,
     /// The credentials, compared with those of the cluster.
     pub credentials: Vec<DeployedCredential>,
-    /// Whether to remove the other units of the set.
+    /// The names of the credentials that the directory has. The others only stay in the set.
+    pub own_credentials: Vec<String>,
+    /// The variables that the client has replaced in the files.
+    pub variables: VariableNames,
+    /// Whether to remove the other units and credentials of the set. An undo removes only the units
+    /// in `removals`.
     pub prune: bool,
+    /// Other units of the set that are removed in any case.
+    pub removals: BTreeSet<UnitName>,
     /// Whether to take over units of other sets.
     pub take_over: bool,
     /// Whether the operator has given the name of the set.
@@ -82,7 +93,8 @@ pub enum UndoError {
 
 impl Request {
     /// The request that returns a set to the deployment `to` or, by default, to the last one that
-    /// succeeded before the present one. All its credentials are to be set.
+    /// succeeded before the present one. All its credentials are to be set, but those in
+    /// `kept` have the version that they have there.
     ///
     /// # Errors
     /// If there is no such deployment.
@@ -90,6 +102,7 @@ impl Request {
         cluster: &Cluster,
         set: &str,
         to: Option<u64>,
+        kept: &[DeployedCredential],
         mut origin: Origin,
     ) -> Result<Request, UndoError> {
         let unknown = || UndoError::UnknownSet(set.into());
@@ -101,13 +114,18 @@ impl Request {
         let target = record.get(number).ok_or(UndoError::NotKept(number))?;
         let incomplete = || UndoError::Incomplete(number);
         let mut content = cluster.deployment_content(target).ok_or_else(incomplete)?;
+        let kept: BTreeMap<&str, &DeployedCredential> =
+            kept.iter().map(|it| (it.name.as_str(), it)).collect();
         let mut units = BTreeMap::new();
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
+            let file = with_kept_credentials(&stored.file, &kept);
             // as in a withdrawal: an old migration must not run on the new schema
-            let is_old_job = Kind::of(&unit.name, &stored.file) == Kind::Job { remains: false }
+            let is_old_job = Kind::of(&unit.name, &file) == Kind::Job { remains: false }
                 && cluster.units.get(&unit.name).is_some_and(|it| {
-                    it.hash != unit.hash && it.requirements.as_ref().is_none_or(|it| !it.global)
+                    it.hash != file.hash()
+                        && it.requirements.as_ref().is_none_or(|it| !it.global)
+                        && !is_due(cluster, record, target, it)
                 });
             let state = if is_old_job {
                 unit.state.min(DesiredState::Loaded)
@@ -115,7 +133,7 @@ impl Request {
                 unit.state
             };
             let desired = DesiredUnit {
-                file: Arc::clone(&stored.file),
+                file,
                 state: (!unit.outside).then_some(state),
             };
             units.insert(unit.name.clone(), desired);
@@ -123,6 +141,9 @@ impl Request {
         let credentials = &mut content.credentials;
         credentials.retain(|it| it.action != CredentialAction::Delete);
         for credential in credentials {
+            if let Some(present) = kept.get(credential.name.as_str()) {
+                credential.clone_from(present);
+            }
             credential.action = CredentialAction::Set;
         }
         origin.commit.clone_from(&target.commit);
@@ -131,13 +152,42 @@ impl Request {
             units,
             credentials: content.credentials,
             prune: true,
-            take_over: false,
+            removals: later_units(cluster, record, number),
             is_set_given: true,
-            atomic: false,
             origin,
             undoes: Some(number),
+            ..Request::default()
         })
     }
+}
+
+fn with_kept_credentials(
+    file: &Arc<UnitFile>,
+    kept: &BTreeMap<&str, &DeployedCredential>,
+) -> Arc<UnitFile> {
+    let used = used_credentials(file);
+    if used.iter().all(|it| !kept.contains_key(it.name.as_str())) {
+        return Arc::clone(file);
+    }
+    let versions = used.into_iter().filter_map(|it| {
+        let present = kept.get(it.name.as_str()).map(|it| it.version.clone());
+        Some((it.name, present.or(it.version)?))
+    });
+    Arc::new(with_credential_versions(file, &versions.collect()))
+}
+
+/// The units that deployments after `number` have created, and the instances of such templates. Units
+/// that were adopted, and other instances that `fleetctl scale` has started, are not among them.
+fn later_units(cluster: &Cluster, record: &SetRecord, number: u64) -> BTreeSet<UnitName> {
+    let later = record.deployments.iter().filter(|it| it.number > number);
+    let units = later.filter_map(|it| cluster.deployment_content(it));
+    let units = units.flat_map(|content| content.units);
+    let added = units.filter(|unit| unit.action == Action::Add);
+    let added = BTreeSet::from_iter(added.map(|unit| unit.name));
+    let is_later = |name: &&UnitName| {
+        added.contains(*name) || name.template().is_some_and(|it| added.contains(&it))
+    };
+    cluster.units.keys().filter(is_later).cloned().collect()
 }
 
 fn default_target(record: &SetRecord, present: &Deployment) -> Result<u64, UndoError> {

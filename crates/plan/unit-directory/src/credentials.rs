@@ -8,8 +8,9 @@ use model::Cluster;
 use model::credentials::used_credentials;
 use model::deployment::{CredentialAction, DeployedCredential};
 use model::limits::{check_credential, check_credentials};
+use model::text::names;
 
-use crate::{Refusal, UnitDirectory};
+use crate::{Refusal, UnitDirectory, is_optional_credential};
 
 /// Stands for the version of a value that is not stored yet.
 const NEW_VERSION: &str = "new";
@@ -31,6 +32,88 @@ impl KnownCredentials {
             latest: latest.into_iter().map(|it| (it.name.clone(), it)).collect(),
             versions: None,
         }
+    }
+
+    /// The latest version of each credential.
+    pub fn present(&self) -> Vec<DeployedCredential> {
+        let unchanged = |it| deployed(it, CredentialAction::Unchanged);
+        self.latest.values().map(unchanged).collect()
+    }
+
+    /// Leaves out the optional files of a directory that would replace a value from elsewhere. Returns
+    /// the warnings about those, and about other values that `fleetctl credential set` has stored.
+    pub(crate) fn protect_stored_values(
+        &self,
+        request: &mut Request,
+        directory: &mut UnitDirectory,
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (name, latest) in &self.latest {
+            let (Some(value), Some(path)) = (
+                directory.credentials.get(name),
+                directory.credential_path(name),
+            ) else {
+                continue;
+            };
+            let is_same = match &self.versions {
+                Some(versions) => versions.get(name) == Some(&latest.version),
+                None => latest.size == value.len() as u64,
+            };
+            let is_own = latest.set == *request.set;
+            let is_from_command = latest.set.is_empty() || (is_own && latest.overridden);
+            let is_replaced = if is_from_command { !is_same } else { !is_own };
+            if !is_replaced || request.take_over {
+                continue;
+            }
+            let file = path.display();
+            if is_optional_credential(path) {
+                warnings.push(format!(
+                    "WARNING: {file} is ignored: the credential {name} has a value from elsewhere; \
+                     --take-over replaces it"
+                ));
+                directory.credentials.remove(name);
+                let stays = is_own.then(|| deployed(latest, CredentialAction::Unchanged));
+                request.credentials.extend(stays);
+            } else if is_from_command {
+                warnings.push(format!(
+                    "WARNING: {file} replaces the value that \"fleetctl credential set {name}\" has stored"
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// The warning that an undo returns credentials to earlier values.
+    pub(crate) fn returning_values(&self, request: &Request) -> Option<String> {
+        let used = request.units.values();
+        let used = used.flat_map(|unit| used_credentials(&unit.file));
+        let used = used.filter_map(|it| Some((it.name, it.version?)));
+        let own = request.credentials.iter();
+        let own = own.map(|it| (it.name.clone(), it.version.clone()));
+        let returning = used.chain(own).filter_map(|(name, version)| {
+            let latest = self.latest.get(&name)?;
+            (latest.version != version).then_some(latest.name.as_str())
+        });
+        let returning = Vec::from_iter(BTreeSet::from_iter(returning));
+        (!returning.is_empty()).then(|| {
+            format!(
+                "WARNING: credentials return to earlier values: {}; --keep-credentials keeps the \
+                 present ones",
+                names(&returning)
+            )
+        })
+    }
+
+    /// The credentials of a set that a request does not have.
+    pub(crate) fn others(
+        &self,
+        request: &Request,
+        action: CredentialAction,
+    ) -> Vec<DeployedCredential> {
+        let requested: BTreeSet<&String> = request.credentials.iter().map(|it| &it.name).collect();
+        let others = self.latest.values();
+        let others = others.filter(|it| it.set == *request.set && !requested.contains(&it.name));
+        others.map(|latest| deployed(latest, action)).collect()
     }
 
     /// Adds the credentials of a directory to a request, and pins their versions in its unit files.
@@ -59,7 +142,9 @@ impl KnownCredentials {
                 version: version.map_or(NEW_VERSION, String::as_str).to_owned(),
                 size,
                 action: CredentialAction::Set,
+                is_first: false,
             });
+            request.own_credentials.push(name.clone());
         }
         let latest = self.latest.values().map(|it| (&it.name, &it.version));
         let own = request.credentials.iter().map(|it| (&it.name, &it.version));
@@ -82,7 +167,9 @@ impl KnownCredentials {
         let set = &*request.set;
         let mut reasons = Vec::new();
         for credential in &mut request.credentials {
-            let Some(latest) = self.latest.get(&credential.name) else {
+            let latest = self.latest.get(&credential.name);
+            credential.is_first = latest.is_none();
+            let Some(latest) = latest else {
                 continue;
             };
             if latest.set == set && latest.version == credential.version {
@@ -96,22 +183,13 @@ impl KnownCredentials {
             }
         }
         reasons.extend(self.check_sizes(request, cluster));
-        let requested: BTreeSet<&String> = request.credentials.iter().map(|it| &it.name).collect();
-        let others = self.latest.values();
-        let others = others.filter(|it| it.set == set && !requested.contains(&it.name));
         // one that is kept belongs to the deployment, too: an undo returns to it
-        let others: Vec<DeployedCredential> = others
-            .map(|latest| DeployedCredential {
-                name: latest.name.clone(),
-                version: latest.version.clone(),
-                size: latest.size,
-                action: if request.prune {
-                    CredentialAction::Delete
-                } else {
-                    CredentialAction::Unchanged
-                },
-            })
-            .collect();
+        let action = if request.prune {
+            CredentialAction::Delete
+        } else {
+            CredentialAction::Unchanged
+        };
+        let others = self.others(request, action);
         request.credentials.extend(others);
         refuse(reasons)
     }
@@ -137,6 +215,16 @@ impl KnownCredentials {
             check_credentials(unit.as_str(), used).err()
         });
         Vec::from_iter(errors.next().map(|error| error.to_string()))
+    }
+}
+
+fn deployed(latest: &Credential, action: CredentialAction) -> DeployedCredential {
+    DeployedCredential {
+        name: latest.name.clone(),
+        version: latest.version.clone(),
+        size: latest.size,
+        action,
+        is_first: false,
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `source_file` | tells unit files, drop-ins, credentials and other files apart |
 //! | `unit_directory` | the files as systemd reads them: unit files with their drop-ins |
-//! | `variables` | replaces `{{name}}` in the files |
+//! | `variables` | replaces `{{name}}` in the files, and finds the values that systemd would alter |
 //! | `enabling_links` | what links in `.wants/` mean |
 //! | `quadlets` | turns Quadlets into the unit files of their services |
 //! | `error` | what can be wrong with a file |
@@ -60,6 +60,8 @@ pub use quadlets::{
 };
 pub use refusal::Refusal;
 pub use scale::{ScaleError, Scaling, scale};
-pub use source_file::{CREDENTIALS, FileKind, SourceFile};
+pub use source_file::{CREDENTIALS, FileKind, SourceFile, is_optional_credential};
 pub use unit_directory::UnitDirectory;
-pub use variables::{AssignmentError, Placeholder, Variables, placeholders};
+pub use variables::{
+    AssignmentError, Placeholder, Substituted, Variables, environment_warnings, placeholders,
+};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::v2;
 use deployment_plan::{Effect, Origin, Request};
+use model::deployment::{CredentialAction, Phase};
 use model::{Cluster, requirements};
 use unitfile::UnitName;
 
@@ -44,6 +45,7 @@ impl Plan {
             take_over: options.take_over,
             is_set_given: !options.default_name,
             atomic: options.atomic,
+            variables: options.variables.clone(),
             origin: Origin {
                 message: options.message.clone(),
                 commit: options.commit.clone(),
@@ -51,6 +53,7 @@ impl Plan {
             },
             ..Request::default()
         };
+        let replaced = credentials.protect_stored_values(&mut request, directory);
         let uncompared = credentials.add_to(&mut request, directory)?;
         let desired = desired_units(directory).map_err(Refusal::of_all)?;
         request.units = optional_instances(directory).map_err(|it| Refusal::of_all([it]))?;
@@ -62,6 +65,7 @@ impl Plan {
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
         plan.warnings = [
+            replaced,
             unused_files(directory, &plan.deployment.content, cluster),
             separated_units(&desired),
             misspelt_order(&desired, cluster),
@@ -76,11 +80,35 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Plans a request whose unit files name the versions of their credentials, such as an undo.
+    /// Plans the request of [`Request::undo`]. With `keep_credentials`, it deletes no credential.
     ///
     /// # Errors
     /// Everything that keeps the request from being carried out.
-    pub fn new(
+    pub fn undo(
+        mut request: Request,
+        keep_credentials: bool,
+        cluster: &Cluster,
+        credentials: &KnownCredentials,
+    ) -> Result<Self, Refusal> {
+        if keep_credentials {
+            let later = credentials.others(&request, CredentialAction::Unchanged);
+            request.credentials.extend(later);
+        }
+        let set = cluster.sets.get(&request.set);
+        let target = set.zip(request.undoes).and_then(|(set, it)| set.get(it));
+        let unproved = target
+            .filter(|it| it.phase != Phase::Succeeded)
+            .map(|it| format!("WARNING: deployment {} has not succeeded", it.number));
+        let warnings = unproved.into_iter();
+        let warnings = warnings.chain(credentials.returning_values(&request));
+        Ok(Plan {
+            warnings: warnings.collect(),
+            ..Plan::new(request, cluster, credentials)?
+        })
+    }
+
+    /// Plans a request whose unit files name the versions of their credentials.
+    fn new(
         mut request: Request,
         cluster: &Cluster,
         credentials: &KnownCredentials,
@@ -119,6 +147,7 @@ impl Plan {
             changes: plan.has_changes(),
             joined: matches!(plan.effect, Effect::Join(_)),
             warnings: self.warnings.clone(),
+            skipped: plan.skipped.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -197,6 +226,40 @@ mod tests {
     }
 
     #[test]
+    fn an_optional_file_replaces_no_value_from_a_command() {
+        let apply = |path: &str, set: &str, overridden, take_over| {
+            let file = v2::DirectoryFile {
+                path: path.to_owned(),
+                text: Some("sample".to_owned()),
+                ..v2::DirectoryFile::default()
+            };
+            let request = v2::ApplyRequest {
+                take_over,
+                ..v2::ApplyRequest::default()
+            };
+            let mut credentials = KnownCredentials::new(vec![v2::Credential {
+                name: "key".to_owned(),
+                version: "v1".to_owned(),
+                set: set.to_owned(),
+                overridden,
+                ..v2::Credential::default()
+            }]);
+            credentials.versions = Some(BTreeMap::new());
+            let directory = &mut UnitDirectory::from_request(&[file]).unwrap();
+            let (origin, cluster) = (Origin::default(), &Cluster::default());
+            let plan = Plan::apply("shop", directory, &request, origin, cluster, &credentials);
+            let plan = plan.unwrap().describe(cluster);
+            (plan.changes, plan.warnings.len())
+        };
+        let nested = "dev/credentials/key";
+        assert_eq!(apply(nested, "", false, false), (false, 1));
+        assert_eq!(apply(nested, "shop", true, false), (false, 1));
+        assert_eq!(apply(nested, "shop", false, false), (true, 0));
+        assert_eq!(apply(nested, "", false, true), (true, 0));
+        assert_eq!(apply("credentials/key", "", false, false), (true, 1));
+    }
+
+    #[test]
     fn sources_of_unit_files_do_not_prune_a_set() {
         for source in [
             "db.service.j2",
@@ -207,7 +270,12 @@ mod tests {
             let refusal = plan(&[(source, "")], None).unwrap_err();
             assert!(refusal.0[0].contains(source), "{refusal}");
         }
-        for other in ["README.md", "db.service~", "service.txt"] {
+        for other in [
+            "README.md",
+            "db.service~",
+            "service.txt",
+            "db.service.disabled",
+        ] {
             assert!(plan(&[(other, "")], None).unwrap().changes, "{other}");
         }
     }

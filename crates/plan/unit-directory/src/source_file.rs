@@ -68,6 +68,13 @@ impl SourceFile {
     }
 }
 
+/// Whether the file of a credential counts only if a unit names it: it is hidden, or in a
+/// sub-directory. It may be a sample, or belong to another tool.
+pub fn is_optional_credential(path: &Path) -> bool {
+    let is_hidden = |name: &std::ffi::OsStr| name.as_encoded_bytes().starts_with(b".");
+    path.file_name().is_some_and(is_hidden) || path.parent() != Some(Path::new(CREDENTIALS))
+}
+
 /// What a file is, by its path below the directory.
 fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
     let name = |component: Component<'_>| component.as_os_str().to_string_lossy().into_owned();

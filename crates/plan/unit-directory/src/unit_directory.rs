@@ -66,6 +66,11 @@ impl UnitDirectory {
         self.units.keys()
     }
 
+    /// The file of a credential.
+    pub(crate) fn credential_path(&self, name: &str) -> Option<&Path> {
+        self.credential_paths.get(name).map(PathBuf::as_path)
+    }
+
     /// The credentials that its units use.
     pub fn used_credentials(&self) -> BTreeSet<String> {
         let with_drop_ins = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));

@@ -18,6 +18,11 @@ const TEMPLATE_ENDINGS: [&str; 12] = [
     "tmpl", "tpl",
 ];
 
+/// The endings with which people set a unit file aside.
+const DISABLED_ENDINGS: [&str; 7] = [
+    "bak", "disable", "disabled", "off", "old", "orig", "removed",
+];
+
 /// Refuses to prune a whole set if the step that should have produced its unit files has failed.
 pub(crate) fn check_pruning(directory: &UnitDirectory, content: &Content) -> Result<(), Refusal> {
     let mut credentials = content.credentials.iter();
@@ -26,8 +31,11 @@ pub(crate) fn check_pruning(directory: &UnitDirectory, content: &Content) -> Res
     if !prunes || directory.units().next().is_some() {
         return Ok(());
     }
-    let mut ignored = directory.ignored.iter();
-    match ignored.find(|path| intended_unit(path).is_some() || is_template(path)) {
+    let is_source = |path: &Path| {
+        has_ending(path, &TEMPLATE_ENDINGS)
+            || (intended_unit(path).is_some() && !has_ending(path, &DISABLED_ENDINGS))
+    };
+    match directory.ignored.iter().find(|path| is_source(path)) {
         Some(path) => Err(Refusal::new(format!(
             "the directory has no unit file, but {} looks like the source of one: --prune would \
              remove the whole set; produce the unit files first, or apply an empty directory",
@@ -89,7 +97,8 @@ fn intended_unit(path: &Path) -> Option<&str> {
     })
 }
 
-fn is_template(path: &Path) -> bool {
-    let ending = path.extension().and_then(|ending| ending.to_str());
-    ending.is_some_and(|ending| TEMPLATE_ENDINGS.contains(&ending))
+fn has_ending(path: &Path, endings: &[&str]) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let ending = name.and_then(|name| name.rsplit_once('.'));
+    ending.is_some_and(|(_, ending)| endings.contains(&ending.to_lowercase().as_str()))
 }

@@ -2,11 +2,22 @@
 //!
 //! systemd uses `$` and `%`, so both stay untouched. A value is never searched for further names.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod syntax;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use model::limits::{LimitExceeded, UNIT_FILE};
+
 use crate::{FileKind, SourceFile};
+use syntax::Position;
+
+pub use syntax::environment_warnings;
+
+/// How many times the limit of a unit file the values may add to a file. Comments do not count for that
+/// limit, and later checks name the exact one.
+const MAX_GROWTH: usize = 4;
 
 /// The values of variables by name.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +45,20 @@ pub struct Placeholder {
     pub name: String,
 }
 
+/// What a substitution has found in a file.
+#[derive(Debug, Default)]
+pub struct Substituted {
+    /// The placeholders that got a value.
+    pub filled: Vec<Placeholder>,
+    /// The placeholders that got an empty value.
+    pub empty: Vec<Placeholder>,
+    /// The placeholders without a value.
+    pub missing: Vec<Placeholder>,
+    /// The values that systemd would not pass on as they are, each with the reason. A credential is taken
+    /// for an environment file.
+    pub altered: Vec<(Placeholder, &'static str)>,
+}
+
 impl Variables {
     /// Sets a variable from `NAME=VALUE`, and returns its name. It replaces an earlier value.
     ///
@@ -45,22 +70,31 @@ impl Variables {
     }
 
     /// Sets the variables of a file with one `NAME=VALUE` on each line. Comments, `export` and
-    /// quotes around the value are left out; there are no escapes.
+    /// quotes around the value are left out; there are no escapes. Returns a warning for each line that
+    /// can be read in two ways, with its number.
     ///
     /// # Errors
     /// The first invalid line, with its number.
-    pub fn set_from_file(&mut self, text: &str) -> Result<(), (usize, AssignmentError)> {
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+    pub fn set_from_file(
+        &mut self,
+        text: &str,
+    ) -> Result<Vec<(usize, String)>, (usize, AssignmentError)> {
+        let mut warnings = Vec::new();
+        for (number, line) in (1..).zip(text.lines()) {
+            // files that were concatenated have a byte order mark in the middle
+            let line = line.trim_start_matches('\u{feff}').trim();
             if line.is_empty() || is_comment(line) {
                 continue;
             }
-            let line = line.strip_prefix("export ").unwrap_or(line);
-            let assignment = line.split_once('=').ok_or(AssignmentError::Syntax);
-            assignment
-                .and_then(|(name, value)| self.insert(name.trim(), unquote(value.trim())))
-                .map_err(|error| (number, error))?;
+            let (name, rest) = line
+                .split_once('=')
+                .ok_or((number, AssignmentError::Syntax))?;
+            let name = without_export(name).unwrap_or(name).trim();
+            let (value, doubt) = value_in_file(rest);
+            self.insert(name, value).map_err(|error| (number, error))?;
+            warnings.extend(doubt.map(|it| (number, format!("{name}: {it}"))));
         }
-        Ok(())
+        Ok(warnings)
     }
 
     fn insert(&mut self, name: &str, value: &str) -> Result<(), AssignmentError> {
@@ -74,30 +108,49 @@ impl Variables {
         Ok(())
     }
 
-    /// Replaces the placeholders of a file, and adds the variables that it has used to `used`.
-    /// Returns the placeholders without a value.
-    pub fn substitute(
-        &self,
-        file: &mut SourceFile,
-        used: &mut BTreeSet<String>,
-    ) -> Vec<Placeholder> {
+    /// Replaces the placeholders of a file.
+    ///
+    /// # Errors
+    /// The values would make the file far too large.
+    pub fn substitute(&self, file: &mut SourceFile) -> Result<Substituted, LimitExceeded> {
+        let mut found = Substituted::default();
         let Some(text) = text_of(file) else {
-            return Vec::new();
+            return Ok(found);
         };
-        let (mut result, mut missing, mut copied) = (String::new(), Vec::new(), 0);
-        for (range, placeholder) in find(file, &text) {
+        let placeholders = find(file, &text);
+        let values = placeholders
+            .iter()
+            .filter_map(|(_, it)| self.0.get(&it.name));
+        let added = values.fold(0, |sum: usize, value| sum.saturating_add(value.len()));
+        if added > MAX_GROWTH * UNIT_FILE.max {
+            UNIT_FILE.check_of("the text of its variables", added)?;
+        }
+        let mut position = Position::new(&file.kind);
+        let (mut result, mut copied) = (String::new(), 0);
+        for (range, placeholder) in placeholders {
             let Some(value) = self.0.get(&placeholder.name) else {
-                missing.push(placeholder);
+                found.missing.push(placeholder);
                 continue;
             };
-            result.extend([&text[copied..range.start], value.as_str()]);
+            let before = &text[copied..range.start];
+            position.advance(before);
+            let reason = position.alteration(value, &text[range.end..]);
+            found
+                .altered
+                .extend(reason.map(|it| (placeholder.clone(), it)));
+            position.advance(value);
+            result.extend([before, value.as_str()]);
             copied = range.end;
-            used.insert(placeholder.name);
+            if value.trim().is_empty() {
+                found.empty.push(placeholder);
+            } else {
+                found.filled.push(placeholder);
+            }
         }
         if copied > 0 {
             file.content = (result + &text[copied..]).into_bytes();
         }
-        missing
+        Ok(found)
     }
 }
 
@@ -156,9 +209,55 @@ fn is_comment(line: &str) -> bool {
     line.starts_with(['#', ';'])
 }
 
-fn unquote(value: &str) -> &str {
+fn without_export(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix("export")?;
+    (rest.starts_with([' ', '\t']) && !rest.trim().is_empty()).then_some(rest)
+}
+
+/// The places of a `#` that follows white space.
+fn comment_starts(text: &str) -> impl Iterator<Item = usize> {
+    let starts = text.match_indices('#').map(|(start, _)| start);
+    starts.filter(|start| text[..*start].ends_with([' ', '\t']))
+}
+
+/// Returns the value in the text after `=`, and what its author may have meant otherwise.
+fn value_in_file(text: &str) -> (&str, Option<&'static str>) {
+    let before_comment = |start: usize| unquote(text[..start].trim());
+    let quoted = unquote(text.trim()).or_else(|| comment_starts(text).find_map(before_comment));
+    if let Some(value) = quoted {
+        let has_escape = text.trim_start().starts_with('"') && value.contains('\\');
+        let doubt = "the backslash is part of the value; single quotes confirm that";
+        return (value, has_escape.then_some(doubt));
+    }
+    let is_word = |start: &usize| {
+        text[start + 1..]
+            .chars()
+            .next()
+            .is_none_or(char::is_whitespace)
+    };
+    match (
+        comment_starts(text).find(is_word),
+        comment_starts(text).next(),
+    ) {
+        (Some(start), _) => (
+            text[..start].trim(),
+            Some(
+                "the text from \"#\" on is a comment; put the value in quotes to make that certain",
+            ),
+        ),
+        (None, Some(_)) => (
+            text.trim(),
+            Some(
+                "the text from \"#\" on is part of the value; put the value in quotes to make that certain",
+            ),
+        ),
+        (None, None) => (text.trim(), None),
+    }
+}
+
+fn unquote(value: &str) -> Option<&str> {
     let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-    inside('"').or_else(|| inside('\'')).unwrap_or(value)
+    inside('"').or_else(|| inside('\''))
 }
 
 #[cfg(test)]
@@ -172,7 +271,7 @@ mod tests {
         variables.set_from_file(text).unwrap();
         let mut file = SourceFile::new(path.into()).unwrap();
         file.content = content.to_vec();
-        let missing = variables.substitute(&mut file, &mut BTreeSet::new());
+        let missing = variables.substitute(&mut file).unwrap().missing;
         let missing = missing.into_iter().map(|it| (it.line, it.name));
         (file.content, missing.collect())
     }
@@ -204,6 +303,37 @@ mod tests {
     fn binary_credentials_stay_as_they_are() {
         let content = b"\xff{{tag}}";
         assert_eq!(substitute("credentials/a", content).0, content);
+    }
+
+    #[test]
+    fn a_file_is_read_as_people_save_it() {
+        for (line, value, is_doubtful) in [
+            ("\u{feff}a=live", "live", false),
+            ("export\ta = 'live' # now", "live", false),
+            ("a=\"x # y\" #z", "x # y", false),
+            ("a=#fff", "#fff", false),
+            ("a=x#y$z\\n", "x#y$z\\n", false),
+            ("a=live # not for tests", "live", true),
+            ("a= # none", "", true),
+            ("a=issue #5", "issue #5", true),
+            ("a=\"x\\\"y\"", "x\\\"y", true),
+        ] {
+            let mut variables = Variables::default();
+            let warnings = variables.set_from_file(line).unwrap();
+            let found = (variables.0["a"].as_str(), !warnings.is_empty());
+            assert_eq!(found, (value, is_doubtful), "{line}");
+        }
+    }
+
+    #[test]
+    fn values_do_not_multiply_a_file_without_limit() {
+        let mut variables = Variables::default();
+        variables
+            .set(&format!("a={}", "x".repeat(500_000)))
+            .unwrap();
+        let mut file = SourceFile::new("a.service".into()).unwrap();
+        file.content = "{{a}}".repeat(20_000).into_bytes();
+        assert!(variables.substitute(&mut file).is_err());
     }
 
     #[test]

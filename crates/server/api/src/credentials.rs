@@ -185,6 +185,7 @@ impl Credentials {
                     author: new.author.to_owned(),
                     size: value.len() as u64,
                     set: set.to_owned(),
+                    overridden: new.set.is_none() && !set.is_empty(),
                     unknown_fields: latest
                         .get(name)
                         .map(|latest| latest.unknown_fields.clone())

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use model::protocol::{LARGE_ROLLOUTS, START_AGAIN};
 use model::rollout::MAX_LISTED_TARGETS;
-use model::{Event, Machine, MachineId, Rollout};
+use model::{DesiredState, Event, Machine, MachineId, Rollout};
 use records::{RecordKind, StoredRollout, UnitEvents, UnitSnapshot, UnitWrite, WriteOutcome};
 use unitfile::{Hash, UnitName};
 
@@ -17,8 +17,8 @@ use super::Api;
 use super::error::ApiError;
 use super::rules::{
     ChangedUnit, IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange,
-    UnitRequest, WriteMode, check_addresses, check_credentials, check_machine, check_start,
-    leaves_job_unchanged, shutdown_event, split_updates, unit_write,
+    UnitRequest, WriteMode, check_addresses, check_credentials, check_job, check_machine,
+    check_start, leaves_job_unchanged, shutdown_event, split_updates, unit_write,
 };
 use super::worker;
 use crate::clock;
@@ -86,8 +86,14 @@ impl Api {
         let snapshot = self.read_units(&names).await?;
         let members = self.members_for(requests).await?;
         let earlier_release = self.earlier_release(mode).await?;
+        let decided = decide(requests, batch, &snapshot).await?;
+        let started = decided.iter().filter(|(_, change)| {
+            matches!(change, Ok(UnitChange::SetState(_, DesiredState::Launched)))
+        });
+        let started = started.filter_map(|(i, _)| snapshot.cluster.units.get(&requests[*i].name));
+        let withdrawn_jobs = self.withdrawn_jobs(&Vec::from_iter(started)).await?;
         let mut writes: Vec<(usize, UnitChange)> = Vec::new();
-        for (i, change) in decide(requests, batch, &snapshot).await? {
+        for (i, change) in decided {
             let is_new = !snapshot.revisions.contains_key(&requests[i].name);
             let checked = change.and_then(|change| {
                 if is_new {
@@ -95,6 +101,8 @@ impl Api {
                 } else if let Some(machine) = &earlier_release {
                     check_start(&requests[i].name, &snapshot.cluster, machine)?;
                 }
+                let name = &requests[i].name;
+                check_job(name, &change, withdrawn_jobs.get(name))?;
                 Ok(change)
             });
             match checked {
@@ -155,7 +163,12 @@ impl Api {
         if !changes.iter().any(ChangedUnit::needs_check) {
             return Ok(Vec::new());
         }
-        let kinds = [RecordKind::Machines, RecordKind::Units, RecordKind::Files];
+        let kinds = [
+            RecordKind::Machines,
+            RecordKind::Metadata,
+            RecordKind::Units,
+            RecordKind::Files,
+        ];
         let cluster = self.read_records(&kinds).await?;
         let machines = self.machine_addresses(&cluster);
         Ok(check_addresses(&changes, &cluster, &machines))

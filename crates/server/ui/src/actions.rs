@@ -59,6 +59,8 @@ pub(crate) struct Fields {
     reason: String,
     /// Whether the operator has confirmed that a move leaves data behind.
     sticky: bool,
+    /// Whether an undo keeps the present values of credentials.
+    keep_credentials: bool,
 }
 
 impl Fields {

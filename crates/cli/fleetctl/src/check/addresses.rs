@@ -29,6 +29,8 @@ pub(super) async fn problems(
         .map(|unit| Requirements::from_unit_file(&unit.name, &unit.file))
         .collect();
     let units: BTreeMap<&UnitName, &Requirements> = desired.keys().zip(&requirements).collect();
+    let machines = client.machines().await.unwrap_or_default().into_iter();
+    let machines = machines.map(|it| (it.id, it.metadata)).collect();
     let (mut problems, mut launched) = (BTreeSet::new(), Vec::new());
     let mut request = CheckRequest::default();
     for (&name, unit) in units.iter().filter(|(_, it)| !it.addresses.is_empty()) {
@@ -48,7 +50,8 @@ pub(super) async fn problems(
         if desired[name].state != DesiredState::Launched {
             continue;
         }
-        let Some(conflict) = conflict_with_unit(name, launched.iter().copied(), &units) else {
+        let Some(conflict) = conflict_with_unit(name, launched.iter().copied(), &units, &machines)
+        else {
             launched.push(name);
             continue;
         };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
@@ -15,7 +15,7 @@ use crate::check::check;
 use crate::files::DirectoryFiles;
 use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
-use crate::variables::VariableOptions;
+use crate::variables::{UsedVariables, VariableOptions};
 use crate::{deployment, output};
 
 /// Make the cluster run what a directory of unit files describes
@@ -49,6 +49,9 @@ pub(crate) struct Options {
     /// The values for `{{NAME}}`.
     #[command(flatten)]
     variables: VariableOptions,
+    /// Accept an empty variable in a credential, although it had a value in the last apply
+    #[arg(long)]
+    allow_empty: bool,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -84,7 +87,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
-    let Some((files, named)) = checked_files(client, options).await else {
+    let Some((files, named, variables)) = checked_files(client, options).await else {
         // `apply || undo` must not go back further; if this fails, the error below matters more
         if !options.dry_run
             && let Ok(set) = set_name(options)
@@ -109,6 +112,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         default_name: options.set.is_none(),
         message: options.message.clone().unwrap_or_default(),
         commit: deployment::commit(path),
+        variables: variables.names,
     };
     let result = send(client, &set, &request, options).await;
     result.map_err(|error| match error.downcast::<Refusal>() {
@@ -125,9 +129,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 async fn checked_files(
     client: &Client,
     options: &Options,
-) -> Option<(Vec<SourceFile>, DirectoryFiles)> {
+) -> Option<(Vec<SourceFile>, DirectoryFiles, UsedVariables)> {
     let path = options.directory.as_path();
-    let mut files = read_source_files(path, &options.variables)
+    let (mut files, variables) = read_source_files(path, &options.variables)
+        .inspect_err(|error| output::eprint(&format!("{error:#}")))
+        .ok()?;
+    check_variables(client, options, &variables)
+        .await
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
     let mut quadlets = Quadlets::translate(client, path, &mut files).await;
@@ -145,7 +153,30 @@ async fn checked_files(
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
     quadlets.print_notes();
-    Some((files, named))
+    Some((files, named, variables))
+}
+
+/// Refuses a directory that lacks values which the set was applied with.
+async fn check_variables(
+    client: &Client,
+    options: &Options,
+    used: &UsedVariables,
+) -> anyhow::Result<()> {
+    if !used.has_gaps() {
+        return Ok(());
+    }
+    let sets = match client.brief_sets().await {
+        Err(error) if error.lacks_deployments() => return Ok(()),
+        sets => sets.context("Error retrieving the variables of the set")?,
+    };
+    let name = set_name(options)?;
+    let known = sets
+        .into_iter()
+        .find(|set| set.name == name)
+        .unwrap_or_default();
+    let errors = used.forgotten(&known.variables, &options.directory, options.allow_empty);
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
 }
 
 async fn send(

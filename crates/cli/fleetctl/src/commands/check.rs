@@ -5,10 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
-use api_types::v2::ApplyRequest;
+use api_types::v2::{ApplyRequest, DirectoryFile};
 use clap::Args;
 use client::Client;
-use unit_directory::{FileKind, Refusal, SourceFile, is_quadlet_source};
+use model::text::shell_word;
+use unit_directory::{
+    CREDENTIALS, FileKind, Refusal, SourceFile, UnitDirectory, is_quadlet_source,
+    missing_credential,
+};
 
 use super::exit_code;
 use crate::check::check;
@@ -88,8 +92,18 @@ async fn is_accepted(
     files: Vec<SourceFile>,
     set: Option<&str>,
 ) -> bool {
+    let missing = missing_credentials(client, &files).await;
+    // a secret is often stored only just before the deployment
+    let stand_ins = missing.iter().map(|name| {
+        output::eprint(&format!("WARNING: {}", missing_credential(name)));
+        DirectoryFile {
+            path: format!("{CREDENTIALS}/{name}"),
+            text: Some(String::new()),
+            ..DirectoryFile::default()
+        }
+    });
     let request = ApplyRequest {
-        files: files.into_iter().map(Into::into).collect(),
+        files: files.into_iter().map(Into::into).chain(stand_ins).collect(),
         // `apply` may get any name
         take_over: set.is_none(),
         ..ApplyRequest::default()
@@ -98,6 +112,13 @@ async fn is_accepted(
     match plan.map_err(anyhow::Error::downcast::<Refusal>) {
         Ok(plan) => plan.warnings.iter().for_each(|line| output::eprint(line)),
         Err(Ok(Refusal(reasons))) => {
+            if let Some(set) = set_to_prune(client, request, set, &reasons).await {
+                let (set, reasons) = (shell_word(&set), reasons.join("; "));
+                output::eprint(&format!(
+                    "WARNING: apply needs --prune --set {set}: {reasons}"
+                ));
+                return true;
+            }
             for reason in reasons {
                 output::print(&format!("{}: error: {reason}", directory.display()));
             }
@@ -108,13 +129,49 @@ async fn is_accepted(
     true
 }
 
+/// The credentials that units name, and that neither their directory nor the cluster has.
+async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<String> {
+    let directory = UnitDirectory::new(files).unwrap_or_default();
+    let mut names = directory.used_credentials();
+    names.retain(|name| !directory.credentials.contains_key(name));
+    if !names.is_empty() {
+        for stored in client.credentials().await.unwrap_or_default() {
+            names.remove(&stored.name);
+        }
+    }
+    names
+}
+
+/// Returns a set that accepts a refused directory with `--prune`, as after a rename. Only the sets of
+/// the units that the reasons name are tried.
+async fn set_to_prune(
+    client: &Client,
+    mut request: ApplyRequest,
+    given: Option<&str>,
+    reasons: &[String],
+) -> Option<String> {
+    request.prune = true;
+    let words = BTreeSet::from_iter(reasons.iter().flat_map(|it| it.split(' ')));
+    let units = client.unit_summaries().await.ok()?.into_iter();
+    let named = units.filter(|it| words.contains(it.name.as_str()) && !it.set.is_empty());
+    let sets = named
+        .map(|unit| unit.set)
+        .filter(|it| given.is_none_or(|given| given == it));
+    for set in BTreeSet::from_iter(sets) {
+        if deployment::preview(client, &set, &request).await.is_ok() {
+            return Some(set);
+        }
+    }
+    None
+}
+
 /// Reads the files by their directories. Single files of one directory are checked together.
 fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFile>>> {
     let (mut directories, variables) = (BTreeMap::new(), &options.variables);
     let mut named: BTreeMap<&Path, Vec<&Path>> = BTreeMap::new();
     for path in BTreeSet::from_iter(options.paths.iter().map(PathBuf::as_path)) {
         if path.is_dir() {
-            directories.insert(path, read_source_files(path, variables)?);
+            directories.insert(path, read_source_files(path, variables)?.0);
         } else {
             let parent = path.parent().unwrap_or(Path::new(""));
             named.entry(parent).or_default().push(path);

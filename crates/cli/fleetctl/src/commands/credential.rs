@@ -92,6 +92,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCode> {
     let name = &options.name;
     let value = read_value(options)?;
+    crate::wait::after_deployments_of_credential(client, name, &options.blocking).await;
     // `cat missing | fleetctl credential set` must not replace a secret
     ensure!(
         options.allow_empty || !erases_value(client, name, &value).await?,

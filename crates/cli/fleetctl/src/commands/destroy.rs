@@ -50,6 +50,7 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
+    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, |_| true).await?;
     let arguments = crate::quadlets::with_members(client, arguments, false).await?;
     let names = arguments

@@ -46,11 +46,17 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print_json(&diff)?;
         return Ok(ExitCode::SUCCESS);
     }
+    let mut printed = std::collections::BTreeSet::new();
     for unit in &diff.units {
         output::print(&format_unit(&diff, unit));
         if unit.from_files != unit.to_files {
-            let changes =
-                describe_changes(client, &unit.name, [unit.from_files, unit.to_files]).await;
+            let changes = describe_changes(
+                client,
+                &unit.name,
+                [unit.from_files, unit.to_files],
+                &mut printed,
+            )
+            .await;
             let failed = || format!("Unable to compare the files of {}", unit.name);
             output::print(&changes.with_context(failed)?);
         }

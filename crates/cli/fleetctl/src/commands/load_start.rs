@@ -73,6 +73,7 @@ pub(crate) async fn run(
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
+    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
     let arguments = with_members(client, with_needed(client, arguments).await, true).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());

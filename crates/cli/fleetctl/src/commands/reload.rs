@@ -33,6 +33,7 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let arguments = unit_arguments(&options.units).unwrap_or_default();
+    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, super::is_scheduled).await?;
     let names: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
     if let Some(template) = names.iter().find(|name| is_template(name)) {

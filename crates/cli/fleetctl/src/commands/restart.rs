@@ -44,6 +44,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
+    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
     let units = match resolve(client, &arguments, None).await {
         Ok((units, _)) => units,

@@ -38,6 +38,12 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let template = parse_template(client, &options.template).await?;
+    let service = [
+        template.to_string(),
+        template.as_str().replacen('@', "@*", 1),
+    ];
+    let service = crate::unit_argument::parse_arguments(&service);
+    crate::wait::after_deployments(client, &service, &options.blocking).await;
     let existing = client
         .unit_summaries()
         .await

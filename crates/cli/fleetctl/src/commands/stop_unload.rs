@@ -61,6 +61,7 @@ pub(crate) async fn run(
     let Some(arguments) = unit_arguments(&options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
+    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
     let arguments = crate::quadlets::with_members(client, arguments, false).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {

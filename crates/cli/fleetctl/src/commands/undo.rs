@@ -33,6 +33,9 @@ pub(crate) struct Options {
     /// Show what would change in the set, and change nothing
     #[arg(long, conflicts_with = "unit")]
     dry_run: bool,
+    /// Keep the present values of all credentials, such as a password that was changed since
+    #[arg(long, conflicts_with = "unit")]
+    keep_credentials: bool,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -69,6 +72,7 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
     let request = UndoRequest {
         to: options.to.as_ref().map(parse).transpose()?,
         message: options.message.clone().unwrap_or_default(),
+        keep_credentials: options.keep_credentials,
         dry_run: options.dry_run,
     };
     let plan = client.undo_set(set, &request).await;

@@ -15,6 +15,7 @@ const MAX_PATHS: usize = 100;
 const MAX_TEXT_BYTES: u64 = 256 << 10;
 
 /// Returns the lines that differ in the text files of two manifests, and a line for each other change.
+/// The lines are left out if `printed` has the two contents: several units may have one file.
 ///
 /// # Errors
 /// The cluster does not have the files.
@@ -22,6 +23,7 @@ pub(crate) async fn describe_changes(
     client: &Client,
     unit: &str,
     [from, to]: [Option<Digest>; 2],
+    printed: &mut BTreeSet<[Content; 2]>,
 ) -> anyhow::Result<String> {
     let read = async |digest| match digest {
         Some(digest) => read_manifest(client, digest).await,
@@ -51,7 +53,8 @@ pub(crate) async fn describe_changes(
     };
     let describe = |difference: &Difference<'_>| {
         let path = difference.path;
-        match compared_contents(difference).map(|contents| contents.map(text)) {
+        let contents = compared_contents(difference).filter(|it| printed.insert(*it));
+        match contents.map(|contents| contents.map(text)) {
             Some([Some(old), Some(new)]) => format!(
                 "--- {path}\tfile of {unit}\n+++ {path}\tfile of {unit}\n{}",
                 hunks(old, new)

@@ -57,7 +57,7 @@ pub(crate) async fn until_deployment_begins(client: &Client, plan: &Deployment) 
     }
 }
 
-/// Prints the progress of a deployment, and returns its outcome. `None` if it takes longer than
+/// Prints the progress of a deployment, and returns its outcome. `None` if a stage takes longer than
 /// `attempts` allow.
 ///
 /// # Errors
@@ -67,7 +67,8 @@ pub(crate) async fn until_deployment_ends(
     plan: &Deployment,
     attempts: i64,
 ) -> Result<Option<Extensible<Phase>>, ClientError> {
-    let deadline = wait_limit(attempts).map(|limit| Instant::now() + limit);
+    let next_deadline = || wait_limit(attempts).map(|limit| Instant::now() + limit);
+    let (mut deadline, mut stage) = (next_deadline(), 1);
     let watch = client.watch_deployment(&plan.set, plan.number).await?;
     // a stream continues to reconnect when a time limit interrupts the wait for it
     let changes = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
@@ -86,6 +87,9 @@ pub(crate) async fn until_deployment_ends(
         };
         for change in received? {
             report.update(&change).await;
+            if report.stage() > stage {
+                (deadline, stage) = (next_deadline(), report.stage());
+            }
             if change.has_ended() {
                 report.finish();
                 return Ok(Some(change.state));
@@ -266,6 +270,12 @@ impl<'a> Report<'a> {
                 output::eprint(&format!("Not {verb}, because other units failed: {units}"));
             }
         }
+    }
+
+    /// The latest stage that has begun.
+    fn stage(&self) -> u64 {
+        let begun = self.units.values().filter(|(_, it)| BEGUN.contains(it));
+        begun.map(|(unit, _)| unit.stage).max().unwrap_or_default()
     }
 
     fn names_with(&self, selected: &[Progress]) -> Vec<&'a str> {

@@ -44,6 +44,8 @@ pub(super) struct FollowedRollouts {
     addresses: MachineAddresses,
     /// When a rollout last changed; none after a stall was reported.
     last_change: Option<Instant>,
+    /// When a restart or reload last advanced.
+    turn_began: Option<Instant>,
 }
 
 /// A rollout, and the units that this command has requested it for.
@@ -106,12 +108,22 @@ impl FollowedRollouts {
     /// Prints each unit that was updated, and why a rollout failed.
     pub(super) fn report(&mut self, changed: &[Rollout]) {
         self.last_change = Some(Instant::now());
+        if changed.iter().any(|it| it.verb.known().is_some()) {
+            self.turn_began = self.last_change;
+        }
         for message in changed.iter().flat_map(|rollout| self.update(rollout)) {
             match message {
                 Message::Result(text) => output::print(&text),
                 Message::Progress(text) => output::eprint(&text),
             }
         }
+    }
+
+    /// How long the present turn of a restart or reload has taken, without the time that a healthy unit
+    /// must settle. The time limit of such a command applies to each turn.
+    pub(super) fn time_of_turn(&self) -> Option<Duration> {
+        let settle_time = self.services.values().map(|it| it.settle_time).max()?;
+        Some(self.turn_began?.elapsed().saturating_sub(settle_time))
     }
 
     /// Reports a stall once, and gives the rollouts up if the command has timed out.

@@ -27,6 +27,9 @@ pub struct CredentialRecord {
     /// The set whose directory has the credential; empty if none has.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub set: String,
+    /// Whether `fleetctl credential set` has replaced the value from the directory of its set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overridden: bool,
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,
@@ -185,7 +188,7 @@ impl IdentityRecords {
         Ok(())
     }
 
-    /// Returns the operations that set or delete credentials at the end of a deployment. The values
+    /// Returns the operations that set or delete credentials for a deployment. The values
     /// of a deleted one stay for as long as a deployment is kept that has them.
     pub(crate) async fn deployment_writes(
         &self,
@@ -213,6 +216,7 @@ impl IdentityRecords {
                         author: deployment.author.to_string(),
                         size: credential.size,
                         set: set.to_owned(),
+                        overridden: false,
                         unknown_fields: latest.map(|it| it.unknown_fields).unwrap_or_default(),
                     };
                     Some(put(key, &record))

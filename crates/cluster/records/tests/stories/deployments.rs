@@ -162,6 +162,7 @@ async fn values_of_credentials_become_the_latest_with_a_step(server: Server) {
     let leadership = lead(&join(&registry, "m1").await).await;
     let end = async |action| {
         let credential = DeployedCredential {
+            is_first: false,
             name: "key".to_owned(),
             version: "v2".to_owned(),
             size: 5,

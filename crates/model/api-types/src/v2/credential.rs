@@ -21,6 +21,9 @@ pub struct Credential {
     /// The set whose directory has the credential; empty if it was set by hand.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub set: String,
+    /// Whether `fleetctl credential set` has replaced the value from the directory of its set.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub overridden: bool,
     /// The units that name the credential.
     pub units: Vec<String>,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
 use model::DesiredState;
-use model::deployment::{self, Action, CredentialAction, Phase, Progress};
+use model::deployment::{self, Action, CredentialAction, Phase, Progress, VariableNames};
 
 /// The content of a directory, which becomes the next deployment of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -33,6 +33,9 @@ pub struct ApplyRequest {
     /// The git commit of the directory.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub commit: String,
+    /// The variables that the client has replaced in the files. The set remembers their names.
+    #[serde(skip_serializing_if = "VariableNames::is_empty")]
+    pub variables: VariableNames,
 }
 
 /// A file of a directory. One without content is ignored, and named in a warning.
@@ -62,6 +65,9 @@ pub struct UndoRequest {
     /// The author's description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// Whether the credentials keep their present values.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub keep_credentials: bool,
     /// Whether to plan only.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
@@ -82,6 +88,9 @@ pub struct Plan {
     /// What the author should know, one line each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
 }
 
 /// The units that `fleetctl apply` has created from one directory.
@@ -100,6 +109,9 @@ pub struct Set {
     /// When the latest request was refused, in seconds since the Unix epoch; 0 if it was not.
     #[serde(skip_serializing_if = "is_zero")]
     pub refused: u64,
+    /// The variables that its directories were applied with.
+    #[serde(skip_serializing_if = "VariableNames::is_empty")]
+    pub variables: VariableNames,
 }
 
 /// One change of a whole set.

@@ -11,6 +11,9 @@ use crate::{MachineId, Requirements, glob};
 /// The machines by their own addresses.
 pub type MachineAddresses = BTreeMap<IpAddr, MachineId>;
 
+/// The metadata of the machines, by their IDs.
+pub type MachineMetadata = BTreeMap<String, BTreeMap<String, String>>;
+
 /// Why a unit cannot have an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AddressConflict {
@@ -55,11 +58,13 @@ pub fn conflict_with_machine(ip: IpAddr, machines: &MachineAddresses) -> Option<
 /// Returns the first conflict of a unit with one of the `launched` units. `units` has all units that
 /// `MachineOf=` may name, including these.
 ///
-/// Units that always run on the same machine share an address. Jobs take turns with it.
+/// Units that always run on the same machine share an address, as do units whose options leave them
+/// only the same one of the `machines`. Jobs take turns with it.
 pub fn conflict_with_unit<'a>(
     name: &UnitName,
     launched: impl IntoIterator<Item = &'a UnitName>,
     units: &BTreeMap<&UnitName, &Requirements>,
+    machines: &MachineMetadata,
 ) -> Option<AddressConflict> {
     let keeps_addresses = |name: &UnitName| {
         let requirements = units
@@ -73,8 +78,37 @@ pub fn conflict_with_unit<'a>(
         let mut addresses = keeps_addresses(other).iter().map(|address| address.ip());
         let ip = addresses.find(|ip| other != name && own.iter().any(|own| own.ip() == *ip))?;
         let tied = tied.get_or_insert_with(|| tied_units(name, units));
-        (!tied.contains(other)).then(|| AddressConflict::Unit(ip, other.clone()))
+        let is_confined = || {
+            let own = selected_machines(tied, units, machines);
+            own.is_some_and(|own| {
+                own.len() <= 1
+                    && Some(own) == selected_machines(&tied_units(other, units), units, machines)
+            })
+        };
+        (!tied.contains(other) && !is_confined()).then(|| AddressConflict::Unit(ip, other.clone()))
     })
+}
+
+/// The machines that the options of tied units leave them; `None` if no option selects machines. There
+/// may be none yet, as during an import.
+fn selected_machines<'m>(
+    tied: &BTreeSet<&UnitName>,
+    units: &BTreeMap<&UnitName, &Requirements>,
+    machines: &'m MachineMetadata,
+) -> Option<Vec<&'m String>> {
+    let all = Vec::from_iter(tied.iter().filter_map(|name| units.get(name)));
+    let accepts = |id: &str, metadata| {
+        all.iter().all(|unit| {
+            unit.selector.matches(metadata) && unit.machine_id.iter().all(|it| id.starts_with(it))
+        })
+    };
+    let selected = machines.iter().filter(|(id, it)| accepts(id, it));
+    let selected = Vec::from_iter(selected.map(|(id, _)| id));
+    let has_selector = all
+        .iter()
+        .any(|unit| !(unit.selector.metadata.is_empty() && unit.selector.constraints.is_empty()));
+    let has_id = all.iter().any(|unit| unit.machine_id.is_some());
+    (has_selector || (has_id && !selected.is_empty())).then_some(selected)
 }
 
 /// The units that `MachineOf=` or `MachineID=` keep on the machine of a unit, also through others.
@@ -123,7 +157,33 @@ mod tests {
             (Requirements::from_unit_file(&name, &file), name)
         });
         let by_name = units.iter().map(|(unit, name)| (name, unit)).collect();
-        conflict_with_unit(&units[1].1, units.iter().map(|it| &it.1), &by_name).is_some()
+        let machine = |(id, index): (&str, &str)| {
+            let metadata = [("idx", index), ("zone", "a")].map(|(k, v)| (k.into(), v.into()));
+            (id.to_owned(), BTreeMap::from(metadata))
+        };
+        let machines = [("aaaaaaaa0", "1"), ("bbbbbbbb0", "2")].map(machine).into();
+        let launched = units.iter().map(|it| &it.1);
+        conflict_with_unit(&units[1].1, launched, &by_name, &machines).is_some()
+    }
+
+    #[test]
+    fn metadata_may_leave_two_units_the_same_machine() {
+        let first = "MachineMetadata=idx=1";
+        assert!(!conflicts(first, first, ""));
+        assert!(!conflicts(first, "MachineID=aaaaaaaa", ""));
+        assert!(!conflicts(first, "MachineOf=c.service", first));
+        assert!(!conflicts(
+            "MachineMetadata=idx=3",
+            "MachineMetadata=idx=3",
+            ""
+        ));
+        assert!(conflicts(first, "MachineMetadata=idx=2", ""));
+        assert!(conflicts(first, "", ""));
+        assert!(conflicts(
+            "MachineMetadata=zone=a",
+            "MachineMetadata=zone=a",
+            ""
+        ));
     }
 
     #[test]

@@ -136,6 +136,9 @@ pub struct DeployedCredential {
     pub size: u64,
     /// What happens to it.
     pub action: CredentialAction,
+    /// Whether the cluster had no value. This one then becomes the latest at the beginning.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_first: bool,
 }
 
 /// What a deployment does with a credential, at its end.

@@ -1,6 +1,6 @@
 //! The record of a set: its latest deployments, and how far they are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -23,12 +23,53 @@ pub struct SetRecord {
     /// The latest request, if it was refused and has changed nothing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refused: Option<Refused>,
+    /// The variables that requests have filled in.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub variables: VariableNames,
     /// The revision of the record's last write. A write that is based on an earlier one fails.
     #[serde(skip)]
     pub revision: i64,
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,
+}
+
+/// The names of the variables (`{{name}}`) of a directory. Their values are never recorded.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VariableNames {
+    /// The variables with a value.
+    #[serde(skip_serializing_if = "is_default")]
+    pub filled: BTreeSet<String>,
+    /// The variables whose value is empty.
+    #[serde(skip_serializing_if = "is_default")]
+    pub empty: BTreeSet<String>,
+}
+
+impl VariableNames {
+    /// Whether there is no variable.
+    pub fn is_empty(&self) -> bool {
+        self.filled.is_empty() && self.empty.is_empty()
+    }
+
+    /// Whether a variable has this name.
+    pub fn contains(&self, name: &str) -> bool {
+        self.filled.contains(name) || self.empty.contains(name)
+    }
+
+    /// All names.
+    pub fn iter(&self) -> impl Iterator<Item = &String> {
+        self.filled.iter().chain(&self.empty)
+    }
+
+    /// Returns these variables, and those of `earlier` that have other names.
+    #[must_use]
+    pub fn over(&self, earlier: &VariableNames) -> VariableNames {
+        VariableNames {
+            filled: &(&earlier.filled - &self.empty) | &self.filled,
+            empty: &(&earlier.empty - &self.filled) | &self.empty,
+        }
+    }
 }
 
 /// A request that did not become a deployment.

@@ -134,16 +134,24 @@ impl<'a> Run<'a, '_> {
                     return Err(setback(failure(&planned.name, reason)));
                 }
                 let Some(unit) = self.cluster.units.get(&planned.name) else {
-                    self.create(planned, planned.state);
-                    is_complete = false;
+                    // one that an operator has destroyed meanwhile does not return
+                    if planned.before.is_none() {
+                        self.create(planned, planned.state);
+                        is_complete = false;
+                    }
                     continue;
+                };
+                let desired = if self.was_stopped_by_operator(group, planned) {
+                    unit.desired
+                } else {
+                    planned.desired()
                 };
                 let own_set = (!planned.outside).then(|| Arc::clone(self.set));
                 goals.push(Goal {
                     unit,
                     planned,
                     hash: planned.hash,
-                    desired: planned.desired(),
+                    desired,
                     set: own_set.or_else(|| unit.set.clone()),
                 });
             }
@@ -151,6 +159,18 @@ impl<'a> Run<'a, '_> {
             is_complete &= converged.map_err(setback)?;
         }
         Ok(is_complete)
+    }
+
+    /// Whether a unit that is to keep running was stopped while it waited for its turn.
+    fn was_stopped_by_operator(&self, group: usize, planned: &DeployedUnit) -> bool {
+        let is_launched = |state| state == DesiredState::Launched;
+        let unit = self.cluster.units.get(&planned.name);
+        planned.before.as_ref().is_some_and(|it| is_launched(it.state))
+            && is_launched(planned.desired())
+            && unit.is_some_and(|unit| !is_launched(unit.desired))
+            // deployments stop units, too
+            && !planned.inherited
+            && !self.is_second_attempt(group)
     }
 
     /// Returns the next state of a group whose records are written.

@@ -51,27 +51,33 @@ impl Run<'_, '_> {
         is_complete
     }
 
-    /// The credentials to set or to delete. A value that no unit has kept does not become the latest
-    /// one, or the next unit to be submitted would get it.
+    /// The credentials to set or to delete. A value that no unit has kept is not the latest one
+    /// afterwards, or the next unit to be submitted would get it.
     pub(super) fn final_credentials(&self) -> Vec<DeployedCredential> {
         let content = &self.layout.content;
         let has_failed = !self.deployment.failures.is_empty();
         let mut changed = content.credentials.clone();
         changed.retain(|credential| credential.action != CredentialAction::Unchanged);
-        if changed.is_empty() || (has_failed && self.deployment.atomic) {
-            return Vec::new();
+        if changed.is_empty() {
+            return changed;
         }
         let planned = content.units.iter().filter(|unit| unit.is_present());
         let planned = self.uses(planned.map(|unit| unit.hash));
         let present = self.uses(self.cluster.units.values().map(|unit| unit.hash));
-        changed.retain(|credential| {
+        changed.retain_mut(|credential| {
             let name = &credential.name;
+            let next = present.range((name.clone(), None)..).next();
+            let is_unused = next.is_none_or(|(used, _)| used != name);
             if credential.action == CredentialAction::Delete {
-                let next = present.range((name.clone(), None)..).next();
-                return !has_failed && next.is_none_or(|(used, _)| used != name);
+                return !has_failed && is_unused;
             }
             let version = (name.clone(), Some(credential.version.clone()));
-            present.contains(&version) || !planned.contains(&version)
+            let is_withdrawn = (has_failed && self.deployment.atomic)
+                || (planned.contains(&version) && !present.contains(&version));
+            if is_withdrawn {
+                credential.action = CredentialAction::Delete;
+            }
+            !is_withdrawn || (credential.is_first && is_unused)
         });
         changed
     }

@@ -61,6 +61,9 @@ impl<'a, 'c> Run<'a, 'c> {
                 EventKind::DeploymentStarted,
                 &self.deployment.message.clone(),
             );
+            // the next command of a script may need them, and they replace nothing
+            let credentials = self.layout.content.credentials.iter();
+            self.credentials = credentials.filter(|it| it.is_first).cloned().collect();
         }
         let groups = self.layout.content.groups.len();
         self.deployment.groups.resize(groups, GroupState::Waiting);

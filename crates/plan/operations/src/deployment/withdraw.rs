@@ -107,6 +107,17 @@ impl<'a> Run<'a, '_> {
             || unit.before.is_none()
     }
 
+    /// Whether a replaced deployment has started a new unit that keeps running although its group is
+    /// skipped: the failure is not its own, and no predecessor needs its place.
+    fn stays(&self, group: usize, unit: &DeployedUnit) -> bool {
+        let is_started = |it: &Unit| it.desired == DesiredState::Launched || it.name.is_template();
+        self.deployment.groups[group] == GroupState::Skipped
+            && !self.deployment.atomic
+            && self.predecessors(group).is_empty()
+            && (unit.inherited && unit.before.is_none())
+            && self.cluster.units.get(&unit.name).is_some_and(is_started)
+    }
+
     /// Makes the rollouts of new versions return. Returns whether no rollout changes the group.
     fn stop_rollouts(&mut self, group: usize) -> bool {
         let mut is_complete = true;
@@ -155,7 +166,8 @@ impl<'a> Run<'a, '_> {
     fn restore(&mut self, group: usize) -> bool {
         let mut is_complete = true;
         for (service, units) in self.layout.services(group) {
-            let units: Vec<_> = units.filter(|it| self.has_touched(group, it)).collect();
+            let units = units.filter(|it| self.has_touched(group, it) && !self.stays(group, it));
+            let units: Vec<_> = units.collect();
             is_complete &= self.restore_service(service, &units);
         }
         if !is_complete {

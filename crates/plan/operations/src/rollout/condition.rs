@@ -1,5 +1,6 @@
 //! What the records say about a target at this moment.
 
+use model::activity::CLEAN_EXIT;
 use model::address::UnitAddress;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{
@@ -67,6 +68,9 @@ impl Condition {
             failed(&state.order.failure)
         } else if is_behind || awaits_start {
             Condition::InProgress
+        } else if order.is_some() && state.crash == CLEAN_EXIT {
+            // a worker that ends after each batch; only a new version is suspected for that
+            Condition::Done
         } else if !state.crash.is_empty() {
             failed(&state.crash)
         } else if is_loaded {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::activity::CLEAN_EXIT;
 use model::event::{Event, EventKind};
 use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, VersionChange};
 use model::{Cluster, Order, Rollout, Verb};
@@ -116,7 +117,8 @@ impl OrderStep<'_> {
                 _ => {}
             }
             if target.state == TargetState::Updated && !is_changed {
-                failure = failure.or(monitor.new_crash(cluster, id, now));
+                let crash = monitor.new_crash(cluster, id, now);
+                failure = failure.or(crash.filter(|it| it.reason != CLEAN_EXIT));
             }
         }
         failure

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::address::{MachineAddresses, conflict_with_machine, conflict_with_unit};
+use model::address::{
+    MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
+};
 use model::protocol::{ADDRESSES, HEALTH_CHECKS, UPDATE_OPTIONS};
 use model::requirements::later_update_option;
 use model::{Cluster, DesiredState, Requirements};
@@ -82,6 +84,10 @@ pub(crate) fn check_addresses(
     let changed = changes.iter().map(|unit| (unit.name, &*unit.requirements));
     let units: BTreeMap<&UnitName, &Requirements> = stored.chain(changed).collect();
     let mut launched = launched_with_addresses(changes, cluster);
+    let registered = cluster.machines.values();
+    let metadata: MachineMetadata = registered
+        .map(|it| (it.id.to_string(), cluster.effective_metadata(it)))
+        .collect();
     let check = |unit: &'_ ChangedUnit<'_>, launched: &[&UnitName]| {
         if !unit.needs_check() {
             return Ok(());
@@ -90,7 +96,7 @@ pub(crate) fn check_addresses(
         let mut addresses = unit.requirements.addresses.iter();
         let conflict = addresses.find_map(|address| conflict_with_machine(address.ip(), machines));
         let rivals = launched.iter().copied().filter(|_| unit.takes_addresses);
-        match conflict.or_else(|| conflict_with_unit(unit.name, rivals, &units)) {
+        match conflict.or_else(|| conflict_with_unit(unit.name, rivals, &units, &metadata)) {
             Some(conflict) => Err(RequestError::conflict(conflict)),
             None => Ok(()),
         }

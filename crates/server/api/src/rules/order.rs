@@ -7,9 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use deployment_plan::WithdrawnJob;
 use model::requirements::UpdatePolicy;
 use model::rollout::{TargetId, TargetState, TargetUpdate};
-use model::{Cluster, DesiredState, Order, Rollout, Unit, UnitRecord, Verb};
+use model::{
+    Cluster, DesiredState, Order, Rollout, Unit, UnitRecord, UnknownFields, Verb, Version,
+};
 use records::StoredRollout;
 use unitfile::UnitName;
 
@@ -24,6 +27,8 @@ pub(crate) struct OrderRequest<'a> {
     pub(crate) cluster: &'a Cluster,
     /// The latest rollouts of their services.
     pub(crate) rollouts: &'a BTreeMap<UnitName, StoredRollout>,
+    /// The jobs among the units whose new version was withdrawn. A restart runs that version.
+    pub(crate) withdrawn_jobs: &'a BTreeMap<UnitName, WithdrawnJob>,
     /// The id of the new rollouts.
     pub(crate) id: &'a Arc<str>,
     pub(crate) author: &'a Arc<str>,
@@ -149,6 +154,17 @@ impl OrderRequest<'_> {
             Verb::Restart => record.desired = DesiredState::Launched,
             Verb::Stop => record.desired = DesiredState::Loaded,
             Verb::Reload => {}
+        }
+        if let Some(job) = self.withdrawn_jobs.get(&unit.name)
+            && self.verb == Verb::Restart
+            && order.is_some()
+        {
+            record.replace_version(Version {
+                hash: job.hash,
+                time: self.now.as_secs(),
+                author: Arc::clone(self.author),
+                unknown_fields: UnknownFields::default(),
+            });
         }
         // the scheduler tries the machines again that the unit has left
         if self.verb == Verb::Restart

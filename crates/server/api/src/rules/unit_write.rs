@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use deployment_plan::WithdrawnJob;
 use model::credentials::used_credentials;
 use model::limits;
 use model::{
@@ -60,6 +61,24 @@ pub(crate) fn check_start(
             machine.id.short(),
             machine.version
         ))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses to start the previous version of a job in place of the one that a deployment has withdrawn.
+pub(crate) fn check_job(
+    name: &UnitName,
+    change: &UnitChange,
+    withdrawn: Option<&WithdrawnJob>,
+) -> Result<(), RequestError> {
+    match (change, withdrawn) {
+        (UnitChange::SetState(_, DesiredState::Launched), Some(job)) => {
+            Err(RequestError::conflict(format!(
+                "the job has its previous version, because deployment {} has failed; \"fleetctl \
+                 restart {name}\" runs the new version, and \"fleetctl undo --set\" gives it up",
+                job.deployment
+            )))
+        }
         _ => Ok(()),
     }
 }

@@ -131,6 +131,7 @@ impl Api {
             author: record.author,
             size: record.size,
             set: record.set,
+            overridden: record.overridden,
             units: Vec::new(),
         });
         Ok(credentials.collect())

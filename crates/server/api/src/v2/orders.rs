@@ -99,7 +99,9 @@ impl OrderWriter<'_> {
                 ),
             }
         }
+        let withdrawn_jobs = self.api.withdrawn_jobs(&units).await?;
         let request = OrderRequest {
+            withdrawn_jobs: &withdrawn_jobs,
             verb: self.verb,
             units: &units,
             cluster: &snapshot.cluster,

@@ -15,17 +15,25 @@ use api_types::v2::{self, Set, SetDiff};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use deployment_plan::{UndoError, is_down};
-use model::Cluster;
+use deployment_plan::{UndoError, WithdrawnJob, is_down, withdrawn_job};
 use model::deployment::{Content, Deployment, SetRecord};
+use model::{Cluster, Unit};
 use records::{DEPLOYMENT_KINDS, RecordKind};
+use unitfile::UnitName;
 
 use crate::error::ApiError;
 use crate::request::QueryParameters;
 use crate::{Api, json, worker};
 
-/// `GET /fleet/v2/sets`
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+/// `GET /fleet/v2/sets`. With `brief=1`, no unit is read or counted.
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    if query.is_on("brief") {
+        let cluster = api.read_records(&[RecordKind::Sets]).await?;
+        return Ok(json::response(&sets(&cluster)));
+    }
     let kinds = [
         RecordKind::Files,
         RecordKind::Machines,
@@ -43,6 +51,7 @@ fn sets(cluster: &Cluster) -> Vec<Set> {
         let set = sets.entry(name).or_default();
         set.deployment = record.latest().map(|it| v2::Deployment::new(name, it));
         set.refused = record.refused.as_ref().map_or(0, |refused| refused.time);
+        set.variables.clone_from(&record.variables);
     }
     for unit in cluster.units.values() {
         if let Some(name) = &unit.set {
@@ -153,6 +162,30 @@ pub(crate) async fn diff(
 }
 
 impl Api {
+    /// Returns those of the units that are jobs with a withdrawn version; see [`withdrawn_job`].
+    pub(crate) async fn withdrawn_jobs(
+        &self,
+        units: &[&Unit],
+    ) -> Result<BTreeMap<UnitName, WithdrawnJob>, ApiError> {
+        let may_be_withdrawn = |unit: &&Unit| {
+            unit.set.is_some()
+                && unit.desired != model::DesiredState::Launched
+                && unit.requirements.as_ref().is_some_and(|it| it.is_job)
+        };
+        let jobs = Vec::from_iter(units.iter().copied().filter(may_be_withdrawn));
+        if jobs.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let kinds = [
+            RecordKind::DeploymentParts,
+            RecordKind::Files,
+            RecordKind::Sets,
+        ];
+        let cluster = self.read_records(&kinds).await?;
+        let withdrawn = |job: &Unit| Some((job.name.clone(), withdrawn_job(&cluster, job)?));
+        Ok(jobs.into_iter().filter_map(withdrawn).collect())
+    }
+
     /// Returns the records that deployments are planned with.
     async fn deployment_records(&self) -> Result<Cluster, ApiError> {
         let copy = self.list(DEPLOYMENT_KINDS, |cluster| vec![cluster.clone()]);

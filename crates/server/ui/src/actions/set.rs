@@ -46,6 +46,10 @@ pub(crate) async fn propose(
         p { "Unit files, credentials and numbers of instances return to this deployment:" }
         (sets::summary(&earlier, visit.now))
         (diff::of_set(&changes))
+        @for warning in &plan.warnings { p { (warning) } }
+        @if !changes.credentials.is_empty() || !plan.warnings.is_empty() {
+            label.check { input type="checkbox" name="keep_credentials" value="true"; "Keep the present credentials" }
+        }
         input type="hidden" name="to" value=(to);
     };
     let command = command_with_options("undo", &[("set", &set), ("to", &to.to_string())]);
@@ -66,11 +70,13 @@ pub(crate) async fn perform(
     Path(set): Path<String>,
     body: String,
 ) -> Result<Redirect> {
-    let to = Fields::parse(&body)?.to.parse();
+    let fields = Fields::parse(&body)?;
+    let to = fields.to.parse();
     let to =
         to.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "The form names no deployment."))?;
     let request = UndoRequest {
         to: Some(to),
+        keep_credentials: fields.keep_credentials,
         ..UndoRequest::default()
     };
     visit.client.undo_set(&set, &request).await?;

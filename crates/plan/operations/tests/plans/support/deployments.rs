@@ -6,12 +6,14 @@
 //! - `apply [--prune] [--atomic]` and `undo [NUMBER]` send requests and print their plans; `refuse` is
 //!   an `apply` that is refused,
 //! - `set-credential NAME VERSION` does what `fleetctl credential set` does,
+//! - `stop UNIT`, `scale TEMPLATE COUNT` and `restart JOB` do what these commands do,
 //! - `run` plans until nothing changes, `run SECONDS` for this time,
 //! - `units` prints the units and the latest credentials, `history` the deployments.
 //!
 //! Each `run` without a time is repeated with a leader that dies after each write. The outcome must be
 //! the same.
 
+mod commands;
 mod directory;
 mod machines;
 mod world;
@@ -44,6 +46,9 @@ impl TestDeployments {
             ["set-credential", name, version] => self.world.set_credential(name, version),
             ["apply", flags @ ..] => return self.apply(flags),
             ["undo", to @ ..] => return self.undo(to.first().map(|it| it.parse().unwrap())),
+            ["stop", name] => self.world.stop(name),
+            ["scale", template, count] => self.world.scale(template, count.parse().unwrap()),
+            ["restart", job] => self.world.restart(job),
             ["refuse"] => self.refuse(),
             ["run"] => return self.run(),
             ["run", seconds] => {
@@ -85,6 +90,7 @@ impl TestDeployments {
             set: SET.into(),
             units: self.directory.units(),
             credentials: self.directory.credentials(&self.world.credentials, prune),
+            own_credentials: self.directory.credential_names(),
             prune,
             is_set_given: true,
             atomic: flags.contains(&"--atomic"),
@@ -96,7 +102,7 @@ impl TestDeployments {
 
     fn undo(&mut self, to: Option<u64>) -> String {
         let origin = self.origin();
-        match Request::undo(self.world.cluster(), SET, to, origin) {
+        match Request::undo(self.world.cluster(), SET, to, &[], origin) {
             Ok(request) => format!(
                 "undo to {}: {}",
                 request.undoes.unwrap(),

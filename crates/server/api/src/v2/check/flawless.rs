@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api_types::v2::FileProblem;
 use model::content::{Digest, Hasher};
-use unitfile::{UnitName, drop_in_targets};
+use unitfile::{UnitName, UnitType, drop_in_targets};
 
 /// The number of versions at which all are forgotten; they take about 4 MiB.
 const MAX_VERSIONS: usize = 100_000;
@@ -58,6 +58,7 @@ impl FlawlessUnits {
         let concerned = BTreeSet::from_iter(places.chain(words));
         let flawless = checked
             .into_iter()
+            .filter(|(unit, _)| !needs_other_unit(unit))
             .filter(|(unit, _)| sources(unit).all(|it| !concerned.contains(it.as_str())));
         let mut known = self.lock();
         if known.len() >= MAX_VERSIONS {
@@ -71,6 +72,13 @@ impl FlawlessUnits {
     }
 }
 
+/// Whether systemd refuses a unit if the one that it starts is missing. Its own files then say too
+/// little.
+fn needs_other_unit(unit: &UnitName) -> bool {
+    use UnitType::{Automount, Path, Socket, Timer};
+    matches!(unit.unit_type(), Automount | Path | Socket | Timer)
+}
+
 /// The unit file, or the directory of a drop-in.
 fn source_of(path: &str) -> &str {
     path.split('/').next().unwrap_or_default()
@@ -81,4 +89,21 @@ fn sources(unit: &UnitName) -> impl Iterator<Item = String> + use<> {
     let own = [Some(unit.clone()), unit.template()].into_iter().flatten();
     let drop_ins = drop_in_targets(unit).into_iter().map(|it| it + ".d");
     own.map(|name| name.to_string()).chain(drop_ins)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_socket_is_checked_again_because_its_service_may_be_gone() {
+        let names = ["s.service", "s.socket"];
+        let files = BTreeMap::from(names.map(|it| (it.to_owned(), String::new())));
+        let units = names.map(|it| UnitName::parse(it).unwrap());
+        let flawless = FlawlessUnits::default();
+        flawless.remember(flawless.unknown(units.to_vec(), &files), &BTreeSet::new());
+        let again = flawless.unknown(units.to_vec(), &files);
+        assert_eq!(Vec::from_iter(again.keys()), [&units[1]]);
+    }
 }

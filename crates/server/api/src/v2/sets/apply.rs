@@ -190,11 +190,17 @@ impl Submission {
                 });
                 plan.await??
             }
-            Source::Earlier(UndoRequest { to, message, .. }) => {
-                let message = message.clone();
-                let request = Request::undo(&cluster, &set, *to, Origin { message, ..origin })?;
+            Source::Earlier(undo) => {
+                let (message, keeps) = (undo.message.clone(), undo.keep_credentials);
+                let origin = Origin { message, ..origin };
+                let kept = if keeps {
+                    credentials.present()
+                } else {
+                    Vec::new()
+                };
+                let request = Request::undo(&cluster, &set, undo.to, &kept, origin)?;
                 check_values_exist(api, &request).await?;
-                worker::decode(move || Plan::new(request, &records, &credentials)).await??
+                worker::decode(move || Plan::undo(request, keeps, &records, &credentials)).await??
             }
         };
         check_new_addresses(api, &plan, &cluster)?;

@@ -68,6 +68,10 @@ impl Directory {
         units
     }
 
+    pub(super) fn credential_names(&self) -> Vec<String> {
+        self.credentials.keys().cloned().collect()
+    }
+
     /// Compares the credentials with the `latest` ones of the cluster.
     pub(super) fn credentials(&self, latest: &Credentials, prune: bool) -> Vec<DeployedCredential> {
         let mut all = latest.clone();
@@ -79,6 +83,7 @@ impl Directory {
                 own if own == latest.get(&name) => CredentialAction::Unchanged,
                 Some(_) => CredentialAction::Set,
             },
+            is_first: !latest.contains_key(&name),
             name,
             version,
             size: 1,

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use deployment_plan::Plan;
+use deployment_plan::{Plan, withdrawn_job};
+use model::DesiredState;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::deployment::{CredentialAction, DeploymentStep, Write};
+use model::requirements::instance_file;
 use model::rollout::{RolloutStep, needs_rollout};
 use model::{Cluster, FileRecord, RecordChange, Rollout, UnitRecord, Version};
 use operations::{DeploymentPlanner, RolloutPlanner, withdrawn_credentials};
@@ -15,7 +17,7 @@ use unitfile::{Hash, UnitFile};
 use super::SET;
 use super::directory::Credentials;
 use super::machines::{Machines, describe};
-use test_cluster::TestCluster;
+use test_cluster::{TestCluster, unit};
 
 /// The number of plans after which a deployment counts as endless.
 const MAX_PLANS: usize = 2_000;
@@ -95,6 +97,45 @@ impl World {
                 let present = unit.versions.as_ref().unwrap().present.clone();
                 record.replace_version(Version { hash, ..present });
                 self.apply(RecordChange::Unit(unit.name, Some(record)));
+            }
+        }
+    }
+
+    pub(super) fn stop(&mut self, name: &str) {
+        let mut record = UnitRecord::from(&self.cluster().units[name]);
+        record.desired = record.desired.min(DesiredState::Loaded);
+        self.apply(RecordChange::Unit(unit(name), Some(record)));
+    }
+
+    /// Starts a job that is only loaded.
+    pub(super) fn restart(&mut self, name: &str) {
+        let job = &self.cluster().units[name];
+        let mut record = UnitRecord::from(job);
+        if let Some(withdrawn) = withdrawn_job(self.cluster(), job) {
+            record.restore_version(withdrawn.hash);
+        }
+        record.desired = DesiredState::Launched;
+        self.apply(RecordChange::Unit(unit(name), Some(record)));
+    }
+
+    /// Creates and destroys instances, up to the ninth.
+    pub(super) fn scale(&mut self, template: &str, count: u32) {
+        let hash = self.cluster().units[template].hash;
+        let hash = self.put_file(instance_file(&self.cluster().files[&hash].file));
+        for number in 1..=9 {
+            let name = unit(&template.replace('@', &format!("@{number}")));
+            let from = self.cluster().units.get(&name).map(UnitRecord::from);
+            let mut record = UnitRecord::new(hash, DesiredState::Launched);
+            record.set = Some(SET.into());
+            let to = (number <= count).then_some(record);
+            if from.is_some() != to.is_some() {
+                let machine = None;
+                self.write(&Write::Unit {
+                    name,
+                    from,
+                    to,
+                    machine,
+                });
             }
         }
     }

@@ -1,0 +1,120 @@
+//! Holds a command back while a deployment has yet to change its units. After `apply --no-block`, the
+//! next command of a script then has the effect that it has after `apply`.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, stderr};
+use std::time::Duration;
+
+use api_types::v2::Deployment;
+use client::{Client, ClientError, DeploymentWatch};
+use model::deployment::{Action, Progress};
+use tokio::time::timeout;
+
+use crate::args::Blocking;
+use crate::output;
+use crate::unit_argument::{UnitArgument, is_selected};
+
+/// How long a deployment may make no progress until a command for existing units goes ahead: it may be
+/// the remedy. Longer than the default of `UpdateSettleSec=`.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Waits until no deployment is about to change these units. On a terminal and with `--no-block`, it
+/// waits only for units that do not exist yet.
+pub(crate) async fn after_deployments(
+    client: &Client,
+    units: &[UnitArgument],
+    blocking: &Blocking,
+) {
+    let is_urgent = blocking.no_block || stderr().is_terminal();
+    for deployment in in_progress(client).await {
+        let _ = timeout(
+            limit(blocking),
+            after(client, &deployment, units, is_urgent),
+        )
+        .await;
+    }
+}
+
+/// Waits until no deployment is about to set a credential, which would replace a value from now.
+pub(crate) async fn after_deployments_of_credential(
+    client: &Client,
+    name: &str,
+    blocking: &Blocking,
+) {
+    let until_end = async |Deployment { set, number, .. }: &Deployment| {
+        let planned = client.deployment(set, *number).await?;
+        if planned.credentials.iter().any(|it| it.name == name) {
+            let mut watch = follow(client, set, *number).await?;
+            while let Ok(changes) = timeout(PATIENCE, watch.next()).await {
+                if changes?.iter().any(Deployment::has_ended) {
+                    return Ok(());
+                }
+            }
+            output::eprint(&format!(
+                "WARNING: deployment {number} of set {set} continues, and may replace the value of {name}"
+            ));
+        }
+        Ok::<_, ClientError>(())
+    };
+    for deployment in in_progress(client).await {
+        let _ = timeout(limit(blocking), until_end(&deployment)).await;
+    }
+}
+
+async fn in_progress(client: &Client) -> Vec<Deployment> {
+    // the command itself reports a server that fails
+    let sets = client.brief_sets().await.unwrap_or_default();
+    let latest = sets.into_iter().filter_map(|set| set.deployment);
+    latest.filter(|it| !it.has_ended()).collect()
+}
+
+fn limit(blocking: &Blocking) -> Duration {
+    super::wait_limit(blocking.block_attempts).unwrap_or(Duration::MAX)
+}
+
+async fn follow(client: &Client, set: &str, number: u64) -> Result<DeploymentWatch, ClientError> {
+    output::eprint(&format!("Waiting for deployment {number} of set {set}"));
+    client.watch_deployment(set, number).await
+}
+
+async fn after(
+    client: &Client,
+    Deployment { set, number, .. }: &Deployment,
+    units: &[UnitArgument],
+    is_urgent: bool,
+) -> Result<(), ClientError> {
+    let planned = client.deployment(set, *number).await?.units.into_iter();
+    // for each unit, whether it is new, and how far it is
+    let mut open: BTreeMap<String, (bool, Option<Progress>)> = planned
+        .filter(|unit| is_selected(units, &unit.name))
+        .filter(|unit| unit.action.known().is_some_and(Action::is_change))
+        .map(|it| (it.name, (it.action == Action::Add, it.progress.known())))
+        .collect();
+    let mut watch = None;
+    loop {
+        open.retain(|_, (_, it)| matches!(it, Some(Progress::Waiting | Progress::InProgress)));
+        let is_missing = open
+            .values()
+            .any(|it| *it == (true, Some(Progress::Waiting)));
+        if open.is_empty() || (is_urgent && !is_missing) {
+            return Ok(());
+        }
+        let watch = match &mut watch {
+            Some(watch) => watch,
+            None => watch.insert(follow(client, set, *number).await?),
+        };
+        let limit = if is_missing { Duration::MAX } else { PATIENCE };
+        let Ok(changes) = timeout(limit, watch.next()).await else {
+            return Ok(());
+        };
+        for change in changes? {
+            if change.has_ended() {
+                return Ok(());
+            }
+            for unit in change.units {
+                open.entry(unit.name)
+                    .and_modify(|it| it.1 = unit.progress.known());
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! What a request takes over from the deployment that it replaces.
+//!
+//! Two requests in a row have the same effect whether or not the first one has ended. The second one
+//! therefore continues the changes of the first that it does not mention, unless it prunes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::Cluster;
+use model::deployment::{Content, CredentialAction, DeployedUnit, Deployment, GroupState};
+use unitfile::UnitName;
+
+use crate::{DesiredUnit, Request};
+
+/// Returns the request with the changes that a deployment in progress has not completed or given up.
+pub(crate) fn continued(
+    cluster: &Cluster,
+    request: &Request,
+    (deployment, content): (&Deployment, &Content),
+) -> Request {
+    let mut merged = request.clone();
+    let is_doomed = doomed_groups(deployment, content);
+    let unfinished = unfinished_units((deployment, content));
+    let is_mentioned = |name: &UnitName| {
+        request.units.contains_key(name)
+            || name
+                .template()
+                .is_some_and(|it| request.units.contains_key(&it))
+    };
+    for unit in content.units.iter().filter(|it| !is_mentioned(&it.name)) {
+        let group = deployment.group_of(unit);
+        let is_given_up = group.is_some_and(|it| is_doomed.get(it) == Some(&true));
+        let state = group.map(|group| deployment.group_state(group));
+        if unit.action.is_removal() {
+            if deployment.removes(unit) {
+                merged.removals.insert(unit.name.clone());
+            }
+        } else if is_given_up {
+            if state == Some(GroupState::Withdrawing) && unit.before.is_none() {
+                merged.removals.insert(unit.name.clone());
+            }
+        } else if unit.action.is_change()
+            && (state == Some(GroupState::Waiting) || unfinished.contains_key(&unit.name))
+            && let Some(stored) = cluster.files.get(&unit.hash)
+        {
+            let (file, state) = (
+                Arc::clone(&stored.file),
+                (!unit.outside).then_some(unit.state),
+            );
+            merged
+                .units
+                .insert(unit.name.clone(), DesiredUnit { file, state });
+        }
+    }
+    let own: BTreeSet<&String> = request.own_credentials.iter().collect();
+    let credentials = content.credentials.iter();
+    for credential in credentials.filter(|it| !own.contains(&it.name)) {
+        if credential.action == CredentialAction::Set && deployment.failures.is_empty() {
+            merged.credentials.retain(|it| it.name != credential.name);
+            merged.credentials.push(credential.clone());
+        }
+    }
+    merged
+}
+
+/// For each group, whether it or an earlier one will not succeed.
+fn doomed_groups(deployment: &Deployment, content: &Content) -> Vec<bool> {
+    let mut is_doomed: Vec<bool> = Vec::new();
+    for (index, group) in content.groups.iter().enumerate() {
+        let follows_failure = group.after.iter().any(|earlier| is_doomed[*earlier]);
+        is_doomed.push(follows_failure || deployment.group_state(index).is_unsuccessful());
+    }
+    is_doomed
+}
+
+/// The units that a deployment in progress may have changed, and may still withdraw.
+pub(crate) fn unfinished_units<'a>(
+    (deployment, content): (&Deployment, &'a Content),
+) -> BTreeMap<&'a UnitName, &'a DeployedUnit> {
+    if !deployment.phase.is_active() {
+        return BTreeMap::new();
+    }
+    let is_open = |index: usize| match deployment.group_state(index) {
+        // the leader may not have restored its inherited units yet
+        GroupState::Skipped => true,
+        state => !state.has_ended(),
+    };
+    let groups = content.groups.iter().enumerate();
+    let open: BTreeSet<usize> = groups
+        .filter(|(index, _)| is_open(*index))
+        .map(|(_, group)| group.tie)
+        .collect();
+    let is_unfinished = |unit: &&DeployedUnit| {
+        let Some(group) = deployment.group_of(unit) else {
+            return unit.inherited;
+        };
+        let state = deployment.group_state(group);
+        let has_begun = !matches!(state, GroupState::Waiting | GroupState::Skipped);
+        let tie = content.groups.get(group).map(|group| group.tie);
+        tie.is_some_and(|tie| open.contains(&tie))
+            && (has_begun || unit.inherited || unit.before.is_none())
+    };
+    let units = content.units.iter().filter(is_unfinished);
+    units.map(|unit| (&unit.name, unit)).collect()
+}

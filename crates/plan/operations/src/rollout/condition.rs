@@ -1,5 +1,6 @@
 //! What the records say about a target at this moment.
 
+use model::activity::CLEAN_EXIT;
 use model::address::UnitAddress;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{
@@ -67,6 +68,9 @@ impl Condition {
             failed(&state.order.failure)
         } else if is_behind || awaits_start {
             Condition::InProgress
+        } else if order.is_some() && state.crash == CLEAN_EXIT {
+            // a worker that ends after each batch; only a new version is suspected for that
+            Condition::Done
         } else if !state.crash.is_empty() {
             failed(&state.crash)
         } else if is_loaded {
@@ -169,6 +173,11 @@ pub(super) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
 /// Whether systemd reports a target as running.
 pub(super) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
     state_of(cluster, id).is_some_and(UnitState::occupies_machine)
+}
+
+/// Whether a target runs and passes its health check. A rollout changes the others first.
+pub(super) fn is_ready(cluster: &Cluster, id: &TargetId) -> bool {
+    state_of(cluster, id).is_some_and(|state| state.activity() == Activity::Running)
 }
 
 /// The state of a target on the machine to which it is assigned.

@@ -4,7 +4,7 @@
 //! with one member. The other members may still be able to continue the previous one, for example
 //! when their power returns. Each member therefore asks the others before it votes, and later on
 //! those that its cluster misses. If one of them belongs to a later incarnation, this member stands
-//! down.
+//! down, unless that incarnation began with records from before most of the present voters.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +24,11 @@ use crate::proto::etcdserverpb::{PutRequest, RangeRequest};
 use crate::proto::peerpb::peer_client::PeerClient;
 use crate::proto::peerpb::{DescribeRequest, Description, IdentifyRequest};
 use crate::proto::storepb::command::Op;
+use crate::recovery::SKIPPED_REVISIONS;
 use crate::replica::Replica;
 use crate::roles::MAX_LAG;
 use crate::state::State;
-use crate::{ClusterOptions, HIDDEN_PREFIX, Store, wanted_copies};
+use crate::{ClusterOptions, HIDDEN_PREFIX, Store, members, wanted_copies};
 
 /// The path of the request that machines may make after they were removed from the cluster: it tells
 /// them that the cluster continues without them.
@@ -107,6 +108,14 @@ pub(crate) fn compare(other: (i64, u64), own: (i64, u64)) -> Ordering {
         (0, 0) => Ordering::Equal,
         _ => other.cmp(&own),
     }
+}
+
+/// The last revision of this cluster that a later incarnation has, if `revision` is the present one.
+/// `None` if the two have parted before this cluster's own incarnation.
+fn last_shared_revision(incarnation: i64, revision: i64) -> Option<i64> {
+    let skipped = incarnation.saturating_sub(revision);
+    let recoveries = skipped.saturating_add(SKIPPED_REVISIONS / 2) / SKIPPED_REVISIONS;
+    (recoveries > 0).then(|| incarnation - 1 - recoveries.saturating_mul(SKIPPED_REVISIONS))
 }
 
 /// Returns the names and addresses of the members whose cluster a new store may join. The latest
@@ -334,7 +343,15 @@ impl Replica {
                 let answer = timeout(ANSWER_TIMEOUT, question).await;
                 // asked again if there is no answer
                 let is_open = matches!(answer, Ok(Ok(_)));
-                return Answer::Left(NewCluster { address, is_open });
+                if self.yields_to(other.incarnation, is_open) {
+                    return Answer::Left(NewCluster { address, is_open });
+                }
+                tracing::warn!(
+                    address,
+                    "ignoring a member that was recovered with outdated records: remove it, and let it \
+                     join again"
+                );
+                return Answer::Known { has_leader: false };
             }
             // a member of this cluster without a leader would wait for one before it answers
             Ordering::Equal
@@ -365,6 +382,24 @@ impl Replica {
             }
             Err(_) => Answer::None,
         }
+    }
+
+    /// Whether this member gives up its cluster for a later incarnation. `is_open`: that one admits it.
+    ///
+    /// A machine that was off while most voters were replaced must not end their cluster.
+    fn yields_to(&self, incarnation: i64, is_open: bool) -> bool {
+        let voters = self.node.roles.borrow().voters.clone();
+        let (revision, joined) = {
+            let state = self.node.state();
+            (state.revision(), members::joined_at(&state))
+        };
+        let Some(shared) = last_shared_revision(incarnation, revision) else {
+            return is_open;
+        };
+        // a restore removes the other members first
+        let was_known = |id: &&u64| joined.get(*id).is_none_or(|joined| *joined <= shared);
+        let knew_majority = voters.iter().filter(was_known).count() * 2 > voters.len();
+        knew_majority || (is_open && self.is_leaderless())
     }
 
     /// Finds a standby that can take over the only vote. It must respond now: the cluster would

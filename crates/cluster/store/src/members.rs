@@ -28,6 +28,17 @@ const PREFIX: &str = "store/member/";
 
 /// Reads the list.
 pub(crate) fn read(state: &State) -> Members {
+    let members = read_with_revisions(state).into_iter();
+    members.map(|(member, _)| (member.id, member)).collect()
+}
+
+/// The revision since which each member is in the list, by ID.
+pub(crate) fn joined_at(state: &State) -> BTreeMap<u64, i64> {
+    let members = read_with_revisions(state).into_iter();
+    members.map(|(member, at)| (member.id, at)).collect()
+}
+
+fn read_with_revisions(state: &State) -> Vec<(Member, i64)> {
     let request = RangeRequest {
         key: key("").into(),
         range_end: format!("{HIDDEN_PREFIX}store/member0").into(),
@@ -38,7 +49,7 @@ pub(crate) fn read(state: &State) -> Members {
     let members = found
         .iter()
         .filter_map(|kv| match Member::decode(&kv.value[..]) {
-            Ok(member) => Some((member.id, member)),
+            Ok(member) => Some((member, kv.create_revision)),
             Err(error) => {
                 tracing::error!(%error, key = ?kv.key, "ignoring malformed member");
                 None

@@ -20,7 +20,7 @@ use crate::state::State;
 use crate::{Error, MemoryLog, Store, client, incarnation, members, new_identity};
 
 /// The number of revisions that a new cluster skips, like etcd's `--bump-revision`.
-const SKIPPED_REVISIONS: i64 = 1_000_000_000;
+pub(crate) const SKIPPED_REVISIONS: i64 = 1_000_000_000;
 /// The number of earlier stores that are kept beside the present one.
 const MAX_KEPT: usize = 3;
 
@@ -185,6 +185,8 @@ fn read_state(disk: &DiskLog) -> Result<State, Error> {
 
 /// Replaces the store in `dir` with one of a new cluster, which is a later incarnation of both.
 fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
+    // other members derive it from the incarnation
+    let last_revision = state.revision();
     for member in members::read(&state).values() {
         state.replay(&members::remove(&member.name));
     }
@@ -192,7 +194,7 @@ fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
     let replaced = DiskLog::open(dir).ok().flatten();
     let replaced = replaced.and_then(|disk| disk.revision().ok());
     let replaced = replaced.max(client::read_view(dir).map(|view| view.incarnation));
-    let revision = state.revision().max(replaced.unwrap_or(0)) + SKIPPED_REVISIONS;
+    let revision = last_revision.max(replaced.unwrap_or(0)) + SKIPPED_REVISIONS;
     state.restore_revision(revision);
     // no watch can continue across the gap
     state.replay(&Op::Compact(CompactionRequest {

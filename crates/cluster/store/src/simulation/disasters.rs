@@ -75,6 +75,46 @@ impl Simulation {
             }
             self.heal().await?;
         }
+        let stale = self.rng.below(self.site.indices().len());
+        self.recover_stale_machine(stale).await
+    }
+
+    /// A machine is recovered that was off while all others were installed again. They keep their
+    /// cluster. This comes last, because only an operator brings the machine back.
+    async fn recover_stale_machine(&mut self, stale: usize) -> Result<(), String> {
+        let others = Vec::from_iter(self.site.indices().filter(|index| *index != stale));
+        if others.len() < 3 {
+            return Ok(());
+        }
+        self.site.power_off(stale).await;
+        self.site.machine(stale).is_stale = true;
+        for &index in &others {
+            // the votes move to the machines that are online
+            sleep(HEALING / 4).await;
+            self.site.power_off(index).await;
+            let host = others[usize::from(others[0] == index)];
+            eventually(async || {
+                let store = self.store(host).ok_or(format!("m{host} has no store"))?;
+                let removed = store.remove_member(&format!("m{index}")).await;
+                removed.map_err(|error| error.to_string())
+            })
+            .await?;
+            crate::set_aside(&self.site.directory(index)).map_err(|error| error.to_string())?;
+            self.site.power_on(index);
+            self.write(index).await?;
+        }
+        sleep(HEALING / 4).await;
+        self.recover(stale, false).await?;
+        for must_boot in [false, true] {
+            for &index in others.iter().filter(|_| must_boot) {
+                self.site.power_off(index).await;
+            }
+            others.iter().for_each(|index| self.site.power_on(*index));
+            sleep(HEALING / 4).await;
+            for &index in &others {
+                self.write(index).await?;
+            }
+        }
         Ok(())
     }
 

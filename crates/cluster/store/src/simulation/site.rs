@@ -40,6 +40,8 @@ pub(super) struct Machine {
     found_at: Option<Instant>,
     /// Whether it reaches no other machine.
     is_isolated: bool,
+    /// Whether its access list has none of the others, so that they can only ask for its cluster.
+    pub(super) is_stale: bool,
     pub(super) store: Option<Store>,
     /// Ends all of its connections.
     connections: CancellationToken,
@@ -197,7 +199,13 @@ impl Site {
             return None;
         }
         let service = self.machine(to).store.as_ref()?.peer_service();
-        let service = service.map_request(|request: hyper::Request<_>| request.map(Body::new));
+        let is_refused = self.machine(to).is_stale;
+        let service = service.map_request(move |mut request: hyper::Request<_>| {
+            if is_refused && request.uri().path() != crate::DESCRIBE_PATH {
+                *request.uri_mut() = hyper::Uri::from_static("/refused");
+            }
+            request.map(Body::new)
+        });
         let (client, server) = tokio::io::duplex(64 << 10);
         let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(server), TowerToHyperService::new(service));

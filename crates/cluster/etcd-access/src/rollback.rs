@@ -47,10 +47,11 @@ impl RollbackDetector {
     }
 
     /// Continues from a revision that an earlier process knew. If etcd has already answered with a
-    /// lower one, it was rolled back in between.
+    /// lower or a far higher one, it was rolled back in between.
     pub fn resume_from(&self, revision: i64) {
         let current = self.revision();
-        if current > 0 && current < revision {
+        let leapt = revision > 0 && current - revision > MAX_ADVANCE;
+        if leapt || (current > 0 && current < revision) {
             self.record_rollback(current)
         } else {
             self.observe(revision)
@@ -125,6 +126,16 @@ mod tests {
         // requested before that answer
         detector.check_response(5_000_000_000, 6_000_000_001);
         assert_eq!(detector.last_rollback(), last_rollback);
+    }
+
+    #[test]
+    fn leap_is_noticed_if_etcd_answers_before_the_saved_revision_is_read() {
+        let detector = RollbackDetector::default();
+        detector.check_response(0, 1_000_000_070);
+        detector.resume_from(0);
+        assert_eq!(detector.last_rollback(), None, "no revision was saved");
+        detector.resume_from(90);
+        assert!(detector.last_rollback().is_some());
     }
 
     #[test]

@@ -50,5 +50,27 @@ pub(crate) fn import_candidates(orphans: Vec<Orphan>) -> Vec<ImportCandidate> {
         };
         units.insert(orphan.name, unit);
     }
-    units.values().map(ImportCandidate::new).collect()
+    units.values().map(ImportCandidate::from_machine).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use unitfile::UnitFile;
+
+    use super::*;
+
+    #[test]
+    fn an_orphan_with_a_credential_keeps_its_unit_file() {
+        let text = b"[Service]\nLoadCredential=key\n[X-Fleet]\nCredentialVersion=key:1\n";
+        let file = UnitFile::parse(text).unwrap();
+        let orphan = Orphan {
+            name: "a.service".to_owned(),
+            machine_id: "m1".to_owned(),
+            desired_state: DesiredState::Launched.into(),
+            options: client::unit_options(&file),
+        };
+        let imported = import_candidates(vec![orphan]).remove(0).unit.unwrap();
+        assert_eq!(imported.file.hash(), file.hash());
+    }
 }

@@ -43,6 +43,16 @@ impl ImportCandidate {
         }
     }
 
+    /// A unit that a machine has. It keeps the versions of its credentials: with another unit file,
+    /// the machine would stop it.
+    pub(crate) fn from_machine(unit: &v1::Unit) -> Self {
+        let mut candidate = ImportCandidate::new(unit);
+        if let (Ok(transferred), Ok(file)) = (&mut candidate.unit, unit_file(unit)) {
+            transferred.file = file;
+        }
+        candidate
+    }
+
     /// A unit of a cluster with other machines.
     pub(crate) fn from_other_cluster(unit: &v1::Unit) -> Self {
         ImportCandidate::new(&v1::Unit {

@@ -87,7 +87,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     warn_of_misread_options(&candidates);
     let any_skipped = planned.iter().any(|unit| unit.action.is_skipped());
     if options.dry_run {
-        output::eprint(&summary(&planned, "would be imported"));
+        output::eprint(&summary(&planned, 0, "would be imported"));
         return Ok(exit_code(!any_skipped));
     }
     let new_files = Vec::from_iter(planned.iter().filter_map(PlannedImport::new_file));
@@ -98,9 +98,9 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         }
         FileSource::Export(trees) => trees.upload(&cluster.client, new_files).await?,
     }
-    let all_accepted = send(&cluster.client, &planned).await?;
-    output::eprint(&summary(&planned, "imported"));
-    Ok(exit_code(all_accepted && !any_skipped))
+    let refused = send(&cluster.client, &planned).await?;
+    output::eprint(&summary(&planned, refused, "imported"));
+    Ok(exit_code(refused == 0 && !any_skipped))
 }
 
 /// Where the files of the imported units are (`Files=`).
@@ -190,24 +190,28 @@ fn format_plan(planned: &[PlannedImport]) -> String {
     table::with_header(["UNIT", "ACTION"], planned.iter().map(row))
 }
 
-/// Sends the changes and reports refused ones. Returns whether all were accepted.
-async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<bool> {
+/// Sends the changes and reports refused ones. Returns their number.
+async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<usize> {
     let requests: Vec<v1::Unit> = planned.iter().filter_map(PlannedImport::request).collect();
     let response = client.put_units(&requests).await;
-    let mut all_accepted = true;
+    let mut refused = 0;
     for result in response.context("Error importing units")? {
         if let Some(error) = put_error(&result) {
             output::eprint(&format!("Error importing unit {}: {error}", result.name));
-            all_accepted = false;
+            refused += 1;
         }
     }
-    Ok(all_accepted)
+    Ok(refused)
 }
 
-fn summary(planned: &[PlannedImport], imported: &str) -> String {
+/// The units that the cluster has `refused` count as skipped.
+fn summary(planned: &[PlannedImport], refused: usize, imported: &str) -> String {
     let changed = planned.iter().filter(|unit| unit.action.is_change());
     let skipped = planned.iter().filter(|unit| unit.action.is_skipped());
-    let (changed, skipped) = (changed.count(), skipped.count());
+    let (changed, skipped) = (
+        changed.count().saturating_sub(refused),
+        skipped.count() + refused,
+    );
     let unchanged = planned.len() - changed - skipped;
     format!(
         "{changed} of {} units {imported}, {unchanged} unchanged, {skipped} skipped",

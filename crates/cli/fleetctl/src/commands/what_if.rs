@@ -24,8 +24,8 @@ use crate::{machines, output, table};
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Lose these machines (comma-separated)
-    #[arg(long, value_name = "MACHINE", value_delimiter = ',')]
+    /// Lose these machines (name, ID or KEY=VALUE, comma-separated)
+    #[arg(long, value_name = "MACHINE|KEY=VALUE", value_delimiter = ',')]
     lose: Vec<String>,
     /// Drain these machines (name, ID or KEY=VALUE, comma-separated)
     #[arg(long, value_name = "MACHINE|KEY=VALUE", value_delimiter = ',')]
@@ -103,6 +103,10 @@ async fn build_request(
         ..SimulationRequest::default()
     };
     for text in &options.lose {
+        if let Some(found) = machines::find_by_metadata(client, text).await {
+            request.lose.extend(found?.into_iter().map(|it| it.id));
+            continue;
+        }
         let id = machines::find_known(client, text)
             .await
             .with_context(|| text.clone())?

@@ -2,7 +2,10 @@
 //! to a file.
 
 use std::collections::{BTreeMap, HashSet};
-use std::io::{BufWriter, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -22,7 +25,7 @@ use crate::output;
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// File to write
+    /// File to write; - for standard output
     file: PathBuf,
     /// Replace an existing file
     #[arg(long)]
@@ -50,6 +53,15 @@ Examples:
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let path = options.file.display();
     let recipients = recipients(options)?;
+    if let Some(stream) =
+        open_stream(&options.file).with_context(|| format!("cannot write {path}"))?
+    {
+        ensure!(
+            !stream.is_terminal(),
+            "cannot write a backup to a terminal: name a file, or redirect the output"
+        );
+        return write(client, options, &recipients, &stream).await;
+    }
     ensure!(
         options.force || !options.file.exists(),
         "{path} exists; --force replaces it"
@@ -62,23 +74,11 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         directory.is_none_or(Path::is_dir),
         "cannot write {path}: its directory does not exist"
     );
-    let (records, manifests) = read_records(client, options).await?;
     let cannot_write = || format!("cannot write {path}");
     // temporary files have mode 0600
     let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
     let file = file.with_context(cannot_write)?;
-    let stream = Output::new(BufWriter::new(file.as_file()), &recipients);
-    let mut stream = stream.with_context(cannot_write)?;
-    if manifests.is_empty() {
-        stream.write_all(&records).with_context(cannot_write)?;
-    } else {
-        let mut writer = Writer::new(&mut stream, &records).with_context(cannot_write)?;
-        let added = add_files(client, &manifests, &mut writer).await;
-        output::set_status_line("");
-        added?;
-        writer.finish().with_context(cannot_write)?;
-    }
-    stream.finish().with_context(cannot_write)?;
+    write(client, options, &recipients, file.as_file()).await?;
     file.as_file().sync_all().with_context(cannot_write)?;
     let persisted = if options.force {
         file.persist(&options.file)
@@ -99,6 +99,44 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     }
     output::print(&format!("Backup written to {path}"));
     Ok(())
+}
+
+/// Opens standard output for `-`, or a pipe, a device or a descriptor such as `/dev/stdout`, which
+/// must not be replaced with a file. `None` for other paths.
+fn open_stream(path: &Path) -> io::Result<Option<File>> {
+    if path == Path::new("-") || path == Path::new("/dev/stdout") {
+        return Ok(Some(io::stdout().as_fd().try_clone_to_owned()?.into()));
+    }
+    let is_descriptor =
+        path.is_symlink() && (path.starts_with("/dev") || path.starts_with("/proc"));
+    let kind = path.metadata().map(|it| it.file_type());
+    let is_stream =
+        kind.is_ok_and(|it| it.is_fifo() || it.is_char_device() || (is_descriptor && it.is_file()));
+    is_stream
+        .then(|| File::options().append(true).open(path))
+        .transpose()
+}
+
+async fn write(
+    client: &Client,
+    options: &Options,
+    recipients: &[Recipient],
+    file: &File,
+) -> anyhow::Result<()> {
+    let (records, manifests) = read_records(client, options).await?;
+    let cannot_write = || format!("cannot write {}", options.file.display());
+    let stream = Output::new(BufWriter::new(file), recipients);
+    let mut stream = stream.with_context(cannot_write)?;
+    if manifests.is_empty() {
+        stream.write_all(&records).with_context(cannot_write)?;
+    } else {
+        let mut writer = Writer::new(&mut stream, &records).with_context(cannot_write)?;
+        let added = add_files(client, &manifests, &mut writer).await;
+        output::set_status_line("");
+        added?;
+        writer.finish().with_context(cannot_write)?;
+    }
+    stream.finish().with_context(cannot_write)
 }
 
 /// The public keys of both options. clap does not parse them, because its errors repeat the value,

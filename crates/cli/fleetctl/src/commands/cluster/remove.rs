@@ -1,5 +1,7 @@
 //! `fleetctl cluster remove MACHINE`: removes a machine from the cluster.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, bail};
 use api_types::v2::{MachineSummary, Member};
 use clap::Args;
@@ -12,8 +14,9 @@ use crate::{format, output};
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Machine: ID prefix or address
-    machine: String,
+    /// Machines: name, ID prefix or address
+    #[arg(value_name = "MACHINE", required = true)]
+    machines: Vec<String>,
     /// Also remove a machine that is online; its units may run twice until it is off
     #[arg(long)]
     force: bool,
@@ -31,13 +34,16 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .await
         .context("Unable to list the members")?
         .members;
-    let machine_id = find(&members, &options.machine)?;
-    let id = format::machine_id(&machine_id, false);
-    client
-        .remove_member(&machine_id, options.force)
-        .await
-        .with_context(|| format!("Unable to remove machine {id}"))?;
-    output::print(&format!("Machine {id} removed; its certificate is revoked"));
+    // a wrong name removes no machine
+    let found = options.machines.iter().map(|text| find(&members, text));
+    for machine_id in found.collect::<anyhow::Result<BTreeSet<_>>>()? {
+        let id = format::machine_id(&machine_id, false);
+        client
+            .remove_member(&machine_id, options.force)
+            .await
+            .with_context(|| format!("Unable to remove machine {id}"))?;
+        output::print(&format!("Machine {id} removed; its certificate is revoked"));
+    }
     Ok(())
 }
 

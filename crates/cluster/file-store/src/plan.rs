@@ -24,6 +24,10 @@ pub const ABANDONED: Duration = Duration::from_secs(24 * 3600);
 /// record, and a global unit gives each of them a copy.
 const MAX_PUBLISHED: usize = 8;
 
+/// So many machines, in the order of their IDs, look out for zones without a copy. The others need not
+/// follow the machines of a large cluster.
+pub const ZONE_CANDIDATES: usize = 32;
+
 /// What this machine knows about a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Local {
@@ -139,8 +143,35 @@ impl Situation<'_> {
         let is_candidate = |machine: &&MachineId| {
             !holders.contains(machine) && (!failed.contains(machine) || !others(machine))
         };
-        let mut chosen = ranking.iter().copied().filter(is_candidate).take(missing);
-        has_source && chosen.any(|machine| machine == self.machine)
+        let mut others = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
+        let mut chosen = self.take_for_zones(&holders, &mut others);
+        // machines of earlier releases have no zone, and count on all others to follow the ranking
+        if self.copies.zones.len() < self.copies.machines.len() {
+            chosen.extend(ranking.iter().copied().filter(is_candidate).take(missing));
+        } else {
+            let missing = missing.saturating_sub(chosen.len());
+            chosen.extend(others.into_iter().take(missing));
+        }
+        has_source && chosen.contains(&self.machine)
+    }
+
+    /// Takes one of the `candidates` for each zone without a copy, until there is a zone for each voter.
+    fn take_for_zones<'m>(
+        &self,
+        holders: &BTreeSet<&MachineId>,
+        candidates: &mut Vec<&'m MachineId>,
+    ) -> Vec<&'m MachineId> {
+        let Copies {
+            zones, machines, ..
+        } = self.copies;
+        let mut covered = BTreeSet::from_iter(holders.iter().filter_map(|it| zones.get(*it)));
+        let end = machines.iter().nth(ZONE_CANDIDATES);
+        let adds_zone = |machine: &mut &MachineId| {
+            covered.len() < self.voters
+                && end.is_none_or(|end| *machine < end)
+                && zones.get(*machine).is_some_and(|zone| covered.insert(zone))
+        };
+        candidates.extract_if(.., adds_zone).collect()
     }
 
     fn publishes_copy(&self, manifest: &Digest) -> bool {

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::plan::{ABANDONED, Local, Plan, Situation, candidates, lacks_copies};
+use crate::plan::{ABANDONED, Local, Plan, Situation, ZONE_CANDIDATES, candidates, lacks_copies};
 use crate::store::lock;
 use crate::{Contents, Error, Holding};
 
@@ -89,11 +89,12 @@ impl Contents {
 
     /// Whether this machine, which has no files, may have to take a missing copy. Otherwise it follows
     /// neither the machines nor the unit files of the cluster.
-    async fn may_be_chosen(&self, copies: &Copies) -> bool {
+    async fn may_be_chosen(&self, copies: &Copies, has_zone: bool) -> bool {
         if copies.records.is_empty() {
             return false;
         }
-        let count = candidates(copies, self.0.voters);
+        let count =
+            candidates(copies, self.0.voters).max(if has_zone { ZONE_CANDIDATES } else { 0 });
         let Ok(first) = self.0.registry.first_machines(count).await else {
             return true;
         };
@@ -124,7 +125,15 @@ impl Reconciler {
         let is_involved = shared.copies.borrow().is_some()
             || !holdings.is_empty()
             || !lock(&shared.reservations).is_empty();
-        if !is_involved && !self.contents.may_be_chosen(self.watch.copies()).await {
+        let has_zone = membership
+            .as_ref()
+            .is_some_and(|it| !it.machine.zone.is_empty());
+        if !is_involved
+            && !self
+                .contents
+                .may_be_chosen(self.watch.copies(), has_zone)
+                .await
+        {
             return;
         }
         self.watch.follow_cluster().await;

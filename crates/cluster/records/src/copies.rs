@@ -156,7 +156,10 @@ impl Records {
                 self.leases.clear();
             }
             Watched::Files => self.manifests.clear(),
-            Watched::Machines => self.copies.machines.clear(),
+            Watched::Machines => {
+                self.copies.machines.clear();
+                self.copies.zones.clear();
+            }
         }
     }
 
@@ -183,9 +186,16 @@ impl Records {
                 };
             }
             Some(RecordChange::Machine(id, Some(machine))) if Copies::can_keep(&machine) => {
+                self.copies.zones.remove(&id);
+                if !machine.zone.is_empty() {
+                    self.copies.zones.insert(id.clone(), machine.zone.clone());
+                }
                 self.copies.machines.insert(id);
             }
-            Some(RecordChange::Machine(id, _)) => drop(self.copies.machines.remove(&id)),
+            Some(RecordChange::Machine(id, _)) => {
+                self.copies.machines.remove(&id);
+                self.copies.zones.remove(&id);
+            }
             _ => {}
         }
     }

@@ -155,6 +155,9 @@ pub struct Machine {
     /// Whether the machine only votes, and runs no unit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub witness: bool,
+    /// The value of its metadata key `store_zone_key`; empty if it has none, and in earlier releases.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub zone: String,
 }
 
 impl Machine {
@@ -182,6 +185,7 @@ impl Machine {
             podman: None,
             early_expiry: false,
             witness: false,
+            zone: String::new(),
         }
     }
 }

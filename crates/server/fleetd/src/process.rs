@@ -308,7 +308,16 @@ impl Process {
             .facts()
             .describe(&config.public_ip, config.metadata.clone())?;
         let witness = config.witness;
-        Ok(Machine { witness, ..machine })
+        let zone = config
+            .metadata
+            .get(&config.store_zone_key)
+            .cloned()
+            .unwrap_or_default();
+        Ok(Machine {
+            witness,
+            zone,
+            ..machine
+        })
     }
 
     fn facts(&self) -> MachineFacts {

@@ -248,3 +248,25 @@ fn further_machines_become_candidates_when_the_first_ones_fail() {
     world.lose('m');
     assert!(lacks_copies(&world.copies, 3));
 }
+
+#[test]
+fn copies_spread_over_the_zones() {
+    let zones = || {
+        "abcdefg"
+            .chars()
+            .zip("1112233".chars())
+            .map(|(machine, zone)| (id(machine), zone.to_string()))
+    };
+    let mut world = World::new("abcdefg", 3);
+    world.copies.zones.extend(zones());
+    world.deploy('b', V1);
+    assert_eq!(world.holders(V1), "bdf");
+
+    // the machines get their zones later
+    let mut world = World::new("abcdefg", 3);
+    world.deploy('a', V1);
+    assert_eq!(world.holders(V1), "abc");
+    world.copies.zones.extend(zones());
+    world.settle();
+    assert_eq!(world.holders(V1), "abcdf");
+}

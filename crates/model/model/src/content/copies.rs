@@ -34,6 +34,8 @@ pub struct Copies {
     pub named: BTreeSet<Digest>,
     /// The machines that [can keep copies](Copies::can_keep).
     pub machines: BTreeSet<MachineId>,
+    /// The zones of those machines that have one.
+    pub zones: BTreeMap<MachineId, String>,
     /// The records of all machines, by manifest.
     pub records: BTreeMap<Digest, BTreeMap<MachineId, CopyRecord>>,
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::Backing;
 
-use crate::support::{SLEEP, run_story, running_units};
+use crate::support::{SLEEP, ensure_undisturbed, run_story, running_units, start_test_unit};
 
 /// The machines may need longer than their leases to find the restored records. systemd stops the fenced
 /// units then, and they start again as soon as the leader has made a new schedule.
@@ -48,8 +48,35 @@ fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
     })
 }
 
+fn a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move() -> Result<()> {
+    run_story("restored-secret-s", 2, Backing::EmbeddedStore, |cluster| {
+        let unit = format!("{SLEEP}LoadCredential=key\n[X-Fleet]\nUpdateSettleSec=0\n");
+        cluster.write_unit("app/app.service", &unit)?;
+        cluster.write_unit("app/credentials/key", "one")?;
+        cluster.fleetctl("apply app")?;
+        cluster.fleetctl("cluster backup /root/fleet.backup")?;
+        cluster.write_unit("app/credentials/key", "two")?;
+        cluster.fleetctl("apply app")?;
+        let before = running_units(cluster)?;
+        cluster.fleetctl("cluster restore --yes /root/fleet.backup")?;
+        cluster.wait_for_members(2)?;
+        start_test_unit(cluster, "next.service")?;
+        ensure_undisturbed(cluster, &before)?;
+        let other = if before["app.service"].0 == "m1" {
+            "m2"
+        } else {
+            "m1"
+        };
+        cluster.fleetctl(&format!("move app.service {other}"))?;
+        let key = "/run/fleet/credentials/app.service/key";
+        ensure!(cluster.machine(other)?.read(["cat", key])? == "two");
+        Ok(())
+    })
+}
+
 mod long {
     crate::support::tests! {
+        a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move,
         a_restore_moves_no_unit_and_holds_up_no_fenced_one,
     }
 }

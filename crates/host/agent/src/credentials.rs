@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
-use agent_plan::{Failure, Version};
+use agent_plan::{Failure, UnitEvent, Version};
 use futures_util::future::BoxFuture;
-use model::credentials::UsedCredential;
+use model::credentials::{UsedCredential, used_credentials};
+use systemd::Systemd;
+use tokio::time::sleep;
 use unitfile::Hash;
 
+use crate::agent::Agent;
+use crate::blocking::run_blocking;
 use crate::failure::with_causes;
 use crate::unit_files::{Credential, Credentials, UnitFiles};
 
@@ -20,6 +25,58 @@ pub type CredentialResult = Result<Option<Vec<u8>>, Box<dyn Error + Send + Sync>
 pub trait CredentialSource: Debug + Send + Sync {
     /// Returns the value of a credential. `None` if it does not exist.
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult>;
+
+    /// Stores a value that a unit has, if the cluster has lost it. The default suits a source that loses
+    /// none.
+    fn restore<'a>(
+        &'a self,
+        _: &'a UsedCredential,
+        _value: &'a [u8],
+    ) -> BoxFuture<'a, RestoreResult> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+/// The result of [`CredentialSource::restore`].
+pub type RestoreResult = Result<(), Box<dyn Error + Send + Sync>>;
+
+/// The delay before a value is written back again.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+impl<S: Systemd> Agent<S> {
+    /// Writes the credentials of this machine's units back whenever the records were lost or restored, so
+    /// that the units can start on other machines. Never returns if the cluster can have credentials.
+    pub(crate) async fn restore_credentials(&self) {
+        let Some(source) = &self.credentials else {
+            return;
+        };
+        loop {
+            let epoch = self.registry.epoch();
+            // at other times, a missing credential was deleted on purpose
+            if self.registry.last_rollback().is_some() {
+                let files = Arc::clone(&self.files);
+                let values = run_blocking(move || files.credential_values()).await;
+                for (credential, value) in values.unwrap_or_default() {
+                    while let Err(error) = source.restore(&credential, &value).await {
+                        tracing::debug!(credential.name, %error, "cannot write a credential back: retrying");
+                        sleep(RETRY_DELAY).await;
+                    }
+                }
+            }
+            self.registry.required_epoch_after(epoch).await;
+        }
+    }
+
+    /// Fails the preparation of a version whose credentials are missing, before the running one stops.
+    pub(crate) async fn require_credentials(&self, prepared: &mut UnitEvent) {
+        let UnitEvent::Prepared(Ok(file)) = prepared else {
+            return;
+        };
+        let used = used_credentials(file);
+        if let Err(failure) = read_all(self.credentials.as_deref(), &self.files, &used).await {
+            *prepared = UnitEvent::Prepared(Err(failure));
+        }
+    }
 }
 
 /// Returns the credentials of each version that names any, or why one is missing.

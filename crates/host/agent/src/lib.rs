@@ -54,7 +54,7 @@ pub use agent::{Agent, AgentError};
 pub use agent_plan::LeaveLimits;
 pub use containers::Containers;
 pub use counters::Counters;
-pub use credentials::{CredentialResult, CredentialSource};
+pub use credentials::{CredentialResult, CredentialSource, RestoreResult};
 pub use fetch::{ContentSource, FetchResult};
 pub use own_units::OwnUnits;
 pub use unit_files::{Directories, FileError, UnitHistory, own_program};

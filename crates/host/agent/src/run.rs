@@ -42,6 +42,7 @@ impl<S: Systemd> Agent<S> {
             Box::pin(self.run_writer.run(&machine, self.systemd())),
             self.revision_file.keep_saved(&self.registry, memberships),
             Box::pin(self.follow_podman()),
+            Box::pin(self.restore_credentials()),
             self.own_units.release_names()
         );
         Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agent::{CredentialResult, CredentialSource};
+use agent::{CredentialResult, CredentialSource, RestoreResult};
 use api_types::v2::CredentialChange;
 use futures_util::future::BoxFuture;
 use identity::{CredentialCipher, credential_label, new_credential_version};
@@ -226,6 +226,34 @@ impl Credentials {
         self.value(&self.cipher().await?, name, &version).await
     }
 
+    /// Stores a value that a machine has, if the records lack it. It becomes the latest one only if there is
+    /// no other.
+    async fn restore_used(
+        &self,
+        credential: &UsedCredential,
+        value: &[u8],
+    ) -> Result<(), CredentialError> {
+        let (name, cipher) = (credential.name.clone(), self.cipher().await?);
+        let version = match &credential.version {
+            Some(version) => version.clone(),
+            None if self.records.credential(&name).await?.is_some() => return Ok(()),
+            None => new_credential_version()?,
+        };
+        let write = CredentialWrite {
+            value: cipher.encrypt(&credential_label(&name, &version), value)?,
+            record: CredentialRecord {
+                version,
+                time: crate::clock::unix_time().as_secs(),
+                author: "fleetd".to_owned(),
+                size: value.len() as u64,
+                set: String::new(),
+                unknown_fields: model::UnknownFields::default(),
+            },
+            name,
+        };
+        Ok(self.records.restore_credential(&write).await?)
+    }
+
     async fn cipher(&self) -> Result<CredentialCipher, CredentialError> {
         let authority = self
             .records
@@ -240,6 +268,14 @@ impl Credentials {
 }
 
 impl CredentialSource for Credentials {
+    fn restore<'a>(
+        &'a self,
+        credential: &'a UsedCredential,
+        value: &'a [u8],
+    ) -> BoxFuture<'a, RestoreResult> {
+        Box::pin(async move { Ok(self.restore_used(credential, value).await?) })
+    }
+
     fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult> {
         Box::pin(async move { Ok(self.read_used(credential).await?) })
     }

@@ -148,6 +148,21 @@ impl IdentityRecords {
         Ok(())
     }
 
+    /// Writes the value and the record of a version, each only if it is missing.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn restore_credential(&self, write: &CredentialWrite) -> Result<(), Error> {
+        let value_key = self.credential_value_key(&write.name, &write.record.version);
+        let key = self.credential_key(&write.name);
+        let value = TxnOp::put(value_key.clone(), write.value.clone(), None);
+        for (key, put) in [(value_key, value), (key.clone(), put(key, &write.record))] {
+            let txn = Txn::new().when([compare::absent(key)]).and_then([put]);
+            self.etcd.txn("restoring a credential", txn).await?;
+        }
+        Ok(())
+    }
+
     /// Replaces the encrypted value of a version with what `change` makes of it, unless that is `None`.
     ///
     /// # Errors

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use agent_plan::{Action, Basis, Intents, Note, Observation, Question, UnitEvent, Version, Wait};
+use agent_plan::{
+    Action, Basis, Intent, Intents, Note, Observation, Question, UnitEvent, Version, Wait,
+};
 use model::activity::CLEAN_EXIT;
 use systemd::Systemd;
 use unitfile::{Hash, UnitName};
@@ -41,7 +43,7 @@ impl<S: Systemd> Driver<S> {
         if has_lease_expired && let Err(error) = self.agent.files.remove_lease_expired_mark() {
             tracing::warn!(error = %with_causes(&error), "cannot remove mark of expired lease");
         }
-        self.start_work(work, intents.basis);
+        self.start_work(work, intents);
         self.end_fetches();
         self.log_new_waits(&plan.waits);
         (self.waits, self.wake_at) = (plan.waits, plan.wake_at);
@@ -102,7 +104,7 @@ impl<S: Systemd> Driver<S> {
         }
     }
 
-    fn start_work(&mut self, work: Work, basis: Basis) {
+    fn start_work(&mut self, work: Work, intents: &Intents) {
         let Work {
             fetches,
             questions,
@@ -119,15 +121,25 @@ impl<S: Systemd> Driver<S> {
         }
         if !fetches.is_empty() {
             let known = self.known_files.clone();
+            let must_run =
+                |name: &UnitName| matches!(intents.units.get(name), Some(Intent::Run { .. }));
+            let mut running = Vec::from_iter(fetches.iter().map(|(name, _)| name.clone()));
+            running.retain(|name| must_run(name) && self.machine.may_be_up(name));
             self.run(|agent| async move {
-                TaskResult::of_units(fetch_files(&agent.registry, fetches, known).await)
+                let mut prepared = fetch_files(&agent.registry, fetches, known).await;
+                for (name, event) in &mut prepared {
+                    if running.contains(name) {
+                        agent.require_credentials(event).await;
+                    }
+                }
+                TaskResult::of_units(prepared)
             });
         }
         for (question, units) in questions {
             let asker = Asker {
                 registry: self.agent.registry.clone(),
                 machine: self.machine_id.clone(),
-                is_leaving: matches!(basis, Basis::Leaving(_)),
+                is_leaving: matches!(intents.basis, Basis::Leaving(_)),
             };
             self.run(|_| async move { TaskResult::Observed(asker.ask(question, units).await) });
         }

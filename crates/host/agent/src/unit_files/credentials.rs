@@ -11,8 +11,9 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use agent_plan::FileState;
 use model::UnitSpec;
-use model::credentials::EnvironmentFile;
+use model::credentials::{EnvironmentFile, UsedCredential};
 use unitfile::UnitName;
 
 use super::error::OrFileError as _;
@@ -111,6 +112,21 @@ impl UnitFiles {
         let directory = self.drop_in_directory(name);
         create_directory(&directory, 0o755)?;
         write_if_changed(&directory.join(ENVIRONMENT_DROP_IN), &drop_in)
+    }
+
+    /// The values that the units of this machine have got from the cluster.
+    pub(crate) fn credential_values(&self) -> Vec<(UsedCredential, Vec<u8>)> {
+        let mut values = Vec::new();
+        for (name, found) in self.scan().unwrap_or_default() {
+            let FileState::Present(version) = found.file else {
+                continue;
+            };
+            for used in &version.spec.credentials {
+                let value = fs::read(self.credential_directory(&name).join(&used.name));
+                values.extend(value.map(|value| (used.clone(), value)));
+            }
+        }
+        values
     }
 
     /// Removes the credentials of a unit.

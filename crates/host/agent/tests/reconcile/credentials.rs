@@ -99,3 +99,17 @@ async fn panic_in_a_batch_ends_the_agent_so_that_another_one_takes_over() {
     machine.start_agent();
     machine.wait_until_running("web.service").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn unit_keeps_running_while_the_credential_of_its_next_version_is_missing() {
+    let mut machine = TestMachine::start().await;
+    machine.credentials.set("password", "1", "old");
+    machine.launch(&[("web.service", &uses("1"))]).await;
+    machine.wait_until_running("web.service").await;
+    machine.launch(&[("web.service", &uses("2"))]).await;
+    let state = machine
+        .wait_for("web.service", |state| !state.problem.is_empty())
+        .await;
+    assert!(state.problem.contains("does not exist"), "{state:?}");
+    assert_eq!(state.active, "active");
+}

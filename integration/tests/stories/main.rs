@@ -71,6 +71,7 @@ mod systemd;
 mod systemd_versions;
 mod templates;
 mod timers;
+mod total_loss;
 mod unit_lifecycle;
 mod unit_syntax;
 mod unit_types;

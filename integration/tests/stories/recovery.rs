@@ -142,6 +142,24 @@ fn two_clusters_become_one_when_they_meet() -> Result<()> {
     })
 }
 
+fn a_machine_that_knows_no_member_finds_the_cluster_and_is_not_recovered() -> Result<()> {
+    run_story("stale-s", 2, Backing::EmbeddedStore, |cluster| {
+        cluster.machine("m2")?.kill()?;
+        cluster.wait_for_members(1)?;
+        cluster.grow(5, &crate::support::fleet()?)?;
+        cluster.wait_for_votes()?;
+        cluster.machine("m1")?.kill()?;
+        let (stale, member) = (cluster.machine("m2")?, cluster.machine("m3")?);
+        stale.boot()?;
+        wait_for_status(stale, "have joined while this machine was off")?;
+        let recovered = stale.run(["fleetctl", "cluster", "recover", "--yes"])?;
+        crate::support::ensure_failed_with(&recovered, "The cluster continues at")?;
+        let join = member.read(["fleetctl", "cluster", "token"])?;
+        stale.read(["sh", "-c", join.trim()])?;
+        wait_for_status(stale, "The cluster is writable")
+    })
+}
+
 /// Waits until each job runs on one machine, according to their systemds.
 fn ensure_each_runs_once(cluster: &Cluster) -> Result<()> {
     wait_for("each job to run once", TIMEOUT, || {
@@ -165,5 +183,6 @@ mod long {
     crate::support::tests! {
         removed_machines_start_nothing_when_their_power_returns,
         two_clusters_become_one_when_they_meet,
+        a_machine_that_knows_no_member_finds_the_cluster_and_is_not_recovered,
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use api_types::v2::{
-    ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, ReplaceCaRequest, ReplaceCaResponse,
-    Token, TokenRequest, User, UserRequest, UserResponse,
+    BackupSummary, ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, ReplaceCaRequest,
+    ReplaceCaResponse, Token, TokenRequest, User, UserRequest, UserResponse,
 };
 use hyper::Method;
 use hyper::body::Bytes;
@@ -151,6 +151,18 @@ impl Client {
     pub async fn backup(&self) -> Result<Bytes, ClientError> {
         self.send_slowly(Method::GET, "/fleet/v2/cluster/backup", None)
             .await
+    }
+
+    /// Returns what a backup contains.
+    ///
+    /// # Errors
+    /// If the request fails, or the backup is malformed.
+    pub async fn inspect_backup(&self, backup: Vec<u8>) -> Result<BackupSummary, ClientError> {
+        let path = "/fleet/v2/cluster/inspect-backup";
+        decode(
+            path,
+            &self.send_slowly(Method::POST, path, Some(backup)).await?,
+        )
     }
 
     /// Replaces all records with those of a backup.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use identity::CertificateOwner;
 use model::MachineId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,6 +22,8 @@ pub struct AddressBook {
     machines: Mutex<BTreeMap<MachineId, Addresses>>,
     /// The address from which this machine has last reached another one.
     own: Mutex<Option<IpAddr>>,
+    /// Machines with a certificate of the CA that the access list did not contain, latest first.
+    unlisted: Mutex<Vec<(CertificateOwner, String)>>,
     /// Counts the addresses that were added.
     additions: watch::Sender<u64>,
     /// The machine that leads the store; `None` if there is none.
@@ -72,6 +75,22 @@ impl AddressBook {
         known.reported.truncate(MAX_ADDRESSES);
         drop(machines);
         self.additions.send_modify(|count| *count += 1);
+    }
+
+    /// Notes the address of a machine that the access list does not contain.
+    pub(super) fn saw_unlisted(&self, owner: &CertificateOwner, address: String) {
+        let mut unlisted = self.unlisted.lock().unwrap_or_else(PoisonError::into_inner);
+        unlisted.retain(|(_, known)| *known != address);
+        unlisted.insert(0, (owner.clone(), address));
+        unlisted.truncate(MAX_ADDRESSES);
+    }
+
+    /// The latest machines that the access list did not contain, with their addresses.
+    pub(super) fn unlisted(&self) -> Vec<(CertificateOwner, String)> {
+        self.unlisted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Notes that a machine has sent a request.

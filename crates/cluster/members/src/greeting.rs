@@ -78,6 +78,12 @@ impl MemberConnector {
             // the access list decides what others may do
             _ => None,
         };
+        if let (None, Some(owner)) = (&member, owner)
+            && matches!(owner.subject, Subject::Machine(_))
+        {
+            self.addresses()
+                .saw_unlisted(owner, join_port(&ip.to_string(), other.port));
+        }
         if let Some(machine) = member.as_ref().filter(|_| other.is_copy) {
             instances.note_copy(machine, ip);
         }

@@ -94,6 +94,8 @@ pub use this_member::{OpenError, ThisMember};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use identity::{CertificateOwner, Subject};
 use model::MachineId;
 use records::IdentityRecords;
 
@@ -117,6 +119,26 @@ pub struct ClusterHandle {
 }
 
 impl ClusterHandle {
+    /// The address of a machine that has a leader, and that this one's access list does not contain: it
+    /// has joined while this one was off. A removed machine can claim the same, so only an operator acts
+    /// on the answer.
+    pub async fn find_unlisted_cluster(&self) -> Option<String> {
+        let store = self.store.as_ref()?;
+        let ask = async |(owner, address): (CertificateOwner, String)| {
+            let Subject::Machine(id) = &owner.subject else {
+                return None;
+            };
+            let is_unlisted = self.access_list.caller(Some(&owner)) == Caller::Anonymous;
+            (is_unlisted && store.has_leader_at(id, &address).await).then_some(address)
+        };
+        let unlisted = self.connector.addresses().unlisted().into_iter();
+        join_all(unlisted.map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .next()
+    }
+
     /// Whether the fleetd of another member accepts a connection within `limit`, at its published
     /// address or where it was found.
     pub async fn responds(&self, id: &MachineId, limit: Duration) -> bool {

@@ -63,6 +63,7 @@ impl ClusterHandle {
                 .as_ref()
                 .is_some_and(|it| it.status().is_writable),
             disk,
+            backup_error: self.store.as_ref().and_then(|it| it.backup_error()),
             links: links.into_iter().flatten().collect(),
             clock_ahead_millis: 0,
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api_types::v2::{DiskState, StoreRole};
+use api_types::v2::{BackupSummary, DiskState, StoreRole};
 use axum::body::Body;
 use futures_util::future::BoxFuture;
 use model::MachineId;
@@ -36,6 +36,12 @@ pub trait StoreControl: Send + Sync {
     /// Returns the age of this machine's latest automatic backup; none if there is none.
     fn backup_age(&self) -> Option<Duration>;
 
+    /// Why this machine's latest automatic backup has failed.
+    fn backup_error(&self) -> Option<String>;
+
+    /// Reads what a backup contains, and changes nothing.
+    fn inspect(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<BackupSummary>>;
+
     /// Replaces all records with those of a backup. `new_ca` is the CA's certificate if it was replaced:
     /// see [`keep_present_authority`](super::keep_present_authority).
     fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>>;
@@ -45,6 +51,9 @@ pub trait StoreControl: Send + Sync {
 
     /// Finds a cluster that continues without this machine.
     fn find_new_cluster(&self) -> BoxFuture<'_, Option<NewCluster>>;
+
+    /// Whether the store of another machine has a leader.
+    fn has_leader_at<'a>(&'a self, id: &'a MachineId, address: &'a str) -> BoxFuture<'a, bool>;
 
     /// Makes fleetd start again, because the records have changed its identity.
     fn restart(&self);

@@ -19,6 +19,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::cluster::sample;
+use crate::parts::Server;
 use crate::peers::{Connect, channel};
 use crate::proto::etcdserverpb::{PutRequest, RangeRequest};
 use crate::proto::peerpb::peer_client::PeerClient;
@@ -180,6 +181,17 @@ impl Store {
     /// can join there. Otherwise the store must be opened again, and does not vote any more.
     pub async fn left_behind(&self) -> NewCluster {
         found(self.shared.left_behind.subscribe()).await
+    }
+
+    /// Whether the member `name` at `address` answers, and has a leader.
+    pub async fn has_leader_at(&self, name: &str, address: &str) -> bool {
+        let connect = match self.parts().server() {
+            Server::Copy(replica) => replica.reach.map(|it| it.connect.clone()),
+            Server::Client(client) => Some(client.cluster.connect.clone()),
+        };
+        let Some(connect) = connect else { return false };
+        let described = describe(&mut client(name, address, &connect)).await;
+        described.is_ok_and(|it| it.has_leader)
     }
 
     /// Asks other members for a cluster that continues without this one's copy.

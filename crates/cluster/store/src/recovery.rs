@@ -5,6 +5,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -12,15 +13,17 @@ use raft::eraftpb::{Entry, EntryType};
 use crate::log::{DiskLog, NewFile, run_blocking};
 use crate::node::Node;
 use crate::parts::Server;
-use crate::proto::etcdserverpb::CompactionRequest;
+use crate::proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
 use crate::proto::storepb::Command;
 use crate::proto::storepb::command::Op;
 use crate::raft_node::InitialState;
 use crate::state::State;
-use crate::{Error, MemoryLog, Store, client, incarnation, members, new_identity};
+use crate::{Error, HIDDEN_PREFIX, MemoryLog, Store, client, incarnation, members, new_identity};
 
 /// The number of revisions that a new cluster skips, like etcd's `--bump-revision`.
 pub(crate) const SKIPPED_REVISIONS: i64 = 1_000_000_000;
+/// The hidden key with the time of a backup.
+const TIME_KEY: &str = "store/backup-time";
 /// The number of earlier stores that are kept beside the present one.
 const MAX_KEPT: usize = 3;
 
@@ -33,14 +36,39 @@ impl Store {
     /// # Errors
     /// The file cannot be written, or this member is a client and reaches no copy.
     pub async fn backup(&self, path: &Path) -> Result<(), Error> {
-        let state = match self.parts().server() {
+        let mut state = match self.parts().server() {
             Server::Copy(replica) => replica.node.latest_state().await,
             Server::Client(client) => client.export().await.map_err(|status| Error::NoCopy {
                 reason: status.message().to_owned(),
             })?,
         };
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        state.replay(&Op::Put(PutRequest {
+            key: format!("{HIDDEN_PREFIX}{TIME_KEY}").into(),
+            value: now.as_secs().to_string().into(),
+            ..Default::default()
+        }));
         let path = path.to_owned();
         run_blocking(move || DiskLog::write_backup(&path, new_cluster(&state))).await
+    }
+
+    /// When the backup was written that these records come from, in seconds since the Unix epoch.
+    /// Releases before 1.3.0 do not record it.
+    pub fn backup_time(&self) -> Option<u64> {
+        let request = RangeRequest {
+            key: format!("{HIDDEN_PREFIX}{TIME_KEY}").into(),
+            ..Default::default()
+        };
+        let found = self.replica()?.node.state().range(&request).ok()?.kvs;
+        std::str::from_utf8(&found.first()?.value)
+            .ok()?
+            .parse()
+            .ok()
+    }
+
+    /// The revision of this member's copy; `None` if it has none.
+    pub fn revision(&self) -> Option<i64> {
+        Some(self.replica()?.node.state().revision())
     }
 }
 

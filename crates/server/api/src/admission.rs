@@ -18,8 +18,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::error::ApiError;
 use super::routes::{MONITORING, SETS};
 
-/// The request that has the largest body, a backup. It is not collected in memory.
-const RESTORE: &str = "/fleet/v2/cluster/restore";
+/// The requests that have the largest body, a backup. It is not collected in memory.
+const WITH_BACKUP: [&str; 2] = [
+    "/fleet/v2/cluster/restore",
+    "/fleet/v2/cluster/inspect-backup",
+];
 
 /// What a response that continues with new events takes.
 const STREAM_BYTES: usize = 64 << 10;
@@ -73,7 +76,7 @@ pub(super) async fn refuse_excess(request: Request, next: Next) -> Response {
 
 /// The memory that the body of a request may take.
 fn body_bytes(request: &Request) -> usize {
-    if request.uri().path() == RESTORE || request.body().is_end_stream() {
+    if WITH_BACKUP.contains(&request.uri().path()) || request.body().is_end_stream() {
         return 0;
     }
     let length = request

@@ -227,6 +227,8 @@ fn v2() -> Vec<Route> {
         POST "/cluster/ca" Admin => cluster::ca::post;
         /// all records, including the private key of the cluster
         GET "/cluster/backup" Admin => cluster::store::backup;
+        /// the time, units, sets and members of the backup in the body
+        POST "/cluster/inspect-backup" Admin => cluster::store::inspect;
         /// replaces all records with those of a backup
         POST "/cluster/restore" Admin => cluster::store::restore;
         /// what would be lost if this machine continued alone

@@ -47,7 +47,7 @@ pub(crate) struct Client {
     /// The directory of the store.
     pub(crate) dir: PathBuf,
     profile: Profile,
-    cluster: ClusterOptions,
+    pub(crate) cluster: ClusterOptions,
     known: watch::Sender<Known>,
     links: watch::Sender<Links>,
     /// Notified when a link has news.

@@ -150,6 +150,10 @@ pub struct ClusterStatus {
     /// The address of a member with a CA that the answering machine has missed; otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub new_ca_at: String,
+    /// The address of a member that has a leader, and has joined while the answering machine was off;
+    /// otherwise empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub continues_at: String,
     /// The latest replacement of the CA, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_replacement: Option<CaReplacement>,
@@ -262,4 +266,29 @@ pub struct RecoverStatus {
     pub without_leader_seconds: u64,
     /// The IDs of the voters that do not respond.
     pub missing: Vec<String>,
+}
+
+/// What a backup contains.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupSummary {
+    /// When it was written, in seconds since the Unix epoch; `None` if that was before 1.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<u64>,
+    /// The names of the units.
+    pub units: Vec<String>,
+    /// The names of the sets.
+    pub sets: Vec<String>,
+    /// The units with `Sticky=yes`, whose data is on their machines.
+    pub sticky_units: Vec<String>,
+    /// The IDs of the members.
+    pub members: Vec<String>,
+}
+
+/// Explains to a machine that its cluster continues with members that it does not know.
+pub fn missed_new_members(address: &str) -> String {
+    format!(
+        "The cluster continues at {address}, with members that have joined while this machine was off. Run \
+         \"fleetctl cluster token\" there, and the printed command here."
+    )
 }

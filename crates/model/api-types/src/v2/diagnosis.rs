@@ -45,6 +45,12 @@ impl ClusterStatus {
             problems.extend(self.disk_problem(member, &name));
             problems.extend(self.link_problems(member, &name));
         }
+        problems.extend(self.reports.iter().filter_map(|report| {
+            let (machine, error) = (name(&report.machine_id), report.backup_error.as_ref()?);
+            Some(format!(
+                "The automatic backup on {machine} has failed: {error}."
+            ))
+        }));
         problems.extend(self.clock_problems(&name));
         problems.extend(describe_missing_copies(&self.missing_copies, &name));
         problems

@@ -38,6 +38,9 @@ fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
     if !status.new_ca_at.is_empty() {
         return super::missed_ca_replacement(&status.new_ca_at);
     }
+    if !status.continues_at.is_empty() {
+        return super::missed_new_members(&status.continues_at);
+    }
     if !status.removed_by.is_empty() {
         return format!(
             "This machine was removed from the cluster, which continues at {}. No units start here; those that \

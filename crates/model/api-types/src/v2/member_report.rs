@@ -24,6 +24,9 @@ pub struct MemberReport {
     /// The result of a write to its embedded store; `None` if no write was tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskState>,
+    /// Why its latest automatic backup has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_error: Option<String>,
     /// Its connections to other members.
     pub links: Vec<Link>,
     /// How far its clock is at least ahead of that of the machine that has asked; negative if it is

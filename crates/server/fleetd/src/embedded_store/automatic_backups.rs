@@ -1,4 +1,4 @@
-//! Backs up the records at fixed intervals.
+//! Backs up the records every hour while they change, and otherwise twice a day.
 //!
 //! The clock of a machine may be wrong, and be corrected at any time. So the pauses between backups
 //! are measured without it, and a backup that is dated in the future counts as the oldest.
@@ -25,13 +25,16 @@ use model::ca_replacement::Phase;
 use records::AccessList;
 use store::Store;
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::EmbeddedStore;
 use crate::config::Config;
 
-/// The interval between two backups.
+/// The longest interval between two backups.
 const INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
+/// The limits of [`interval_for_changes`].
+const MIN_INTERVAL: Duration = Duration::from_secs(60);
+const BUSY_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// The delay after a failure, for instance because the disk is full.
 const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 /// The number of backups to keep.
@@ -138,29 +141,54 @@ async fn write_and_check(store: &Store, path: &Path) -> Result<(), store::Error>
 }
 
 /// Backs up a store, whenever the last backup is old enough or one is `due`.
-pub(super) async fn run(store: Store, target: Target, due: Arc<Notify>) {
+pub(super) async fn run(
+    store: Store,
+    target: Target,
+    due: Arc<Notify>,
+    errors: watch::Sender<Option<String>>,
+) {
     // fleetd may have crashed during a backup
     target.remove_temporary_files();
-    let mut pause = time_left(&list(&target.directory, Timestamp::now()), Timestamp::now());
+    let backups = || list(&target.directory, Timestamp::now());
+    let mut latest_time = Instant::now() + time_left(&backups(), Timestamp::now());
+    let mut saved_revision = None;
     loop {
         target.encrypt_earlier().await;
-        _ = timeout(pause, due.notified()).await;
+        let pause = interval_for_changes(&backups(), Timestamp::now());
+        let is_due = timeout_at(latest_time.min(Instant::now() + pause), due.notified())
+            .await
+            .is_ok();
         // all records would have to be sent to each client
         store.wait_for_copy().await;
-        pause = match back_up(&store, &target, Timestamp::now()).await {
+        let revision = store.revision();
+        if !is_due && revision == saved_revision && Instant::now() < latest_time {
+            continue;
+        }
+        match back_up(&store, &target, Timestamp::now()).await {
             Ok(path) => {
                 tracing::info!(path = %path.display(), "backed up the cluster's store");
-                INTERVAL
+                errors.send_replace(None);
+                (saved_revision, latest_time) = (revision, Instant::now() + INTERVAL);
             }
             Err(error) => {
                 tracing::error!(
                     error = &*error,
                     "backing up the cluster's store failed: retrying"
                 );
-                RETRY_DELAY
+                errors.send_replace(Some(format!("{error:#}")));
+                latest_time = Instant::now() + RETRY_DELAY;
             }
         }
     }
+}
+
+/// The interval between backups while the records change. It grows with the age of the first backup,
+/// which is that of an empty cluster.
+fn interval_for_changes(backups: &[Backup], now: Timestamp) -> Duration {
+    let oldest = backups.iter().find_map(|backup| backup.age(now));
+    oldest
+        .unwrap_or_default()
+        .clamp(MIN_INTERVAL, BUSY_INTERVAL)
 }
 
 impl EmbeddedStore {

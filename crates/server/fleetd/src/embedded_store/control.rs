@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use api_types::v2::{DiskState, StoreRole};
+use api_types::v2::{BackupSummary, DiskState, StoreRole};
 use axum::body::Body;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::io::ReaderStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{EmbeddedStore, automatic_backups};
+use super::{EmbeddedStore, automatic_backups, last_leader, summary};
 
 /// Access to a running store.
 struct Control {
@@ -29,6 +29,8 @@ struct Control {
     previous_records: Option<PathBuf>,
     /// Held while a backup is written: all have the same temporary name.
     backup_file: Mutex<()>,
+    backup_error: watch::Receiver<Option<String>>,
+    key_prefix: String,
 }
 
 impl EmbeddedStore {
@@ -40,6 +42,8 @@ impl EmbeddedStore {
             max_copies: self.max_copies,
             has_new_records: self.has_new_records.clone(),
             backup_file: Mutex::default(),
+            backup_error: self.backup_error.clone(),
+            key_prefix: self.key_prefix.clone(),
             previous_records: self.previous_records.clone(),
         }
     }
@@ -53,7 +57,10 @@ impl StoreControl for Control {
         StoreStatus {
             leader: status.leader.as_ref().and_then(parse),
             is_writable: status.is_writable,
-            without_leader: status.without_leader,
+            without_leader: match status.leader {
+                Some(_) => Duration::ZERO,
+                None => status.without_leader.max(last_leader::age(&self.dir)),
+            },
             members: members
                 .filter_map(|member| Some((parse(&member.name)?, describe(member))))
                 .collect(),
@@ -108,6 +115,26 @@ impl StoreControl for Control {
 
     fn backup_age(&self) -> Option<Duration> {
         automatic_backups::latest_age(&automatic_backups::directory(&self.dir))
+    }
+
+    fn backup_error(&self) -> Option<String> {
+        self.backup_error
+            .borrow()
+            .clone()
+            .filter(|_| self.store.has_copy())
+    }
+
+    fn inspect(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<BackupSummary>> {
+        Box::pin(async move {
+            let directory = self.dir.parent().unwrap_or(&self.dir);
+            let path = receive(backup, directory).await?;
+            let scratch = TempDir::with_prefix_in("upload-", directory)?;
+            Box::pin(summary::read(&path, scratch.path(), &self.key_prefix)).await
+        })
+    }
+
+    fn has_leader_at<'a>(&'a self, id: &'a MachineId, address: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(self.store.has_leader_at(id.as_str(), address))
     }
 
     fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>> {

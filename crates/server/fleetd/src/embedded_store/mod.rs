@@ -8,7 +8,9 @@ mod addresses;
 mod automatic_backups;
 mod control;
 mod failed_disk;
+mod last_leader;
 mod members;
+mod summary;
 
 pub use members::cluster_options;
 
@@ -19,7 +21,7 @@ use std::time::Duration;
 use model::MachineId;
 use records::{Channel, Registry};
 use store::{ClusterOptions, Options, Store};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
@@ -42,6 +44,9 @@ pub struct EmbeddedStore {
     previous_records: Option<PathBuf>,
     /// Notified when an automatic backup must not wait for its time.
     backup_due: Arc<Notify>,
+    /// Why the latest automatic backup has failed.
+    backup_error: watch::Receiver<Option<String>>,
+    key_prefix: String,
 }
 
 /// Why the store cannot be used.
@@ -117,6 +122,7 @@ impl EmbeddedStore {
             source,
         };
         let previous_records = previous_records(&dir);
+        last_leader::inherit(&dir);
         let store = match Store::open(options.clone()).await {
             Err(error @ store::Error::Damaged { .. }) if has_others => {
                 tracing::error!(%error, "copying the cluster's store from another member");
@@ -136,7 +142,10 @@ impl EmbeddedStore {
             automatic_backups::Target::new(config),
             Arc::<Notify>::default(),
         );
-        let backups = automatic_backups::run(store.clone(), target, backup_due.clone());
+        let (errors, backup_error) = watch::channel(None);
+        let leaders = last_leader::follow(store.clone(), dir.clone());
+        tokio::spawn(closing.clone().run_until_cancelled_owned(leaders));
+        let backups = automatic_backups::run(store.clone(), target, backup_due.clone(), errors);
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));
@@ -149,6 +158,8 @@ impl EmbeddedStore {
             has_new_records: CancellationToken::new(),
             previous_records,
             backup_due,
+            backup_error,
+            key_prefix: config.etcd_key_prefix.clone(),
         })
     }
 

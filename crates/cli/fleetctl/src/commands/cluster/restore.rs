@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use api_types::v2::BackupSummary;
 use backup::Backup;
 use clap::Args;
 use client::{Client, ContentSource, UploadProgress};
@@ -12,7 +13,7 @@ use model::resources::format_size;
 
 use super::key_file::read_keys;
 use super::new_records;
-use crate::{confirm, output};
+use crate::{confirm, format, output, timestamp};
 
 /// Replace the cluster's store with a backup
 #[derive(Debug, Args)]
@@ -40,6 +41,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let identities = read_keys("--identity", &options.identity)?;
     let backup = Backup::open(&options.file, &identities);
     let mut backup = backup.with_context(|| format!("cannot read {path}"))?;
+    // an earlier fleetd cannot tell, and the restore itself reports a damaged backup
+    if let Ok(summary) = client.inspect_backup(backup.records.clone()).await {
+        show(client, &summary).await;
+    }
     let question = format!("Replace the cluster's store with {path}?");
     output::eprint("Users and machines that were removed after the backup return with it.");
     if !options.yes {
@@ -56,6 +61,45 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     restored.context("The records are restored, but not all files of units; repeat the command")?;
     output::print(&format!("Store restored from {path}"));
     Ok(())
+}
+
+/// Prints what a backup contains, and what its restore means for the present members.
+async fn show(client: &Client, summary: &BackupSummary) {
+    let list = |names: &[String]| {
+        format::or_dash(&format::names(&Vec::from_iter(
+            names.iter().map(String::as_str),
+        )))
+    };
+    let time = summary.time.map_or_else(
+        || "unknown".to_owned(),
+        |time| timestamp::format(time.saturating_mul(1000), false),
+    );
+    output::eprint(&format!(
+        "Written: {time}\nUnits:   {}\nSets:    {}",
+        list(&summary.units),
+        list(&summary.sets)
+    ));
+    let Ok(present) = client.cluster_status().await else {
+        return;
+    };
+    let ids = present.members.iter().map(|it| &it.machine_id);
+    let (kept, new): (Vec<_>, Vec<_>) = ids.partition(|id| summary.members.contains(id));
+    let others = new.into_iter().filter(|id| **id != present.machine_id);
+    let others = Vec::from_iter(others.map(|id| format::short_id(id).to_owned()));
+    if !others.is_empty() {
+        output::eprint(&format!(
+            "WARNING: the backup lacks the members {}. If they lose their access, run \"rm -r \
+             /var/lib/fleet/identity && systemctl restart fleet\" there, and let them join with a new token.",
+            list(&others)
+        ));
+    }
+    if kept.len() < summary.members.len() && !summary.sticky_units.is_empty() {
+        output::eprint(&format!(
+            "WARNING: the backup does not contain the data of {}. If a machine with such data is lost, load the \
+             data from its own backup, or repeat the migration with \"fleetctl restart\".",
+            list(&summary.sticky_units)
+        ));
+    }
 }
 
 /// Uploads the files that the cluster lacks. Units that need them wait meanwhile.

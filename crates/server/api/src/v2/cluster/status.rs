@@ -40,6 +40,9 @@ pub(crate) async fn get(
     if !status.writable {
         status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
     }
+    if status.members.iter().all(|it| !it.leader) && status.removed_by.is_empty() {
+        status.continues_at = cluster.find_unlisted_cluster().await.unwrap_or_default();
+    }
     let known = status.clone();
     let reports = async {
         match diagnosis? {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_types::v2::{RecoverStatus, StoreRole, missed_ca_replacement};
+use api_types::v2::{RecoverStatus, StoreRole, missed_ca_replacement, missed_new_members};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -24,6 +24,15 @@ pub(crate) async fn backup(State(api): State<Arc<Api>>) -> Result<Response, ApiE
         .map_err(|error| failed("backing up the cluster's store", &error))?;
     let content_type = (header::CONTENT_TYPE, "application/octet-stream");
     Ok(([content_type], backup).into_response())
+}
+
+/// `POST /fleet/v2/cluster/inspect-backup` describes a backup. It is no parameter of `restore`, which
+/// earlier releases would ignore.
+pub(crate) async fn inspect(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+    let summary = store(api.cluster()?)?.inspect(body).await;
+    Ok(json::response(
+        &summary.map_err(|error| failed("reading a backup", &error))?,
+    ))
 }
 
 /// `POST /fleet/v2/cluster/restore` replaces all records with those of a backup.
@@ -83,6 +92,9 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
     }
     if let Some(address) = cluster.identity.later_authority() {
         return Err(ApiError::conflict(missed_ca_replacement(&address)));
+    }
+    if let Some(address) = cluster.find_unlisted_cluster().await {
+        return Err(ApiError::conflict(missed_new_members(&address)));
     }
     if !store.has_copy() {
         let name = |id: &MachineId| cluster.access_list.host(id).unwrap_or(id.to_string());

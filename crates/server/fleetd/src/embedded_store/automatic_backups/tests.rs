@@ -110,3 +110,12 @@ fn a_clock_that_was_wrong_causes_one_backup_and_no_long_pause() {
     assert_eq!(pause(&[], "2026-03-03T07:00:00Z"), Duration::ZERO);
     assert_eq!(pause(&corrected, "2026-03-05T07:00:00Z"), Duration::ZERO);
 }
+
+#[test]
+fn the_changes_of_a_new_cluster_are_backed_up_soon() {
+    let first = [Backup::parse("2026-03-03T060000Z.backup".into()).unwrap()];
+    let minutes = |now| interval_for_changes(&first, time(now)).as_secs() / 60;
+    assert_eq!(minutes("2026-03-03T06:00:00Z"), 1);
+    assert_eq!(minutes("2026-03-03T06:08:00Z"), 8);
+    assert_eq!(minutes("2026-03-09T06:00:00Z"), 60);
+}

@@ -17,6 +17,7 @@ mod addresses;
 mod batches;
 mod engines;
 mod files;
+mod health;
 mod instances;
 mod names;
 mod requirements;
@@ -87,6 +88,7 @@ pub(crate) async fn check(
     };
     problems.extend(files.iter().flat_map(names::problems));
     problems.extend(engines::problems(files, &units));
+    problems.extend(health::problems(files, &units));
     problems.extend(addresses::problems(client, files, &units).await);
     problems.extend(files::problems(client, files, named).await);
     let (paths, mut request) = request(files);

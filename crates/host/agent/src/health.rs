@@ -6,6 +6,7 @@
 mod check_service;
 mod command;
 mod network;
+mod unverified;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use model::names::{DOMAIN, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET};
-use systemd::Systemd;
+use systemd::{JobResult, Systemd};
 use unitfile::UnitName;
 
 use crate::files::replace;
@@ -37,9 +37,31 @@ pub struct NameUnits {
 impl NameUnits {
     /// Writes the units and opens the server's socket. Replaces the servers of another release.
     ///
+    /// If the socket cannot have all `addresses`, it serves only this machine.
+    ///
     /// # Errors
     /// A file cannot be written, or systemd refuses a request.
     pub async fn install(&self, systemd: &impl Systemd) -> io::Result<()> {
+        let mut listens = self.try_install(systemd).await?;
+        if !listens && !self.addresses.is_empty() {
+            tracing::error!(
+                addresses = ?self.addresses,
+                "cannot listen at dns_listen, so only this machine gets the names; see \
+                 \"journalctl -u {SERVER_SOCKET}\", free the address, and restart fleetd"
+            );
+            let mut local = self.clone();
+            local.addresses.clear();
+            listens = local.try_install(systemd).await?;
+        }
+        listens.then_some(()).ok_or_else(|| {
+            io::Error::other(format!(
+                "cannot listen at {SERVER_ADDRESS}; see \"journalctl -u {SERVER_SOCKET}\""
+            ))
+        })
+    }
+
+    /// Returns whether the server's socket listens.
+    async fn try_install(&self, systemd: &impl Systemd) -> io::Result<bool> {
         fs::create_dir_all(&self.files.directory)?;
         let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
         let resolver_conf = resolv_conf::with_resolver(&machine_conf);
@@ -57,10 +79,8 @@ impl NameUnits {
                 .await
                 .map_err(io::Error::other)?;
         }
-        systemd
-            .start(&unit(SERVER_SOCKET)?)
-            .await
-            .map_err(io::Error::other)?;
+        let job = systemd.start(&unit(SERVER_SOCKET)?).await;
+        let result = job.map_err(io::Error::other)?.result().await;
         // services have used it since the boot, and the removal of the package may have stopped it
         if self.files.resolv_conf().exists() {
             systemd
@@ -72,7 +92,7 @@ impl NameUnits {
             let link = unit(RESOLVED_LINK_SERVICE)?;
             systemd.start(&link).await.map_err(io::Error::other)?;
         }
-        Ok(())
+        Ok(!matches!(result, JobResult::Failed(_)))
     }
 
     /// Stops and removes what [`install`](Self::install) has created, if anything.

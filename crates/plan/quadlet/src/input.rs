@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use model::files::{self, words};
-use model::requirements::{RESOLVE_NAMES, SECTION};
+use model::requirements::{Probe, RESOLVE_NAMES, SECTION};
 use model::{Requirements, fence};
 use unitfile::{UnitName, UnitOption, expand_specifiers};
 
@@ -253,7 +253,8 @@ impl Source<'_> {
             .all(|it| ["bridge", "default", "podman"].contains(it))
         {
             self.replace("Network", [NAMES_NETWORK.to_owned()]);
-            let create = format!("podman network create --ignore {NAMES_NETWORK}");
+            // podman 6 isolates networks by default, even from the ports that others publish
+            let create = format!("podman network create --ignore -o isolate=false {NAMES_NETWORK}");
             self.add_to("Service", "ExecStartPre", create);
         }
         // `[Pod]` has no `DNS=` before 5.3
@@ -274,8 +275,8 @@ impl Source<'_> {
         if requirements.fence {
             self.adapt_to_fence();
         }
-        if quadlet.value("HealthCmd").is_some() && requirements.health_check.is_some() {
-            self.share_health_check();
+        if let Some(check) = quadlet.value("HealthCmd").and(requirements.health_check) {
+            self.share_health_check(&check.probe);
         }
     }
 
@@ -323,12 +324,16 @@ impl Source<'_> {
         }
     }
 
-    /// fleetd runs the check. podman's own timer remains only where the start waits for it.
-    fn share_health_check(&mut self) {
-        if self.quadlet.value("Notify") != Some("healthy") {
+    /// podman's own timer is off if fleetd runs podman's check, unless the start waits for it.
+    fn share_health_check(&mut self, probe: &Probe) {
+        let is_run_by_fleetd =
+            matches!(probe, Probe::Command(line) if line.contains(" healthcheck run "));
+        if self.quadlet.value("Notify") == Some("healthy") {
+            if self.quadlet.value("HealthInterval").is_none() {
+                self.add("HealthInterval", "5s");
+            }
+        } else if is_run_by_fleetd {
             self.replace("HealthInterval", ["disable".to_owned()]);
-        } else if self.quadlet.value("HealthInterval").is_none() {
-            self.add("HealthInterval", "5s");
         }
     }
 

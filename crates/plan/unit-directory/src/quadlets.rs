@@ -10,6 +10,7 @@
 
 mod advice;
 mod groups;
+mod health;
 mod paths;
 mod service;
 mod sources;

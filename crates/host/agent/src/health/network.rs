@@ -3,25 +3,29 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use identity::tls::AcceptAnyCertificate;
 use model::requirements::ProbeAddress;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
 use super::Verdict;
+use super::unverified::Unverified;
 use crate::failure::with_causes;
 
 /// How much of a response is read. Servers log an error if a client leaves in the middle of one.
 const MAX_BODY: usize = 256 << 10;
+/// How long the body of a response is read. The status decides, and a stream of events never ends.
+const BODY_TIME: Duration = Duration::from_millis(250);
 /// How much of the response to a failed check is kept for its output.
 const MAX_EXCERPT: usize = 1024;
 
@@ -100,10 +104,10 @@ impl Connector {
 
 fn tls_connector() -> Result<TlsConnector, rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
+        .with_custom_certificate_verifier(Arc::new(Unverified))
         .with_no_client_auth();
     Ok(Arc::new(config).into())
 }
@@ -123,7 +127,10 @@ async fn exchange(
     request: Request<Empty<Bytes>>,
 ) -> Verdict {
     let invalid = |error: hyper::Error| format!("no valid HTTP response: {}", with_causes(&error));
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+    let handshake = hyper::client::conn::http1::Builder::new()
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .allow_spaces_after_header_name_in_responses(true)
+        .handshake(TokioIo::new(stream));
     let (mut sender, connection) = handshake.await.map_err(invalid)?;
     let verdict = async { judge(sender.send_request(request).await.map_err(invalid)?).await };
     let connection = async {
@@ -145,8 +152,9 @@ async fn judge(response: Response<Incoming>) -> Verdict {
     let content_type = head.headers.get(CONTENT_TYPE);
     let is_page = content_type.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
     let (mut length, mut excerpt) = (0, Vec::new());
+    let deadline = Instant::now() + BODY_TIME;
     while length < MAX_BODY
-        && let Some(Ok(frame)) = body.frame().await
+        && let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await
     {
         let data = frame.into_data().unwrap_or_default();
         length += data.len();

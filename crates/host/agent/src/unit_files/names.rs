@@ -46,6 +46,8 @@ impl UnitFiles {
         // podman writes the resolv.conf of a container
         if !version.spec.requirements.is_quadlet {
             drop_in += &format!("[Service]\nBindReadOnlyPaths=-{resolv_conf}:/etc/resolv.conf\n");
+            // the C library would ask nscd, which reads the machine's resolv.conf
+            drop_in += "InaccessiblePaths=-/run/nscd\n";
         }
         let directory = self.lasting_drop_in_directory(name);
         create_directory(&directory, 0o755)?;
@@ -59,6 +61,7 @@ impl UnitFiles {
 }
 
 /// Whether the names occur in a service's options, in its credentials, or in a file that it names.
+/// `ResolveNames=` overrides that.
 ///
 /// Any of the files that travel with a service may have them, and it has a mount namespace anyway.
 fn uses_names(version: &Version, credentials: &Credentials) -> bool {
@@ -75,6 +78,10 @@ fn uses_names(version: &Version, credentials: &Credentials) -> bool {
             .is_some();
     if name.unit_type() != UnitType::Service || has_own_network {
         return false;
+    }
+    let choice = file.values(SECTION, RESOLVE_NAMES).last();
+    if choice.is_some_and(|value| !value.trim().is_empty()) {
+        return file.is_enabled(SECTION, RESOLVE_NAMES);
     }
     let in_credential = |credential: &Credential| match credential {
         Credential::Cluster(value) => are_mentioned_in(value),

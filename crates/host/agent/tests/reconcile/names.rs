@@ -14,6 +14,8 @@ async fn only_a_service_that_mentions_the_names_gets_a_resolv_conf_of_its_own() 
         ("Environment=HOST=db.example.com", false),
         ("LoadCredential=app.conf", true),
         ("LoadCredential=app.conf\nPrivateNetwork=yes", false),
+        ("[X-Fleet]\nResolveNames=yes", true),
+        ("LoadCredential=app.conf\n[X-Fleet]\nResolveNames=no", false),
         ("Environment=HOST=1.web.fleet.internal", true),
     ] {
         let text = format!("{SLEEP}{options}\n");

@@ -3,26 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use model::Requirements;
 use model::credentials::used_credentials;
-use model::requirements::{QUADLET_USES, SECTION};
-use model::{Requirements, parse_time_span};
+use model::requirements::QUADLET_USES;
 use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
 
-use super::Member;
+use super::{Member, health};
 use crate::{FileKind, SourceFile};
 
 /// `TimeoutStopSec=` of a fenced container. It may run for twice as long after its machine's lease.
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The defaults of podman's health checks, in seconds. Its interval of 30 would be slow to notice a
-/// failure, and each check costs a tenth of a second of processor time.
-const HEALTH_INTERVAL: u64 = 10;
-const HEALTH_TIMEOUT: u64 = 30;
-const HEALTH_RETRIES: u64 = 3;
-/// The default of `HealthCheckStartSec=`.
-const HEALTH_START: u64 = 90;
-/// The longest period that a health check may have.
-const DAY: u64 = 86_400;
 
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
     let known = members.iter().map(|it| Used::new(&it.quadlet, &it.service));
@@ -35,7 +25,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
         ports(member);
         match member.quadlet.kind() {
             QuadletKind::Container => {
-                health_check(member);
+                health::imply(member);
                 stop_timeout(member);
             }
             // the members wait for their pod, which has no program that could crash
@@ -128,56 +118,6 @@ fn ports(member: &mut Member) {
         let example = port.replace("%i", "1");
         if !is_local && example.parse::<u16>().is_ok_and(|number| number > 0) {
             member.implied.add_fleet("Port", port);
-        }
-    }
-}
-
-fn health_check(member: &mut Member) {
-    let quadlet = &member.quadlet;
-    let has_check = quadlet.value("HealthCmd").is_some_and(|it| it != "none");
-    let is_decided = quadlet.file.values(SECTION, "HealthCheck").next().is_some();
-    if !has_check || is_decided || quadlet.is_job() {
-        return;
-    }
-    let seconds = |option| {
-        quadlet
-            .value(option)
-            .and_then(parse_time_span)
-            .filter(|it| *it > 0)
-    };
-    let interval = seconds("HealthInterval")
-        .unwrap_or(HEALTH_INTERVAL)
-        .min(DAY);
-    let timeout = seconds("HealthTimeout").unwrap_or(HEALTH_TIMEOUT).min(DAY);
-    let retries = quadlet
-        .value("HealthRetries")
-        .and_then(|it| it.parse::<u16>().ok());
-    let retries = retries.map_or(HEALTH_RETRIES, u64::from).max(1);
-    let start = seconds("HealthStartPeriod")
-        .unwrap_or(0)
-        .saturating_add(interval * retries);
-    // without the option, each check would write an event to the journal
-    let command = format!(
-        "podman --events-backend=none healthcheck run {}",
-        quadlet.podman_name()
-    );
-    let action = (quadlet.value("HealthOnFailure") == Some("none")).then(|| "report".to_owned());
-    for (option, value) in [
-        ("HealthCheck", Some(command)),
-        ("HealthCheckIntervalSec", Some(interval.to_string())),
-        ("HealthCheckTimeoutSec", Some(timeout.to_string())),
-        (
-            "HealthCheckFailures",
-            (retries != HEALTH_RETRIES).then(|| retries.to_string()),
-        ),
-        (
-            "HealthCheckStartSec",
-            (start > HEALTH_START).then(|| start.min(DAY).to_string()),
-        ),
-        ("HealthCheckAction", action),
-    ] {
-        if let Some(value) = value.filter(|_| !quadlet.has_fleet_option(option)) {
-            member.implied.add_fleet(option, value);
         }
     }
 }

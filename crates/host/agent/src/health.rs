@@ -141,12 +141,16 @@ impl<S: Systemd> CheckJob<S> {
     async fn repeat(&self, commands: &mut CommandRunner<'_, S>) {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
-        let interval = self.options.interval;
+        let (interval, mut is_redirected) = (self.options.interval, false);
         let mut due = Instant::now() + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
             let is_rare = ready_by.is_none() && interval >= 2 * TICK;
             sleep_until(if is_rare { self.tick_before(due) } else { due }).await;
             let result = self.check(&mut connector, commands).await;
+            if connector.redirect.is_some() != is_redirected {
+                is_redirected = !is_redirected;
+                self.report_redirect(connector.redirect.as_deref().unwrap_or_default());
+            }
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
             if !(had_passed && has_passed) {
                 self.report(result);
@@ -172,6 +176,16 @@ impl<S: Systemd> CheckJob<S> {
         let checked = (unit, UnitEvent::Checked { run, result });
         // the driver may have ended
         let _ = self.results.send(TaskResult::of_units([checked]));
+    }
+
+    fn report_redirect(&self, redirect: &str) {
+        let (unit, redirect) = (self.version.spec.names.record.clone(), one_line(redirect));
+        if !redirect.is_empty() {
+            tracing::warn!(%unit, redirect, "health check gets only a redirect, which always passes");
+        }
+        let event = UnitEvent::Redirected(self.run, redirect);
+        // the driver may have ended
+        let _ = self.results.send(TaskResult::of_units([(unit, event)]));
     }
 
     /// Returns a part of the interval that differs between units, so that units which start together are

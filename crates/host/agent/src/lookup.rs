@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_plan::{Answer, Failure, Observation, Question, UnitEvent};
 use model::handover::{HandoverState, awaits_fetch, handover_state};
 use model::health::Peers;
-use model::{DesiredState, MachineId};
+use model::{Activity, DesiredState, MachineId};
 use records::{RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -56,6 +56,7 @@ impl Asker {
             Question::Handover => self.handovers(&units).await,
             Question::Fetch => self.fetches(&units).await,
             Question::Desired => self.desired_states(&units).await,
+            Question::ReadySince => self.ready_times(&units).await,
             Question::Peers => self.peers(&units).await,
         };
         let unknown = |error| vec![Answer::Unknown(with_causes(&error)); units.len()];
@@ -115,6 +116,17 @@ impl Asker {
             let machine = self.machine.as_ref();
             let peers = machine.map(|machine| Peers::in_service(&states, unit, machine));
             Answer::Peers(peers.unwrap_or_default())
+        };
+        Ok(units.iter().map(answer).collect())
+    }
+
+    async fn ready_times(&self, units: &[UnitName]) -> Answers {
+        let states = self.registry.unit_states(units).await?;
+        let answer = |unit| {
+            let states = states.get(unit).into_iter().flat_map(BTreeMap::values);
+            let ready = states.filter(|state| state.activity() == Activity::Running);
+            let times = ready.map(|state| state.health.as_ref().map_or(state.since, |it| it.since));
+            Answer::ReadySince(times.min())
         };
         Ok(units.iter().map(answer).collect())
     }

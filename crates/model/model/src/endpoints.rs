@@ -5,9 +5,9 @@ mod endpoint;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use unitfile::UnitName;
+use unitfile::{UnitName, UnitType};
 
-use crate::{Activity, Cluster, Machine, Requirements, UnitState};
+use crate::{Activity, Cluster, Kind, Machine, MachineId, Requirements, UnitState};
 
 pub use endpoint::Endpoint;
 
@@ -70,7 +70,11 @@ impl Cluster {
                     machine,
                     state,
                     requirements: self.running_version(unit, state)?,
-                    availability: Availability::of(state, machine),
+                    availability: if self.has_unhealthy_service(unit, state, id) {
+                        Availability::Down
+                    } else {
+                        Availability::of(state, machine)
+                    },
                 })
             }));
         }
@@ -85,6 +89,17 @@ impl Cluster {
             }
         }
         copies
+    }
+
+    /// Whether the unit is a socket whose service is unhealthy. A socket stays listed while its service
+    /// is down or starting: a request is what starts the service.
+    fn has_unhealthy_service(&self, unit: &UnitName, state: &UnitState, id: &MachineId) -> bool {
+        let service_state = || {
+            let kind = Kind::of(unit, &self.files.get(&state.hash)?.file);
+            self.unit_states.get(kind.activated_unit()?)?.get(id)
+        };
+        unit.unit_type() == UnitType::Socket
+            && service_state().is_some_and(|it| it.activity() == Activity::Unhealthy)
     }
 
     fn running_version(&self, name: &UnitName, state: &UnitState) -> Option<Arc<Requirements>> {

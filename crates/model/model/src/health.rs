@@ -25,6 +25,9 @@ pub struct Health {
     /// The output of a recent check that failed, in one line; empty while the unit is ready.
     #[serde(skip_serializing_if = "is_default")]
     pub output: String,
+    /// The redirect with which the check has passed, such as `HTTP 301 Moved Permanently to /a/`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub redirect: String,
     /// How often in a row fleetd has restarted the unit because it was unhealthy.
     #[serde(skip_serializing_if = "is_default")]
     pub restarts: u32,

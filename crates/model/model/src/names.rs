@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `web` | of `web.service`, `web.socket` and their instances that take [requests](crate::endpoints) |
 //! | `1.web` | of `web@1.service` |
+//! | `any.web`, `any.1.web` | the same, including those that are up and not ready |
 //! | `_http._tcp.web` | the ports of `web` with the name `http` |
 //! | `n1.member` | of the machine with this host name or ID |
 //! | `member` | of all machines; it is the name in their certificates |
@@ -27,6 +28,10 @@ pub const DOMAIN: &str = "fleet.internal";
 
 /// The label below which the machines are. No unit gets it.
 pub const MEMBER: &str = "member";
+
+/// The label before the name of a unit that includes the copies that are not ready. An instance with
+/// this name keeps it.
+pub const ANY: &str = "any";
 
 /// How many seconds clients may keep an answer, including one that has no records.
 pub const TTL_SECONDS: u32 = 1;

@@ -14,7 +14,9 @@ use model::run::Stamp;
 use unitfile::UnitName;
 
 use crate::failure::Failure;
+use crate::inquiry::Question;
 use crate::intent::{Basis, Intent};
+use crate::late_dependencies;
 use crate::need::{Change, Need, StopReason, need, triggered_units};
 use crate::plan::Action;
 use crate::running_jobs::running_jobs;
@@ -288,6 +290,9 @@ fn watch_failures(draft: &mut Draft<'_>) {
         }
         if let Some(time) = unit.restart_backoff.restart_at() {
             draft.has_come(time);
+        }
+        for service in late_dependencies::awaited(unit, draft.state.basis, draft.now) {
+            draft.ask(service, Question::ReadySince);
         }
     }
 }

@@ -9,6 +9,7 @@ use unitfile::UnitName;
 
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent, Intents, LeaveLimits};
+use crate::late_dependencies;
 use crate::need::{Need, need, triggered_units};
 use crate::phase::Transition;
 use crate::plan::Note;
@@ -64,6 +65,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         is_needed
     });
     start_dependents(state, now);
+    late_dependencies::start_again(state, now);
     count_unhealthy(state, now);
     if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
         state.departure = Some(departure(&state.units, limits, now));

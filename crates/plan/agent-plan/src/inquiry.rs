@@ -26,6 +26,8 @@ pub enum Question {
     Desired,
     /// Do the other instances of its service fail their health checks, too?
     Peers,
+    /// Since when has it been ready on any machine?
+    ReadySince,
 }
 
 /// The answer to a [`Question`].
@@ -41,6 +43,8 @@ pub enum Answer {
     Desired(DesiredState),
     /// The health of the other instances.
     Peers(Peers),
+    /// The Unix time since which a copy has been ready; none if no copy is.
+    ReadySince(Option<u64>),
     /// The records have no answer, for this reason.
     Unknown(String),
 }
@@ -55,7 +59,7 @@ impl Question {
             Question::OtherCopy | Question::Fetch => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
             Question::Desired => constant(Duration::from_secs(1)),
-            Question::Peers => Pauses {
+            Question::Peers | Question::ReadySince => Pauses {
                 first: Duration::from_secs(1),
                 longest: Duration::from_secs(4),
             },

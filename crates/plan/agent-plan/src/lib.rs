@@ -33,6 +33,7 @@ mod failure;
 mod follow;
 mod inquiry;
 mod intent;
+mod late_dependencies;
 mod machine;
 mod need;
 mod observation;

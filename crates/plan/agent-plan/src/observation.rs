@@ -82,6 +82,8 @@ pub enum UnitEvent {
         /// The output of a check that has failed, in one line.
         result: Result<(), String>,
     },
+    /// The check of this run passes with this redirect; it is empty if the redirects have ended.
+    Redirected(u64, String),
     /// systemd has accepted or refused the restart of the unhealthy unit. Its status tells the rest.
     RestartQueued,
     /// The reason of its first crash since its start.

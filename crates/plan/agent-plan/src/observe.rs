@@ -117,6 +117,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.health.checked(check, run, result, now);
             }
         }
+        UnitEvent::Redirected(run, redirect) => unit.health.redirected(run, redirect),
         UnitEvent::RestartQueued => {
             unit.seen.is_outdated = true;
             unit.attempt.succeed();

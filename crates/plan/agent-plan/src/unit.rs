@@ -58,6 +58,8 @@ pub(crate) struct Unit {
     pub(crate) reload: Reload,
     /// Until when a socket or path unit gets another start if it fails: its service has a new version.
     pub(crate) retry_until: Option<Duration>,
+    /// The Unix time at which a service in its `After=` became ready, if that has caused another start.
+    pub(crate) dependency_ready_at: Option<u64>,
     /// Since when the unit has been out of names and endpoints, because a stop follows.
     pub(crate) withdrawn_since: Option<Duration>,
     /// Why the latest plan has postponed the next step.

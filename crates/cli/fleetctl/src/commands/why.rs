@@ -157,13 +157,19 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
 fn health(status: &UnitStatus, full: bool) -> String {
     let line = |state: &MachineUnitState| {
         let health = state.health.as_ref()?;
-        if status.global && health.status == HealthStatus::Ready {
+        if status.global && health.status == HealthStatus::Ready && health.redirect.is_empty() {
             return None;
         }
         let machine = format::machine_id(&state.machine_id, full);
         let mut line = format!("Health on machine {machine}: {}", health.status);
         if status.global && !health.output.is_empty() {
             line += &format!(" ({})", health.output);
+        }
+        if !health.redirect.is_empty() {
+            line += &format!(
+                "; the check gets only a redirect ({}), which always passes: use its target in HealthCheck=",
+                health.redirect
+            );
         }
         if health.restarts > 0 {
             line += &format!("; restarts because of the check: {}", health.restarts);

@@ -135,5 +135,6 @@ fn write_file(
         Some(text) => files.write_as(version, text)?,
         None => files.write(version)?,
     };
+    must_reload |= files.share_tmp_with_check(version)?;
     Ok(files.write_names(version, credentials)? || must_reload)
 }

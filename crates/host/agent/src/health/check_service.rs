@@ -16,6 +16,12 @@ use unitfile::{UnitFile, UnitName};
 /// Ends the output of the command with the line that has asked for it, and the exit status.
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
 
+/// Looks for the program in the directories of its first argument, as systemd does. `$PATH` comes last.
+const SEARCH: &str = r#"set -f; IFS=:; for end in $$1; do end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
+
+/// Where systemd looks for the program of a service without `ExecSearchPath=`.
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 const PRESERVE: &str = "RuntimeDirectoryPreserve";
 
 /// The beginnings of the options that say how a service starts, ends and logs.
@@ -108,7 +114,11 @@ pub(super) fn text(
         add("Environment", &format!("MAINPID={}", execution.main_pid));
     }
     let command = with_names_of(unit, command, true);
-    add("ExecStart", &format!("/bin/sh -c '{LOOP}' sh {command}"));
+    let path = with_names_of(unit, &search_path(files), true);
+    add(
+        "ExecStart",
+        &format!("/bin/sh -c '{SEARCH}; {LOOP}' sh \"{path}\" {command}"),
+    );
     let socket = format!("file:{}", socket.display()).replace('%', "%%");
     add("StandardInput", &socket);
     add("StandardOutput", &socket);
@@ -119,6 +129,18 @@ pub(super) fn text(
     }
     text + "StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
             TimeoutStopSec=5\nLogLevelMax=notice\n"
+}
+
+fn search_path(files: &[&UnitFile]) -> String {
+    let lines = Vec::from_iter(
+        files
+            .iter()
+            .flat_map(|it| it.values("Service", "ExecSearchPath")),
+    );
+    match lines.rsplit(|line| line.is_empty()).next() {
+        None | Some([]) => SEARCH_PATH.to_owned(),
+        Some(lines) => lines.join(":"),
+    }
 }
 
 /// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Bytes, Incoming};
-use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Request, Response};
+use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use model::requirements::ProbeAddress;
 use rustls::ClientConfig;
@@ -35,6 +35,8 @@ pub(super) struct Connector {
     /// The address that has accepted the latest connection. It is tried first.
     preferred: Option<SocketAddr>,
     tls: Option<TlsConnector>,
+    /// The redirect in the latest response.
+    pub(super) redirect: Option<String>,
 }
 
 impl Connector {
@@ -57,12 +59,12 @@ impl Connector {
             .map_err(|error| format!("invalid request: {error}"))?;
         let stream = self.connect(address).await?;
         if !is_tls {
-            return exchange(stream, request).await;
+            return exchange(stream, request, &mut self.redirect).await;
         }
         Box::pin(async {
             let secured = self.secure(stream, &address.host).await;
             let secured = secured.map_err(|error| format!("TLS handshake failed: {error}"))?;
-            exchange(secured, request).await
+            exchange(secured, request, &mut self.redirect).await
         })
         .await
     }
@@ -125,6 +127,7 @@ async fn resolve(address: &ProbeAddress) -> io::Result<Vec<SocketAddr>> {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
+    redirect: &mut Option<String>,
 ) -> Verdict {
     let invalid = |error: hyper::Error| format!("no valid HTTP response: {}", with_causes(&error));
     let handshake = hyper::client::conn::http1::Builder::new()
@@ -132,7 +135,11 @@ async fn exchange(
         .allow_spaces_after_header_name_in_responses(true)
         .handshake(TokioIo::new(stream));
     let (mut sender, connection) = handshake.await.map_err(invalid)?;
-    let verdict = async { judge(sender.send_request(request).await.map_err(invalid)?).await };
+    let verdict = async {
+        let response = sender.send_request(request).await.map_err(invalid)?;
+        *redirect = describe_redirect(&response);
+        judge(response).await
+    };
     let connection = async {
         // the request gets its errors
         let _ = connection.await;
@@ -143,6 +150,13 @@ async fn exchange(
         verdict = verdict => verdict,
         verdict = connection => verdict,
     }
+}
+
+/// Leaves out the query of the location, which may have a token.
+fn describe_redirect(response: &Response<Incoming>) -> Option<String> {
+    let status = Some(response.status()).filter(StatusCode::is_redirection)?;
+    let location = String::from_utf8_lossy(response.headers().get(LOCATION)?.as_bytes());
+    Some(format!("HTTP {status} to {}", location.split('?').next()?))
 }
 
 /// The output of a failure is the status, and the beginning of a body that is no web page.

@@ -4,13 +4,34 @@
 use std::fs;
 use std::path::PathBuf;
 
+use agent_plan::Version;
 use model::Health;
+use model::requirements::Probe;
 use unitfile::{Hash, UnitName};
 
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, remove_file};
+use super::{FileError, UnitFiles, create_directory, remove_file, write_if_changed};
+
+const DROP_IN: &str = "zz-fleet-health.conf";
 
 impl UnitFiles {
+    /// Lets the command of a check share the `/tmp` of a unit with `DynamicUser=`. Since systemd 257, no
+    /// other service can join the one that this option implies. Returns whether systemd must reload.
+    pub(crate) fn share_tmp_with_check(&self, version: &Version) -> Result<bool, FileError> {
+        let Version { file, spec, .. } = version;
+        let check = spec.requirements.health_check.as_ref();
+        let is_needed = check.is_some_and(|it| matches!(it.probe, Probe::Command(_)))
+            && file.is_enabled("Service", "DynamicUser")
+            && file.values("Service", "PrivateTmp").last() != Some("disconnected");
+        if !is_needed {
+            return self.remove_lasting_drop_in(&spec.names.record, DROP_IN);
+        }
+        let directory = self.lasting_drop_in_directory(&spec.names.record);
+        create_directory(&directory, 0o755)?;
+        let text = "# written by fleetd because of HealthCheck=\n[Service]\nPrivateTmp=yes\n";
+        write_if_changed(&directory.join(DROP_IN), text)
+    }
+
     /// Notes the health of a unit.
     pub(crate) fn mark_health(&self, name: &UnitName, health: &Health) -> Result<(), FileError> {
         create_directory(&self.health_directory(), 0o700)?;
@@ -24,8 +45,9 @@ impl UnitFiles {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Removes the mark, and the service of a check that an earlier agent was running.
+    /// Removes the mark, the drop-in, and the service of a check that an earlier agent was running.
     pub(super) fn remove_health_files(&self, name: &UnitName) -> Result<(), FileError> {
+        self.remove_lasting_drop_in(name, DROP_IN)?;
         if let Some(service) = self.check_service_name(name) {
             self.remove_check_service(&service)?;
         }

@@ -1,7 +1,7 @@
 //! Which names a cluster has.
 
-use model::Cluster;
 use model::names::{Zone, are_mentioned_in, explain};
+use model::{Cluster, Health, HealthStatus};
 
 use crate::cluster::{id, run, state, three_machines};
 
@@ -125,5 +125,44 @@ fn only_names_that_need_resolving_count_as_mentioned() {
         ("db.myfleet.internal, fleet.internals", false),
     ] {
         assert_eq!(are_mentioned_in(text.as_bytes()), expected, "{text}");
+    }
+}
+
+#[test]
+fn replicas_find_each_other_before_they_are_ready() {
+    let mut cluster = three_machines();
+    for (unit, machine) in [("kv@1.service", "m1"), ("kv@2.service", "m2")] {
+        run(&mut cluster, unit, machine, "Port=2380");
+    }
+    state(&mut cluster, "kv@1.service").active = "activating".to_owned();
+    state(&mut cluster, "kv@2.service").active = "failed".to_owned();
+    assert_eq!(records(&cluster, "kv"), "");
+    assert_eq!(records(&cluster, "any.kv"), "10.0.0.1 any.1.kv:2380");
+    assert_eq!(records(&cluster, "any.1.kv"), "10.0.0.1 any.1.kv:2380");
+    assert_eq!(records(&cluster, "any.2.kv"), "");
+    let listed = explain(&cluster, "any.kv")
+        .units
+        .into_iter()
+        .map(|it| it.listed);
+    assert_eq!(Vec::from_iter(listed), [true, false]);
+
+    run(&mut cluster, "kv@any.service", "m3", "");
+    assert_eq!(records(&cluster, "any.kv"), "fd00::3");
+}
+
+#[test]
+fn a_socket_leaves_its_name_while_its_service_is_unhealthy() {
+    let mut cluster = three_machines();
+    run(&mut cluster, "db.socket", "m1", "");
+    run(&mut cluster, "db.service", "m1", "HealthCheck=true");
+    for (status, addresses) in [
+        (HealthStatus::Starting, "10.0.0.1"),
+        (HealthStatus::Unhealthy, ""),
+    ] {
+        state(&mut cluster, "db.service").health = Some(Health {
+            status,
+            ..Health::default()
+        });
+        assert_eq!(records(&cluster, "db"), addresses);
     }
 }

@@ -9,7 +9,7 @@ use super::zone::{Selector, split_selector};
 use super::{DOMAIN, MEMBER, Records, Zone};
 use super::{NamedUnit, Resolution};
 use crate::endpoints::{Availability, UnitCopy};
-use crate::{Cluster, DesiredState};
+use crate::{Activity, Cluster, DesiredState};
 
 /// Resolves a name with or without the domain, or the name of a unit.
 pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
@@ -31,9 +31,17 @@ pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
     };
     let zone = Zone::of(cluster);
     let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
-    let units = named_units(cluster, &naming, node);
+    let ready_name = node.split_once('.').map(|(_, rest)| rest);
+    let ready_name = ready_name.filter(|it| naming.any(it).as_deref() == Some(node));
+    let units = named_units(
+        cluster,
+        &naming,
+        ready_name.unwrap_or(node),
+        ready_name.is_some(),
+    );
     let reason = match &records {
         None => "no service, socket or machine has this name".to_owned(),
+        Some(_) if ready_name.is_some() => "the units that are up, ready or not".to_owned(),
         Some(records) => reason(records, &selector, node, &units),
     };
     let Records { addresses, targets } = records.unwrap_or_default();
@@ -74,7 +82,12 @@ fn reason(records: &Records<'_>, selector: &Selector, node: &str, units: &[Named
 }
 
 /// Returns the copies of the units that have a name, and the units that have no copy.
-fn named_units(cluster: &Cluster, naming: &UnitNaming<'_>, name: &str) -> Vec<NamedUnit> {
+fn named_units(
+    cluster: &Cluster,
+    naming: &UnitNaming<'_>,
+    name: &str,
+    lists_unready: bool,
+) -> Vec<NamedUnit> {
     let has_name = |unit: &UnitName| {
         let mut names = naming
             .instance(unit)
@@ -84,7 +97,7 @@ fn named_units(cluster: &Cluster, naming: &UnitNaming<'_>, name: &str) -> Vec<Na
     };
     let mut copies = cluster.copies();
     copies.retain(|copy| has_name(copy.unit));
-    let mut units = Vec::from_iter(copies.iter().map(describe));
+    let mut units = Vec::from_iter(copies.iter().map(|it| describe(it, lists_unready)));
     let with_copy: BTreeSet<&UnitName> = copies.iter().map(|copy| copy.unit).collect();
     let others = cluster.units.values();
     for unit in others.filter(|it| has_name(&it.name) && !with_copy.contains(&it.name)) {
@@ -102,13 +115,16 @@ fn named_units(cluster: &Cluster, naming: &UnitNaming<'_>, name: &str) -> Vec<Na
     units
 }
 
-fn describe(copy: &UnitCopy<'_>) -> NamedUnit {
+fn describe(copy: &UnitCopy<'_>, lists_unready: bool) -> NamedUnit {
     let state = copy.state;
     let reason = match copy.availability {
         Availability::Ready => "ready".to_owned(),
         Availability::Withdrawn if copy.machine.leaving => "its machine leaves".to_owned(),
         Availability::Withdrawn => "about to stop".to_owned(),
         Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
+        Availability::Down if state.activity() == Activity::Running => {
+            "its service is unhealthy".to_owned()
+        }
         Availability::Down => {
             let check = state.health.iter().map(|it| &it.output);
             let mut details = check.chain([&state.problem, &state.crash]);
@@ -121,7 +137,7 @@ fn describe(copy: &UnitCopy<'_>) -> NamedUnit {
     NamedUnit {
         unit: copy.unit.to_string(),
         machine_id: copy.machine.id.to_string(),
-        listed: copy.availability.is_listed(),
+        listed: copy.availability.is_listed() || (lists_unready && state.occupies_machine()),
         reason,
     }
 }

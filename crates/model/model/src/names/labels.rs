@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use unitfile::{UnitName, UnitType};
 
-use super::MEMBER;
+use super::{ANY, MEMBER};
 use crate::{Cluster, Machine};
 
 /// The greatest length of a label (RFC 1035).
@@ -87,6 +87,11 @@ impl<'a> UnitNaming<'a> {
     pub(super) fn instance(&self, unit: &UnitName) -> Option<Result<String, Nameless>> {
         let (instance, name) = unit.instance().zip(self.wanted_by_instance(unit))?;
         Some(name.and_then(|name| self.owned(name, instance)))
+    }
+
+    /// Returns the name that includes the copies that are not ready; none if an instance has it.
+    pub(super) fn any(&self, name: &str) -> Option<String> {
+        Some(format!("{ANY}.{name}")).filter(|it| !self.owners.contains_key(it))
     }
 
     fn wanted_by_instance(&self, unit: &UnitName) -> Option<Result<String, Nameless>> {

@@ -50,6 +50,9 @@ impl Zone {
         for name in naming.names().map(String::as_str).chain([MEMBER]) {
             zone.node(name);
         }
+        for name in naming.names().filter_map(|name| naming.any(name)) {
+            zone.node(&name);
+        }
         for machine in cluster.machines.values() {
             let addresses = machine_addresses(cluster, machine);
             let shared = (!machine.leaving).then(|| MEMBER.to_owned());
@@ -58,14 +61,18 @@ impl Zone {
             }
         }
         for copy in cluster.copies() {
-            if copy.availability.is_listed()
-                && let Ok(service) = naming.service(copy.unit)
+            let Ok(service) = naming.service(copy.unit) else {
+                continue;
+            };
+            let instance = naming.instance(copy.unit).and_then(Result::ok);
+            if copy.availability.is_listed() {
+                zone.add(&copy, &service, instance.as_deref());
+            }
+            if copy.state.occupies_machine()
+                && let Some(service) = naming.any(&service)
             {
-                zone.add(
-                    &copy,
-                    &service,
-                    naming.instance(copy.unit).and_then(Result::ok).as_deref(),
-                );
+                let instance = instance.and_then(|it| naming.any(&it));
+                zone.add(&copy, &service, instance.as_deref());
             }
         }
         zone

@@ -157,6 +157,7 @@ impl HealthState {
 
     /// Asks for a new verdict about a unit that keeps running with another configuration or check.
     pub(crate) fn check_again(&mut self) {
+        self.health.redirect.clear();
         match &mut self.run {
             Some(run) if self.health.status == HealthStatus::Ready => {
                 // results that are on their way are about the past
@@ -198,6 +199,7 @@ impl HealthState {
         // a unit whose restart is queued is still active with its previous run
         if is_active && self.run.is_none() && (!seen.is_starting() || inherited.is_some()) {
             self.set_status(HealthStatus::Starting, check, now);
+            self.health.redirect.clear();
             self.runs += 1;
             self.run = Some(Run {
                 active_since: seen.since,
@@ -272,6 +274,13 @@ impl HealthState {
         let output = output.unwrap_or_default();
         if is_output_due && output != self.health.output {
             (self.health.output, self.output_since) = (output, now.monotonic);
+        }
+    }
+
+    /// Takes the redirect with which the check of the run with this number passes.
+    pub(crate) fn redirected(&mut self, number: u64, redirect: String) {
+        if number == self.runs {
+            self.health.redirect = redirect;
         }
     }
 

@@ -12,6 +12,7 @@
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
 //! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
+//! | `ready-since UNIT TIME` | the Unix time since which it has been ready on any machine |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
@@ -86,6 +87,9 @@ impl Player {
             ),
             ("desired", [state]) => {
                 answer(Question::Desired, Answer::Desired(state.parse().unwrap()))
+            }
+            ("ready-since", [time]) => {
+                answer(Question::ReadySince, Answer::ReadySince(time.parse().ok()))
             }
             ("peers", ["unknown"]) => answer(Question::Peers, Answer::Unknown("no leader".into())),
             ("peers", [count, failing, ahead @ ..]) => {

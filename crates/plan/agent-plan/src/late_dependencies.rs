@@ -1,0 +1,50 @@
+//! Starts a failed service again when a service in its `After=` has become ready after its start.
+//!
+//! systemd orders starts only on one machine, and without regard to health checks. The start is not
+//! postponed instead: `After=` does not require the other service, which may never come.
+
+use std::time::Duration;
+
+use unitfile::{UnitName, UnitType};
+
+use crate::inquiry::{Answer, Question};
+use crate::intent::Basis;
+use crate::plan::Note;
+use crate::state::State;
+use crate::unit::Unit;
+
+/// Returns the services whose readiness would give a unit another start.
+pub(crate) fn awaited(unit: &Unit, basis: Basis, now: Duration) -> impl Iterator<Item = &UnitName> {
+    // the time of a start by an earlier agent is unknown
+    let is_own_start = unit.launch.at.is_some_and(|at| !at.unix.is_zero());
+    let has_failed_early = is_own_start && unit.launch.is_recent(now) && unit.has_failed();
+    let may_start = basis == Basis::Confirmed && unit.order.intent.is_run();
+    let spec = unit.spec();
+    let spec = spec.filter(|spec| has_failed_early && may_start && !spec.kind.is_job());
+    let after = spec.into_iter().flat_map(|spec| &spec.after);
+    after.filter(|name| name.unit_type() == UnitType::Service)
+}
+
+/// Makes the starts due, once for each time at which a service has become ready.
+pub(crate) fn start_again(state: &mut State, now: Duration) {
+    let ready_since = |name: &UnitName| {
+        let topic = (name.clone(), Question::ReadySince);
+        match state.inquiries.answer(&topic)? {
+            (Answer::ReadySince(time), _) => *time,
+            _ => None,
+        }
+    };
+    for (name, unit) in &mut state.units {
+        let latest = awaited(unit, state.basis, now)
+            .filter_map(ready_since)
+            .max();
+        let started = unit.launch.at.map(|at| at.unix.as_secs());
+        // the second condition ends the starts even if the other machine's clock is ahead
+        if latest >= started && latest > unit.dependency_ready_at {
+            unit.dependency_ready_at = latest;
+            unit.start_again(now);
+            state.notes.push((name.clone(), Note::NotLaunched));
+            state.changed.insert(name.clone());
+        }
+    }
+}

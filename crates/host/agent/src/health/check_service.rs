@@ -16,6 +16,12 @@ use unitfile::{UnitFile, UnitName};
 /// Ends the output of the command with the line that has asked for it, and the exit status.
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
 
+/// Looks for the program in the directories of its first argument, as systemd does. `$PATH` comes last.
+const SEARCH: &str = r#"set -f; IFS=:; for end in $$1; do end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
+
+/// Where systemd looks for the program of a service without `ExecSearchPath=`.
+const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 const PRESERVE: &str = "RuntimeDirectoryPreserve";
 
 /// The beginnings of the options that say how a service starts, ends and logs.
@@ -68,11 +74,13 @@ pub(super) fn text(
 ) -> String {
     let context = context(unit, files, execution);
     let command = with_names_of(unit, command, true);
+    let path = with_names_of(unit, &search_path(files), true);
     let socket = format!("file:{}", socket.display()).replace('%', "%%");
     format!(
         "# written by fleetd because of HealthCheck=: runs the command as the unit's own commands run\n\
          [Unit]\nDescription=Health check of {unit}\n{context}\
-         ExecStart=/bin/sh -c '{LOOP}' sh {command}\nStandardInput={socket}\nStandardOutput={socket}\n\
+         ExecStart=/bin/sh -c '{SEARCH}; {LOOP}' sh \"{path}\" {command}\n\
+         StandardInput={socket}\nStandardOutput={socket}\n\
          StandardError=inherit\nType=exec\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n\
          TimeoutStopSec=5\nLogLevelMax=notice\n"
     )
@@ -127,6 +135,18 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
         text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
     }
     text
+}
+
+fn search_path(files: &[&UnitFile]) -> String {
+    let lines = Vec::from_iter(
+        files
+            .iter()
+            .flat_map(|it| it.values("Service", "ExecSearchPath")),
+    );
+    match lines.rsplit(|line| line.is_empty()).next() {
+        None | Some([]) => SEARCH_PATH.to_owned(),
+        Some(lines) => lines.join(":"),
+    }
 }
 
 /// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:

@@ -47,6 +47,8 @@ pub(crate) struct LocalTree {
     pub(crate) digest: Digest,
     /// The programs and private keys, by their paths in the manifest.
     pub(crate) types: BTreeMap<String, FileType>,
+    /// The paths of the files that only their owner may read on this computer.
+    private: Vec<String>,
     /// Where each content is.
     sources: HashMap<Digest, PathBuf>,
 }

@@ -79,6 +79,7 @@ impl Quadlets {
 
     /// Forgets the problems of other files than those for which `is_kept` is true, and their drop-ins.
     pub(crate) fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
+        self.report.advice.retain(|it| is_kept(Path::new(&it.path)));
         self.report.problems.retain(|problem| {
             let owner = problem
                 .path
@@ -86,6 +87,27 @@ impl Quadlets {
                 .map_or(&*problem.path, |it| it.0);
             is_kept(Path::new(owner))
         });
+    }
+
+    /// Prints on stderr what needs no change of the Quadlets in a directory.
+    pub(crate) fn print_advice(&self, directory: &Path) {
+        for FileProblem {
+            path,
+            line,
+            message,
+            ..
+        } in &self.report.advice
+        {
+            let line = if *line == 0 {
+                String::new()
+            } else {
+                format!(":{line}")
+            };
+            output::eprint(&format!(
+                "{}{line}: note: {message}",
+                directory.join(path).display()
+            ));
+        }
     }
 
     /// Says which Quadlets run together, and which have become sticky.

@@ -65,6 +65,13 @@ impl Implied {
     }
 }
 
+/// Whether the author of a stored Quadlet has written an `[Install]` section.
+pub fn has_own_install(file: &UnitFile) -> bool {
+    file.section("Install")
+        .next()
+        .is_some_and(|it| it.name != MARK)
+}
+
 /// The text of a stored Quadlet as its author wrote it, with the implied options as comments. `None`
 /// if the unit is no Quadlet.
 pub fn as_source(file: &UnitFile) -> Option<String> {

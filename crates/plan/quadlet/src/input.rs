@@ -56,6 +56,7 @@ impl GeneratorInput {
         source.rename_dependencies(&uses);
         source.use_pinned_image(&mut uses);
         source.move_relative_mounts(unit);
+        source.pass_variable_ports();
         if has_resolver && quadlet.file.is_enabled(SECTION, RESOLVE_NAMES) {
             source.resolve_names();
         }
@@ -181,6 +182,19 @@ impl Source<'_> {
         {
             Some(used) => used.podman_name = pin.to_owned(),
             None => self.replace("Image", [pin.to_owned()]),
+        }
+    }
+
+    /// Before podman 5.3, the generator rejects a port with a specifier or a variable.
+    fn pass_variable_ports(&mut self) {
+        let section = self.quadlet.kind().section();
+        let is_variable = |port: &&str| port.contains(['%', '$']);
+        let ports = self.quadlet.values("PublishPort");
+        self.options.retain(|it| {
+            it.section != section || it.name != "PublishPort" || !is_variable(&&*it.value)
+        });
+        for port in ports.into_iter().filter(is_variable) {
+            self.add("PodmanArgs", format!("--publish={port}"));
         }
     }
 

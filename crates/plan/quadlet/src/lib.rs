@@ -26,7 +26,7 @@ mod source;
 mod uses;
 
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
-pub use implied::{Implied, as_source};
+pub use implied::{Implied, as_source, has_own_install};
 pub use input::GeneratorInput;
 pub use installed::Installed;
 pub use model::quadlet::{PodmanVersion, QuadletKind, QuadletName};

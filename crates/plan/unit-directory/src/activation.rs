@@ -2,10 +2,11 @@
 //! and a job in `OnFailure=` or `OnSuccess=` on every machine. Units with `RefuseManualStart=yes` are
 //! loaded, too. fleet does not start them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::requirements::{MACHINE_CHOICE, Peer};
 use model::{DesiredState, Requirements, glob, requirements};
+use quadlet::{QuadletKind, QuadletName};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
 
 use crate::DesiredUnit;
@@ -76,6 +77,35 @@ pub(crate) fn load_outcome_jobs(
         }
     }
     Ok(())
+}
+
+/// The Quadlet jobs that nothing would start on one machine: they have no `[Install]` section, although
+/// other Quadlets have one, and no unit starts or awaits them.
+pub(crate) fn manual_jobs(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<UnitName> {
+    let quadlets = units
+        .values()
+        .filter(|it| QuadletName::of(&it.file).is_some());
+    if !quadlets
+        .clone()
+        .any(|it| quadlet::has_own_install(&it.file))
+    {
+        return Vec::new();
+    }
+    let specs = units.values().map(DesiredUnit::spec);
+    let named = BTreeSet::from_iter(specs.flat_map(|it| [it.starts, it.after].concat()));
+    let is_manual = |unit: &&DesiredUnit| {
+        // an instance exists because `Instances=` or a link asks for it
+        unit.kind().is_job()
+            && !unit.name.as_str().contains('@')
+            && QuadletName::of(&unit.file).is_some_and(|it| it.kind >= QuadletKind::Container)
+            && !unit.file.has_section("Install")
+            && unit.started_by.is_none()
+            && !named.contains(&unit.name)
+    };
+    quadlets
+        .filter(is_manual)
+        .map(|it| it.name.clone())
+        .collect()
 }
 
 /// Whether the unit does something and ends. A service that keeps running is started as well: it may

@@ -6,7 +6,7 @@ use model::limits::{DIRECTORY, LimitExceeded};
 use model::{DesiredState, Kind, Requirements, UnitSpec, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
-use crate::activation::{load_activated_units, load_dependencies, load_outcome_jobs};
+use crate::activation::{load_activated_units, load_dependencies, load_outcome_jobs, manual_jobs};
 use crate::instances::instance;
 use crate::{DirectoryError, UnitDirectory};
 
@@ -101,10 +101,13 @@ pub fn desired_units(
     }
     load_dependencies(&mut units);
     let loaded = load_activated_units(&mut units).and_then(|()| load_outcome_jobs(&mut units));
-    match loaded {
-        Ok(()) => Ok(units),
-        Err((name, source)) => Err(vec![DesiredUnitError::Tie { name, source }]),
+    loaded.map_err(|(name, source)| vec![DesiredUnitError::Tie { name, source }])?;
+    for job in manual_jobs(&units) {
+        units
+            .entry(job)
+            .and_modify(|it| it.state = DesiredState::Loaded);
     }
+    Ok(units)
 }
 
 /// Adds a unit file to the size of its directory. Instances and drop-ins multiply the size of a request.

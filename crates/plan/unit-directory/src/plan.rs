@@ -8,11 +8,12 @@ use deployment_plan::{Effect, Origin, Request};
 use model::{Cluster, requirements};
 use unitfile::UnitName;
 
+use crate::activation::manual_jobs;
 use crate::describe::{Description, planned_progress, progress};
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::separated::separated_units;
 use crate::unmanaged::outdated_instances;
-use crate::unused_files::{check_pruning, unused_files};
+use crate::unused_files::{check_compose, check_pruning, unused_files};
 use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, desired_units};
 
 /// What a request changes in a cluster.
@@ -51,6 +52,7 @@ impl Plan {
             },
             ..Request::default()
         };
+        check_compose(directory)?;
         let uncompared = credentials.add_to(&mut request, directory)?;
         let desired = desired_units(directory).map_err(Refusal::of_all)?;
         request.units = optional_instances(directory).map_err(|it| Refusal::of_all([it]))?;
@@ -64,6 +66,7 @@ impl Plan {
         plan.warnings = [
             unused_files(directory, &plan.deployment.content, cluster),
             separated_units(&desired),
+            manual_jobs(&desired).iter().map(not_run).collect(),
             misspelt_order(&desired, cluster),
             unknown_names(&desired, &plan.deployment.content, cluster),
             outdated_instances(&desired, &plan.deployment.content),
@@ -143,6 +146,10 @@ fn optional_instances(
     Ok(units)
 }
 
+fn not_run(job: &UnitName) -> String {
+    format!("{job} has no [Install] section, and is only loaded; \"fleetctl start {job}\" runs it")
+}
+
 fn not_compared(credentials: &[String]) -> Option<String> {
     let names: Vec<&str> = credentials.iter().map(String::as_str).collect();
     (!names.is_empty()).then(|| {
@@ -210,6 +217,37 @@ mod tests {
         for other in ["README.md", "db.service~", "service.txt"] {
             assert!(plan(&[(other, "")], None).unwrap().changes, "{other}");
         }
+    }
+
+    #[test]
+    fn a_compose_file_alone_is_refused() {
+        let compose = ("compose.yaml", "");
+        let refusal = plan(&[compose], None).unwrap_err();
+        assert!(
+            refusal.0[0].contains("fleetctl convert compose.yaml DIRECTORY"),
+            "{refusal}"
+        );
+        assert!(plan(&[compose, ("a.service", "[Service]\nA=1\n")], None).is_ok());
+    }
+
+    #[test]
+    fn a_quadlet_job_that_nothing_starts_is_only_loaded() {
+        let job = "[Service]\nType=oneshot\n[X-Fleet]\nQuadlet=job.container\n";
+        let is_run = |lines: &str| {
+            let db = format!("{lines}\n[X-Fleet]\nQuadlet=db.container\n");
+            let plan = plan(&[("job.service", job), ("db.service", &db)], None).unwrap();
+            let mut units = plan.deployment.units.into_iter();
+            let job = units.find(|it| it.name == "job.service").unwrap();
+            job.desired_state == model::DesiredState::Launched
+        };
+        assert!(!is_run("[Install]\nWantedBy=default.target"));
+        assert!(is_run(
+            "[Install]\nWantedBy=default.target\n[Unit]\nAfter=job.service"
+        ));
+        assert!(is_run(
+            "[Install]\nX-Quadlet=db.container\nWantedBy=a-pod.service"
+        ));
+        assert!(is_run(""));
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub struct Surroundings<'a> {
 pub struct QuadletReport {
     /// Errors and warnings, with paths below the directory.
     pub problems: Vec<FileProblem>,
+    /// What needs no change of a file, and does not fail `fleetctl check`.
+    pub advice: Vec<FileProblem>,
     /// What follows for the placement of the units, one sentence each.
     pub notes: Vec<String>,
 }
@@ -81,33 +83,48 @@ struct Member {
     problems: Vec<Problem>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Severity {
+    Advice,
+    Warning,
+    Error,
+}
+
 #[derive(Debug)]
 struct Problem {
-    is_error: bool,
+    severity: Severity,
     about: String,
     message: String,
 }
 
 impl Member {
+    fn advise(&mut self, about: impl Into<String>, message: impl Into<String>) {
+        self.report(Severity::Advice, about.into(), message.into());
+    }
+
     fn warn(&mut self, about: impl Into<String>, message: impl Into<String>) {
-        self.report(false, about.into(), message.into());
+        self.report(Severity::Warning, about.into(), message.into());
     }
 
     fn refuse(&mut self, about: impl Into<String>, message: impl Into<String>) {
-        self.report(true, about.into(), message.into());
+        self.report(Severity::Error, about.into(), message.into());
     }
 
-    fn report(&mut self, is_error: bool, about: String, message: String) {
+    fn report(&mut self, severity: Severity, about: String, message: String) {
         self.problems.push(Problem {
-            is_error,
+            severity,
             about,
             message,
         });
     }
 
-    fn file_problems(&self) -> impl Iterator<Item = FileProblem> {
+    fn file_problems(&self, severity: Severity) -> impl Iterator<Item = FileProblem> {
         let lines = parse_source(self.text.as_bytes()).unwrap_or_default();
-        self.problems.iter().map(move |problem| {
+        let problems = self
+            .problems
+            .iter()
+            .filter(move |it| it.severity == severity);
+        problems.map(move |problem| {
             let mut lines = lines.iter().filter(|_| !problem.about.is_empty());
             let line = lines.find(|it| {
                 format!("{}={}", it.option.name, it.option.value).contains(&problem.about)
@@ -118,7 +135,7 @@ impl Member {
                     .map(|it| it.line)
                     .filter(|it| *it <= self.own_lines)
                     .unwrap_or(0),
-                error: problem.is_error,
+                error: severity == Severity::Error,
                 message: problem.message.clone(),
             }
         })
@@ -145,7 +162,13 @@ pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>
     report.notes = groups::imply(&mut members, around);
     advice::give(&mut members, around);
     for member in members {
-        report.problems.extend(member.file_problems());
+        report
+            .problems
+            .extend(member.file_problems(Severity::Error));
+        report
+            .problems
+            .extend(member.file_problems(Severity::Warning));
+        report.advice.extend(member.file_problems(Severity::Advice));
         files.push(member.into_file());
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));

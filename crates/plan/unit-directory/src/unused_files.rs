@@ -18,6 +18,30 @@ const TEMPLATE_ENDINGS: [&str; 12] = [
     "tmpl", "tpl",
 ];
 
+/// Refuses a directory that has a Compose file, and neither units nor credentials.
+pub(crate) fn check_compose(directory: &UnitDirectory) -> Result<(), Refusal> {
+    let is_compose = |path: &Path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let name = name
+            .trim_start_matches("docker-")
+            .trim_start_matches("podman-");
+        name.starts_with("compose.") && (name.ends_with(".yaml") || name.ends_with(".yml"))
+    };
+    let is_empty = directory.units().next().is_none() && directory.credentials.is_empty();
+    match directory
+        .ignored
+        .iter()
+        .find(|path| is_empty && is_compose(path))
+    {
+        Some(path) => Err(Refusal::new(format!(
+            "the directory has no unit file, and the cluster does not run Compose files; write \
+             Quadlets with \"fleetctl convert {} DIRECTORY\", and apply that directory",
+            path.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Refuses to prune a whole set if the step that should have produced its unit files has failed.
 pub(crate) fn check_pruning(directory: &UnitDirectory, content: &Content) -> Result<(), Refusal> {
     let mut credentials = content.credentials.iter();

@@ -103,6 +103,9 @@ impl Player {
             let kind = if it.error { "error" } else { "warning" };
             writeln!(output, "{}:{}: {kind}: {}", it.path, it.line, it.message).unwrap();
         }
+        for it in &report.advice {
+            writeln!(output, "{}:{}: note: {}", it.path, it.line, it.message).unwrap();
+        }
         output.extend(report.notes.iter().flat_map(|note| [note, "\n"]));
         if !report.problems.iter().any(|problem| problem.error) {
             output.extend(files.iter().map(|file| self.store(file)));

@@ -135,6 +135,8 @@ async fn checked_files(
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);
     output::eprint(&check.to_text());
+    quadlets.print_advice(path);
+    named.warn_of_private_files();
     if check.has_errors() {
         return None;
     }

@@ -71,6 +71,22 @@ impl DirectoryFiles {
         found
     }
 
+    /// Names the files that only their owner may read here, and everyone in the cluster.
+    pub(crate) fn warn_of_private_files(&self) {
+        for (name, unit) in &self.units {
+            if let Some(Ok(tree)) = &unit.tree
+                && !tree.private.is_empty()
+            {
+                let paths = Vec::from_iter(tree.private.iter().map(String::as_str));
+                crate::output::eprint(&format!(
+                    "WARNING: every user can read the files of {name}, including those that only \
+                     their owner may read here: {}; put secrets into credentials/",
+                    crate::format::names(&paths)
+                ));
+            }
+        }
+    }
+
     /// Sends what the cluster lacks.
     ///
     /// # Errors

@@ -53,6 +53,7 @@ pub(crate) async fn download(
         manifest,
         digest,
         types: BTreeMap::new(),
+        private: Vec::new(),
         sources,
     })
 }

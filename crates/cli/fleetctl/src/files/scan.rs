@@ -18,6 +18,8 @@ use super::summary::Summaries;
 const SET_ID: u32 = 0o6000;
 /// The only executable bit that git keeps.
 const OWNER_MAY_EXECUTE: u32 = 0o100;
+/// The bits that let the group and all other users read a file.
+const OTHERS_MAY_READ: u32 = 0o044;
 
 /// Why a unit cannot have the files that it names. Paths are relative to its unit file.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +52,7 @@ struct Listing {
     /// Directories and links.
     entries: BTreeMap<String, Entry>,
     files: Vec<ListedFile>,
+    private: Vec<String>,
 }
 
 pub(super) struct ListedFile {
@@ -144,6 +147,9 @@ impl Listing {
             return Err(ScanError::SetId(path));
         }
         limits::check_file(&path, found.len())?;
+        if found.mode() & OTHERS_MAY_READ == 0 {
+            self.private.push(path.clone());
+        }
         self.files.push(ListedFile {
             path,
             source,
@@ -171,6 +177,7 @@ impl Listing {
             manifest,
             digest: Digest::of(&text),
             types,
+            private: self.private,
             sources,
         })
     }

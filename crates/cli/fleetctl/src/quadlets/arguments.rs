@@ -113,6 +113,7 @@ impl LocalQuadlets {
             files.retain(|file| matches!(&file.kind, FileKind::Unit(name) if is_submitted(name)));
             quadlets.keep_problems(|path| files.iter().any(|file| file.path == path));
             check.add(directory, quadlets.problems(client, files).await);
+            quadlets.print_advice(directory);
         }
         output::eprint(&check.to_text());
         if check.has_errors() {

@@ -23,11 +23,12 @@ impl<S: Systemd> Agent<S> {
     pub(crate) async fn follow_podman(&self) {
         let podman = &self.containers.podman;
         let (mut followed, mut collect_at) = (None, Instant::now());
+        let mut must_reload = false;
         loop {
             let installation = podman.installation();
             if installation != followed
                 && self.containers.read_version().await
-                && self.regenerate_services().await
+                && self.regenerate_services(&mut must_reload).await
             {
                 followed = installation;
             }
@@ -40,13 +41,21 @@ impl<S: Systemd> Agent<S> {
     }
 
     /// Replaces the services of another podman, as a daemon-reload would on one machine. The units keep
-    /// running. Returns false if that must be tried again.
-    async fn regenerate_services(&self) -> bool {
+    /// running. Returns false if that must be tried again. `must_reload` remains set until systemd has
+    /// read the new services.
+    async fn regenerate_services(&self, must_reload: &mut bool) -> bool {
         let Some(podman) = self.containers.version.borrow().clone() else {
             return true;
         };
-        let (mut must_reload, mut is_complete) = (false, true);
-        for (unit, found) in self.files.scan().unwrap_or_default() {
+        let units = match self.files.scan() {
+            Ok(units) => units,
+            Err(error) => {
+                tracing::warn!(error = %with_causes(&error), "cannot list the services of Quadlets");
+                return false;
+            }
+        };
+        let mut is_complete = true;
+        for (unit, found) in units {
             let FileState::Present(version) = found.file else {
                 continue;
             };
@@ -63,18 +72,20 @@ impl<S: Systemd> Agent<S> {
                     .replace_generated(&version, &text.unwrap_or_default())?)
             });
             match replaced {
-                Ok(()) => must_reload = true,
+                Ok(()) => *must_reload = true,
                 Err(failure) => {
                     tracing::warn!(%unit, problem = failure.problem, "keeping the service of an earlier podman");
                     is_complete = false;
                 }
             }
         }
-        if must_reload {
+        if *must_reload {
             tracing::info!(podman, "services of Quadlets generated again");
             if let Err(error) = self.systemd.reload().await {
                 tracing::warn!(error = %with_causes(&error), "cannot reload systemd");
+                return false;
             }
+            *must_reload = false;
         }
         is_complete
     }

@@ -75,6 +75,9 @@ impl Tools {
             "--setenv=SYSTEMD_LOG_TARGET=console-prefixed",
             "--setenv=SYSTEMD_LOG_COLOR=0",
             "--setenv=LC_ALL=C.UTF-8",
+            // for `%h` and `%s`: without libnss-systemd, a dynamic user has no entry to look up
+            "--setenv=HOME=/root",
+            "--setenv=SHELL=/bin/sh",
         ]);
         command.arg(format!("--setenv=END={END}"));
         command.args(["--", "/bin/sh", "-c", SCRIPT, "sh"]);

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use quadlet::{Quadlet, QuadletKind, Used};
+use quadlet::{MountSource, Quadlet, QuadletKind, Used};
 
 use super::{Member, Surroundings};
 
-/// Texts in a Quadlet, each with what to do about it.
-const TEXTS: [(&str, &str); 6] = [
+/// Texts in a Quadlet that runs as it is, each with what an operator should know about it.
+const TEXTS: [(&str, &str); 5] = [
     (
         "AutoUpdate=",
         "AutoUpdate= has no effect: a version of a unit has one image; \"fleetctl apply --pull\" rolls \
@@ -33,10 +33,6 @@ const TEXTS: [(&str, &str); 6] = [
         "files in /etc/containers/systemd do not travel with the unit; put them beside the Quadlet, \
          and name them as ./NAME",
     ),
-    (
-        "Network=pasta",
-        "pasta works only for a user's podman, and the unit runs as root; remove the line",
-    ),
 ];
 
 pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
@@ -53,7 +49,7 @@ pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
                 .iter()
                 .any(|line| line.contains(text) && !line.ends_with('='))
             {
-                member.warn(text, message);
+                member.advise(text, message);
             }
         }
         check_user(member);
@@ -65,6 +61,7 @@ pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
         if let Some(present) = present.and_then(|it| Quadlet::of(&it.file)) {
             check_change(member, &present);
         }
+        check_bind_mounts(member, present.and_then(|it| Quadlet::of(&it.file)));
     }
 }
 
@@ -112,13 +109,37 @@ fn check_variables(member: &mut Member) {
 
 fn check_networks(member: &mut Member, created: &[String]) {
     let quadlet = member.quadlet.clone();
+    if quadlet.networks().contains(&"pasta") {
+        let message =
+            "pasta works only for a user's podman, and the unit runs as root; remove the line";
+        member.warn("Network=pasta", message);
+    }
     for name in quadlet.named_networks() {
         if !name.contains([':', '%', '$']) && !created.iter().any(|it| it == name) {
             let message = format!(
                 "the network {name} must exist on the unit's machine; add {name}.network to the \
                  directory, and name that file"
             );
-            member.warn(format!("Network={name}"), message);
+            member.advise(format!("Network={name}"), message);
+        }
+    }
+}
+
+/// podman does not create the source of a bind mount. Names the mounts that the unit does not have yet.
+fn check_bind_mounts(member: &mut Member, present: Option<Quadlet>) {
+    let quadlet = member.quadlet.clone();
+    let known = present.map(|it| it.mounts()).unwrap_or_default();
+    for mount in quadlet.mounts().iter().filter(|it| !known.contains(it)) {
+        let mut commands = quadlet.file.values("Service", "ExecStartPre");
+        if let MountSource::Path(path) = &mount.source
+            && mount.writes_to_machine()
+            && !commands.any(|command| command.contains(path))
+        {
+            let message = format!(
+                "{path} must exist on the unit's machine; \"ExecStartPre=mkdir -p {path}\" in \
+                 [Service] creates a directory"
+            );
+            member.advise(path, message);
         }
     }
 }
@@ -167,5 +188,5 @@ fn check_change(member: &mut Member, present: &Quadlet) {
     } else {
         return;
     };
-    member.warn("", message);
+    member.advise("", message);
 }

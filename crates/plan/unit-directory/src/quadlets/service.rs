@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::credentials::used_credentials;
-use model::requirements::{QUADLET_USES, SECTION};
+use model::requirements::{QUADLET_USES, SECTION, stop_dependencies};
 use model::{Requirements, parse_time_span};
 use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
 
@@ -31,6 +31,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
     let has_login = files.iter().any(|file| file.kind == login);
     for member in members {
         dependencies(member, &known);
+        network_owner(member, &known);
         credentials(member, has_login);
         ports(member);
         match member.quadlet.kind() {
@@ -98,6 +99,28 @@ fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     for (section, option, used) in options {
         member.implied.add_fleet(QUADLET_USES, used);
         member.implied.add(section, option, &used.service);
+    }
+}
+
+/// podman cannot replace a container while another one is in its network (`Network=container:NAME`).
+fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
+    let networks = member.quadlet.networks();
+    let names = Vec::from_iter(
+        networks
+            .iter()
+            .filter_map(|it| it.strip_prefix("container:")),
+    );
+    let required = stop_dependencies(&member.service, &member.quadlet.file);
+    let owners = known.values().filter(|it| {
+        it.name.kind == QuadletKind::Container
+            && names.contains(&it.podman_name.as_str())
+            && !it.service.is_template()
+            && !required.contains(&it.service.to_string())
+            && !required.contains(&it.name.to_string())
+    });
+    for owner in owners {
+        member.implied.add("Unit", "Requires", &owner.service);
+        member.implied.add("Unit", "After", &owner.service);
     }
 }
 

@@ -3,6 +3,8 @@
 //! | file | content |
 //! |---|---|
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
+//! | `excludes` | the files that `.fleetignore` keeps off the cluster |
+//! | `warnings` | secrets among the files, and scripts that cannot run |
 //! | `summary` | reads the files: their digests, and what `check` wants to know |
 //! | `directory` | gives the units of a directory the digests of their manifests |
 //! | `changes` | how the files of two versions differ |
@@ -11,7 +13,9 @@
 mod changes;
 mod directory;
 mod download;
+mod excludes;
 mod scan;
+mod warnings;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -24,14 +28,17 @@ use model::content::Digest;
 use model::files::{Manifest, files_version, named_paths, with_files_version};
 use model::requirements::check_named_paths;
 use model::resources::format_size;
+use quadlet::{BuildContext, Quadlet};
 use unitfile::{UnitFile, UnitName};
 
+use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 pub(crate) use changes::describe_changes;
 pub(crate) use directory::{
     DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,
 };
 pub(crate) use download::download;
+pub(crate) use excludes::Excludes;
 pub(crate) use scan::ScanError;
 pub(crate) use summary::FileType;
 use summary::Summaries;
@@ -57,25 +64,30 @@ pub(crate) struct LocalTree {
 #[derive(Debug, Default)]
 pub(crate) struct LocalTrees {
     /// By the directory of the unit file, and the paths that `Files=` names.
-    trees: BTreeMap<(PathBuf, Vec<String>), Arc<LocalTree>>,
+    trees: BTreeMap<(PathBuf, Vec<String>, BuildContext), Arc<LocalTree>>,
+    /// The directory that is applied. Its `.fleetignore` also counts for units in sub-directories.
+    top: Option<PathBuf>,
     summaries: Summaries,
 }
 
 impl LocalTrees {
-    /// Reads files and directories below `directory`.
+    /// Reads the files of a unit file that is in `directory`.
     ///
     /// # Errors
     /// One cannot be read, or must not reach a machine.
     pub(crate) fn read(
         &mut self,
         directory: &Path,
-        paths: Vec<String>,
+        file: &UnitFile,
     ) -> Result<Arc<LocalTree>, ScanError> {
-        let key = (directory.to_owned(), paths);
+        let read = |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
+        let context = Quadlet::of(file).map(|it| BuildContext::read(&it, read));
+        let key = (directory.to_owned(), named_paths(file), context.unwrap_or_default());
         if let Some(tree) = self.trees.get(&key) {
             return Ok(Arc::clone(tree));
         }
-        let tree = Arc::new(scan::scan(directory, &key.1, &mut self.summaries)?);
+        let excludes = Excludes::below(self.top.as_deref().unwrap_or(directory));
+        let tree = Arc::new(scan::scan(directory, &key.1, excludes, &key.2, &mut self.summaries)?);
         self.trees.insert(key, Arc::clone(&tree));
         Ok(tree)
     }
@@ -95,7 +107,7 @@ impl LocalTrees {
             return Ok(file);
         }
         check_named_paths(unit, &paths)?;
-        let tree = self.read(directory, paths)?;
+        let tree = self.read(directory, &file)?;
         Ok(with_files_version(&file, tree.digest))
     }
 

@@ -58,7 +58,7 @@ impl Quadlets {
             Err(error) => quadlets.error = Some(error),
         }
         let around = Surroundings {
-            look: &|path| look(&Path::new(".").join(root).join(path)),
+            look: &|path| look(&Path::new(".").join(root), path),
             present: &quadlets.present,
         };
         quadlets.report = translate_quadlets(files, &around);
@@ -218,14 +218,20 @@ async fn present_units(client: &Client) -> Result<BTreeMap<UnitName, PresentUnit
     Ok(units.collect())
 }
 
-fn look(path: &Path) -> Found {
+fn look(root: &Path, path: &Path) -> Found {
+    let path = &root.join(path);
     if let Ok(entries) = fs::read_dir(path) {
         let mut names = Vec::from_iter(
             entries
                 .flatten()
                 .flat_map(|it| it.file_name().into_string()),
         );
-        names.retain(|name| !name.starts_with('.'));
+        let mut excludes = crate::files::Excludes::below(root);
+        names.retain(|name| {
+            let path = path.join(name);
+            // with invalid rules, nothing travels by mistake
+            excludes.excludes(&path, path.is_dir()).is_ok_and(|it| !it)
+        });
         names.sort();
         Found::Directory(names)
     } else if path.exists() {

@@ -21,7 +21,7 @@ pub(crate) struct VariableOptions {
     assignments: Vec<String>,
     /// Read variables from a file with one NAME=VALUE on each line; --var overrides them
     #[arg(long = "var-file", value_name = "FILE")]
-    variable_files: Vec<PathBuf>,
+    pub(crate) variable_files: Vec<PathBuf>,
 }
 
 /// Replaces the variables in the files of one directory.

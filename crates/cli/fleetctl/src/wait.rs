@@ -24,6 +24,7 @@ mod moves;
 mod order;
 mod phase;
 mod progress;
+mod restored;
 mod rollout;
 mod tracked_unit;
 
@@ -159,7 +160,7 @@ impl Wait {
                 status = watch.next(), if !self.units.is_empty() => {
                     self.update(status?, watch.is_polled());
                 }
-                Some(changed) = rollouts.next() => self.rollouts.report(&changed?),
+                Some(changed) = rollouts.next() => self.rollouts.report(client, &changed?).await,
                 _ = ticks.tick() => self.check_time(watch.is_polled()),
             }
             if self.units.is_empty() && !self.rollouts.have_ended() {

@@ -3,19 +3,24 @@
 mod resolve;
 mod upkeep;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_plan::{Failure, FailureKind, Version};
 use model::credentials::{UsedCredential, used_credentials};
 use model::quadlet::PodmanVersion;
 use podman::Podman;
-use quadlet::{GeneratorInput, Installed, Quadlet, REGISTRY_LOGIN};
+use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN};
 use tokio::sync::watch;
 use unitfile::{UnitFile, UnitName};
 
 use crate::credentials::CredentialSource;
 use resolve::Resolutions;
+
+/// How long the start of a unit waits for a login that it rarely needs.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The podman of this machine, which need not be installed.
 #[derive(Debug)]
@@ -129,21 +134,24 @@ impl Containers {
         self.generate(version).await?;
         let unit = &version.spec.names.record;
         let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());
-        let Some(image) = quadlet.and_then(|quadlet| quadlet.image(unit)) else {
+        let Some(image) = quadlet.and_then(|it| it.image(unit).or_else(|| it.local_image(unit))) else {
             return Ok(());
         };
         if self.podman.has_image(&image.reference).await {
             return Ok(());
         }
         let pull = async {
-            let login = self.login(&version.file).await?;
+            let credentials = self.pull_credentials(&image, &version.file).await?;
             self.podman
-                .pull(&image, login.as_deref(), progress)?
+                .pull(&image, credentials, progress)?
                 .fetch()
                 .await
         };
         let name = image.reference.split('@').next().unwrap_or_default();
         pull.await.map_err(|error| {
+            if name.starts_with("localhost/") {
+                return not_fetched(format!("this machine has no image {name}; build or load it here, or correct Image="));
+            }
             // a registry may delete an image when its tag has moved on
             let is_deleted = error.to_string().contains("manifest unknown");
             let remedy = if is_deleted {
@@ -155,16 +163,37 @@ impl Containers {
         })
     }
 
-    /// The login that a unit file names, or else the cluster's latest.
-    async fn login(&self, file: &UnitFile) -> io::Result<Option<Vec<u8>>> {
+    /// The login for the pulls of a Quadlet's own commands. A unit starts even if the store is down.
+    pub(crate) async fn login(&self, file: &UnitFile) -> Option<Vec<u8>> {
+        Quadlet::of(file).filter(Quadlet::may_pull)?;
+        let login = tokio::time::timeout(LOGIN_TIMEOUT, self.credential(file, REGISTRY_LOGIN));
+        login.await.ok()?.ok()?
+    }
+
+    /// The login and the environment files of a pull, as far as the cluster has them.
+    async fn pull_credentials(&self, image: &Image, file: &UnitFile) -> io::Result<BTreeMap<String, Vec<u8>>> {
+        let mut names = vec![REGISTRY_LOGIN];
+        names.extend(image.environment_files.iter().filter_map(|it| it.strip_prefix("%d/")));
+        names.retain(|name| model::credentials::is_credential_name(name));
+        let mut values = BTreeMap::new();
+        for name in names {
+            if let Some(value) = self.credential(file, name).await? {
+                values.insert(name.to_owned(), value);
+            }
+        }
+        Ok(values)
+    }
+
+    /// The version of a credential that a unit file names, or else the cluster's latest.
+    async fn credential(&self, file: &UnitFile, name: &str) -> io::Result<Option<Vec<u8>>> {
         let Some(source) = &self.credentials else {
             return Ok(None);
         };
         let own = used_credentials(file)
             .into_iter()
-            .find(|it| it.name == REGISTRY_LOGIN);
+            .find(|it| it.name == name);
         let credential = own.unwrap_or_else(|| UsedCredential {
-            name: REGISTRY_LOGIN.to_owned(),
+            name: name.to_owned(),
             version: None,
         });
         source.read(&credential).await.map_err(io::Error::other)

@@ -1,14 +1,18 @@
 //! Gets what a version needs apart from its unit file, while the previous version still runs.
 
+mod time;
+
 use std::error::Error;
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use agent_plan::{Failure, FailureKind};
 use futures_util::future::BoxFuture;
 use model::content::{Content, Digest};
 use model::files::Manifest;
+use records::Registry;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -37,6 +41,7 @@ pub(crate) struct FileFetch {
     pub(crate) manifest: Digest,
     pub(crate) reservation: Reservation,
     pub(crate) files: Arc<UnitFiles>,
+    pub(crate) registry: Registry,
     pub(crate) source: Option<Arc<dyn ContentSource>>,
 }
 
@@ -52,8 +57,20 @@ impl FileFetch {
             return Ok(());
         }
         let (tree, began) = (trees.tree(self.manifest), Instant::now());
-        let present = tree.clone();
+        let (present, previous) = (tree.clone(), trees.tree_of(&self.unit));
+        let known = tree.time();
+        let mut time = known;
+        if previous.as_ref() != Some(&tree) {
+            let submitted = Box::pin(time::submitted(&self.registry, &self.unit, self.manifest)).await;
+            // after a rollback, the earlier files must look newer than those that they replace
+            let replaced = previous.as_ref().and_then(|it| it.time()?.checked_add(Duration::from_secs(1)));
+            time = time.max(submitted).max(replaced);
+        }
+        let time = time.unwrap_or_else(SystemTime::now);
         if blocking(move || present.verify()).await? {
+            if known != Some(time) {
+                blocking(move || tree.set_time(time)).await?.map_err(file_failure)?;
+            }
             *verified_at = Some(began);
             return Ok(());
         }
@@ -62,11 +79,11 @@ impl FileFetch {
         })?;
         let fetched = source.fetch(self.manifest).await;
         let manifest = fetched.map_err(|error| failure(with_causes(&*error)))?;
-        let previous = trees.tree_of(&self.unit);
         // the work continues if the fetch is abandoned, and keeps the lock until it ends
         let unpacked = blocking(move || {
             let began = Instant::now();
             tree.unpack(&manifest, previous.as_ref(), &*source)?;
+            tree.set_time(time)?;
             *verified_at = Some(began);
             Ok(())
         });

@@ -3,19 +3,20 @@
 //! Without a terminal, podman prints no sizes. It keeps the layers in a temporary directory while they
 //! arrive, so the progress is the size of that directory.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use quadlet::{Image, is_digest_reference};
+use quadlet::{Image, REGISTRY_LOGIN, is_digest_reference};
 use tempfile::NamedTempFile;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::Podman;
-use crate::transient::{self, podman};
+use crate::transient::{self, podman, podman_with};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -26,7 +27,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 pub struct Pull<'a> {
     podman: &'a Podman,
     image: &'a Image,
-    login: Option<NamedTempFile>,
+    credentials: BTreeMap<String, NamedTempFile>,
     /// Gets a line such as `pulling IMAGE: 120 MiB` whenever it changes.
     progress: &'a (dyn Fn(String) + Send + Sync),
 }
@@ -39,24 +40,24 @@ struct Pulled {
 }
 
 impl Podman {
-    /// Prepares a pull. `login` is the content of a containers-auth.json(5).
+    /// Prepares a pull. `credentials` has the login and the environment files, as far as they exist.
     ///
     /// # Errors
-    /// The login cannot be written.
+    /// The credentials cannot be written.
     pub fn pull<'a>(
         &'a self,
         image: &'a Image,
-        login: Option<&[u8]>,
+        credentials: BTreeMap<String, Vec<u8>>,
         progress: &'a (dyn Fn(String) + Send + Sync),
     ) -> io::Result<Pull<'a>> {
-        let login = login.map(|content| {
-            let mut file = NamedTempFile::with_prefix_in("login-", &self.runtime_directory)?;
-            file.write_all(content).map(|()| file)
+        let files = credentials.into_iter().map(|(name, content)| {
+            let mut file = NamedTempFile::with_prefix_in("pull-", &self.runtime_directory)?;
+            file.write_all(&content).map(|()| (name, file))
         });
         Ok(Pull {
             podman: self,
             image,
-            login: login.transpose()?,
+            credentials: files.collect::<io::Result<_>>()?,
             progress,
         })
     }
@@ -81,7 +82,7 @@ impl Pull<'_> {
     }
 
     /// Pulls what the image's tag stands for now, and returns its name with the digest. That is `known`
-    /// if the image is the same.
+    /// if the image is the same for all architectures.
     ///
     /// # Errors
     /// podman's message.
@@ -89,7 +90,7 @@ impl Pull<'_> {
         let had_tag = self.podman.has_image(&self.image.reference).await;
         let Pulled { id, name } = self.run(&self.image.reference).await?;
         let mut error = io::Error::other("podman does not know the digest of the image");
-        for reference in self.references(&id, repository(&name), known).await? {
+        for reference in self.references(&id, &name, known).await? {
             // the image keeps this name when the tag moves on
             match self.run(&reference).await {
                 Ok(pulled) if pulled.id == id => {
@@ -106,13 +107,15 @@ impl Pull<'_> {
     }
 
     /// The digests under which the machine has seen an image, the best first. That of a list of images
-    /// also serves machines with other processors; podman does not say which one that is.
+    /// also serves machines with other processors; podman does not say which one that is, nor which of
+    /// several lists the tag stands for now.
     async fn references(
         &self,
         id: &str,
-        repository: &str,
+        name: &str,
         known: Option<&str>,
     ) -> io::Result<Vec<String>> {
+        let repository = repository(name);
         let format = "--format={{.Digest}}{{range .RepoDigests}} {{.}}{{end}}";
         let digests = podman(&["image", "inspect", format, id]).await?;
         let mut references = Vec::new();
@@ -125,34 +128,46 @@ impl Pull<'_> {
                 references.push(reference);
             }
         }
-        let mut ranked = Vec::new();
-        for reference in &references {
-            let is_known = Some(reference.as_str()) == known;
-            let is_list = references.len() > 1 && !is_known && self.is_list(reference).await;
-            ranked.push((!is_known, !is_list, reference.clone()));
+        if references.len() < 2 {
+            return Ok(references);
         }
-        ranked.sort_by_key(|&(is_new, is_single, _)| (is_new, is_single));
-        Ok(ranked
-            .into_iter()
-            .map(|(.., reference)| reference)
-            .collect())
+        let current = self.list(name).await;
+        let mut ranked = Vec::new();
+        for reference in references {
+            let list = self.list(&reference).await;
+            let is_current = current.is_some() && list == current;
+            let is_known = Some(reference.as_str()) == known;
+            ranked.push(([!is_current, !is_known, list.is_none()], reference));
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        Ok(ranked.into_iter().map(|(_, reference)| reference).collect())
     }
 
-    async fn is_list(&self, reference: &str) -> bool {
+    /// The list of images that the registry has under a name; none for a single image.
+    async fn list(&self, reference: &str) -> Option<String> {
         let mut options = self.options();
         options.retain(|it| it.starts_with("--authfile") || it.starts_with("--tls-verify"));
         let mut arguments = vec!["manifest", "inspect"];
         arguments.extend(options.iter().map(String::as_str).chain([reference]));
-        let manifest = podman(&arguments).await;
-        manifest.is_ok_and(|manifest| manifest.contains("\"platform\""))
+        let manifest = podman_with(self.environment(), &arguments).await.ok();
+        manifest.filter(|manifest| manifest.contains("\"platform\""))
     }
 
     fn options(&self) -> Vec<String> {
-        let login = self
-            .login
-            .iter()
-            .map(|it| format!("--authfile={}", it.path().display()));
-        login.chain(self.image.options.iter().cloned()).collect()
+        let login = self.credentials.get(REGISTRY_LOGIN);
+        let login = login.map(|it| format!("--authfile={}", it.path().display()));
+        login.into_iter().chain(self.image.options.iter().cloned()).collect()
+    }
+
+    /// The options of systemd-run for the unit's environment. A file may be missing until the unit starts.
+    fn environment(&self) -> Vec<String> {
+        let paths = self.image.environment_files.iter().filter_map(|path| match path.strip_prefix("%d/") {
+            Some(name) => Some(self.credentials.get(name)?.path().display().to_string()),
+            None => path.starts_with('/').then(|| path.clone()),
+        });
+        let files = paths.map(|path| format!("--property=EnvironmentFile=-{path}"));
+        let variables = self.image.environment.iter().map(|it| format!("--setenv={it}"));
+        variables.chain(files).collect()
     }
 
     async fn run(&self, reference: &str) -> io::Result<Pulled> {
@@ -167,9 +182,7 @@ impl Pull<'_> {
             .unwrap_or_default()
             .to_string_lossy();
         let mut service = Service(Some(format!("fleet-pull{suffix}.service")));
-        let environment = self.image.environment.iter();
-        let mut properties =
-            Vec::from_iter(environment.map(|it| format!("--property=Environment={it}")));
+        let mut properties = self.environment();
         properties.push(format!("--setenv=TMPDIR={}", layers.path().display()));
         properties.extend(service.0.iter().map(|name| format!("--unit={name}")));
         let options = self.options();

@@ -27,9 +27,14 @@ pub(crate) fn command(description: &str, properties: &[String], line: &[&str]) -
 /// # Errors
 /// It fails, with podman's message.
 pub(crate) async fn podman(arguments: &[&str]) -> io::Result<String> {
+    podman_with(Vec::new(), arguments).await
+}
+
+/// Like [`podman`], with options of its service.
+pub(crate) async fn podman_with(mut properties: Vec<String>, arguments: &[&str]) -> io::Result<String> {
     let line = [&["podman"], arguments].concat();
-    let limit = ["--property=RuntimeMaxSec=5min".to_owned()];
-    let output = command("podman for fleetd", &limit, &line).output().await?;
+    properties.push("--property=RuntimeMaxSec=5min".to_owned());
+    let output = command("podman for fleetd", &properties, &line).output().await?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {

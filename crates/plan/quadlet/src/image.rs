@@ -1,8 +1,10 @@
 //! The image of a Quadlet, and `ImageVersion=`, which pins it to a digest.
 
+use model::UnitSpec;
 use model::requirements::{IMAGE_VERSION, QUADLET, SECTION};
 use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
 
+use crate::environment::assignments;
 use crate::{Quadlet, QuadletKind, QuadletName};
 
 /// The credential with the logins of registries, in the format of containers-auth.json(5).
@@ -38,8 +40,10 @@ pub struct Image {
     pub reference: String,
     /// Options of `podman pull`.
     pub options: Vec<String>,
-    /// The values of the service's `Environment=`, which may name a proxy.
+    /// The assignments in the service's `Environment=`, which may name a proxy.
     pub environment: Vec<String>,
+    /// The paths in its `EnvironmentFile=`. A credential is `%d/NAME`.
+    pub environment_files: Vec<String>,
 }
 
 impl Quadlet {
@@ -92,12 +96,46 @@ impl Quadlet {
             .image_name()
             .filter(|_| self.image_quadlet().is_none())?;
         let reference = self.pinned_image().map_or(name, str::to_owned);
-        let expand = |text: &str| expand_specifiers(text, unit);
-        let environment = self.file.values("Service", "Environment");
+        self.image_named(&reference, unit)
+    }
+
+    /// A container's image in `localhost/`, unless a command or another unit may create it for the start.
+    pub fn local_image(&self, unit: &UnitName) -> Option<Image> {
+        let name = self.value("Image").filter(|it| it.starts_with("localhost/"))?;
+        let spec = UnitSpec::new(unit, &self.file);
+        let mut storage = self.uses();
+        storage.retain(|it| matches!(it.name.kind, QuadletKind::Volume | QuadletKind::Network | QuadletKind::Pod));
+        let mut earlier = spec.starts.iter().chain(&spec.after);
+        let is_ready = self.kind() == QuadletKind::Container
+            && self.value("GlobalArgs").is_none()
+ && self.value("Pull") != Some("never")
+            && self.file.values("Service", "ExecStartPre").next().is_none()
+            && earlier.all(|it| it.as_str().starts_with("network") || storage.iter().any(|used| used.service == *it));
+        self.image_named(name, unit).filter(|_| is_ready)
+    }
+
+    /// Whether the start of its service may contact a registry.
+    pub fn may_pull(&self) -> bool {
+        matches!(self.kind(), QuadletKind::Build | QuadletKind::Kube) || self.image_name().is_some()
+    }
+
+    fn image_named(&self, reference: &str, unit: &UnitName) -> Option<Image> {
+        // root's files are where a user's podman had them
+        let expand = |text: &str| {
+            let parts = text.split("%%").map(|it| expand_specifiers(it, unit));
+            let parts = parts.map(|it| it.replace("%h", "/root").replace("%t", "/run").replace("%E", "/etc"));
+            Vec::from_iter(parts).join("%")
+        };
+        let values = |option| {
+            let mut values = Vec::from_iter(self.file.values("Service", option));
+            let reset = values.iter().rposition(|it| it.is_empty());
+            values.split_off(reset.map_or(0, |index| index + 1)).into_iter()
+        };
         let image = Image {
-            reference: expand(&reference),
+            reference: expand(reference),
             options: self.pull_options().iter().map(|it| expand(it)).collect(),
-            environment: environment.map(expand).collect(),
+            environment: values("Environment").flat_map(|it| assignments(&expand(it))).collect(),
+            environment_files: values("EnvironmentFile").map(|it| expand(it.trim_start_matches('-'))).collect(),
         };
         (!image.reference.contains(['%', '$'])).then_some(image)
     }
@@ -127,11 +165,7 @@ impl Quadlet {
         for (option, key) in PULL_OPTIONS {
             options.extend(self.value(key).map(|value| format!("{option}={value}")));
         }
-        // systemd would expand these; root's files are where a user's podman had them
         options
-            .iter()
-            .map(|it| it.replace("%h", "/root").replace("%t", "/run"))
-            .collect()
     }
 }
 

@@ -47,6 +47,12 @@ impl Implied {
         options.any(|(known, _)| *known == name)
     }
 
+    /// The options of `[X-Fleet]` as a drop-in for a plain service; none if there are none.
+    pub fn to_drop_in(&self) -> Option<String> {
+        let lines = self.0.get(SECTION)?.iter().map(|(name, value)| format!("{name}={value}\n"));
+        Some(format!("[{SECTION}]\n{}", String::from_iter(lines)))
+    }
+
     /// The lines to append to the source with this name.
     pub fn to_text(&self, source: &QuadletName) -> String {
         let mut sections = self.0.clone();

@@ -10,6 +10,8 @@
 //! | `source` | the options of a Quadlet, and the other Quadlets that it names |
 //! | `mounts` | its volumes and bind mounts, and which of them hold data |
 //! | `image` | its image, and the digest that pins it |
+//! | `environment` | the variables of its service, which a pull needs too |
+//! | `context` | the files that a `.build` does not get |
 //! | `uses` | what a stored Quadlet remembers about those that it names |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
@@ -17,6 +19,8 @@
 //!
 //! The crate has no clock, no randomness and no I/O.
 
+mod context;
+mod environment;
 mod image;
 mod implied;
 mod input;
@@ -25,6 +29,7 @@ mod mounts;
 mod source;
 mod uses;
 
+pub use context::BuildContext;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
 pub use implied::{Implied, as_source, has_own_install};
 pub use input::GeneratorInput;

@@ -215,7 +215,7 @@ impl Quadlet {
         relative.map(|path| normalize(path)).collect()
     }
 
-    fn build_context(&self) -> Option<String> {
+    pub(crate) fn build_context(&self) -> Option<String> {
         let context = match self.value("SetWorkingDirectory")? {
             "unit" => ".",
             "file" => self.value("File")?.rsplit_once('/').map_or(".", |it| it.0),

@@ -31,7 +31,7 @@ pub enum Found {
     Missing,
     /// A file, with its content if it is small.
     File(Vec<u8>),
-    /// A directory, with the names in it that are not hidden.
+    /// A directory, with the names in it that may travel.
     Directory(Vec<String>),
 }
 
@@ -74,6 +74,8 @@ struct Member {
     /// The options of `text`, and those of the drop-ins of its service.
     quadlet: Quadlet,
     service: UnitName,
+    /// Whether it is a plain service, which is only placed with the Quadlets.
+    is_plain: bool,
     /// Whether the directory also has a unit file for the service, which is used instead.
     is_shadowed: bool,
     implied: Implied,
@@ -141,6 +143,13 @@ impl Member {
         })
     }
 
+    /// The drop-in that gives a plain service its place in a group.
+    fn drop_in(&self) -> Option<SourceFile> {
+        let file = SourceFile::new(format!("{}.d/~fleet-group.conf", self.service).into()).ok()?;
+        let content = self.implied.to_drop_in()?.into_bytes();
+        Some(SourceFile { content, ..file })
+    }
+
     /// The unit file of its service. It keeps the path and the line numbers of the source.
     fn into_file(self) -> SourceFile {
         SourceFile {
@@ -159,7 +168,13 @@ pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>
     service::imply(&mut members, files);
     members.retain(|member| !member.is_shadowed);
     paths::imply(&mut members, files, around);
+    let services = sources::tied_services(files, &members);
+    members.extend(services);
     report.notes = groups::imply(&mut members, around);
+    for service in members.extract_if(.., |member| member.is_plain) {
+        report.problems.extend(service.file_problems(Severity::Error));
+        files.extend(service.drop_in());
+    }
     advice::give(&mut members, around);
     for member in members {
         report

@@ -75,12 +75,7 @@ impl Player {
         match self.files.get(path.to_str().unwrap()) {
             Some(text) => Found::File(text.clone().into_bytes()),
             None if names.is_empty() => Found::Missing,
-            None => Found::Directory(
-                names
-                    .into_iter()
-                    .filter(|it| !it.starts_with('.'))
-                    .collect(),
-            ),
+            None => Found::Directory(names.into_iter().collect()),
         }
     }
 
@@ -116,6 +111,10 @@ impl Player {
     /// Stores a unit. Returns its added options if they have changed.
     fn store(&mut self, source: &SourceFile) -> String {
         let FileKind::Unit(name) = &source.kind else {
+            if source.path.ends_with("~fleet-group.conf") {
+                let text = String::from_utf8_lossy(&source.content);
+                return format!("{}: {}\n", source.path.display(), text.trim().replace('\n', "; "));
+            }
             let is_ignored = is_quadlet_source(source);
             return if is_ignored {
                 format!("ignored {}\n", source.path.display())

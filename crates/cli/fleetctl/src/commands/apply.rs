@@ -136,7 +136,7 @@ async fn checked_files(
     check.add(path, quadlets.problems(client, &files).await);
     output::eprint(&check.to_text());
     quadlets.print_advice(path);
-    named.warn_of_private_files();
+    named.print_warnings(&options.variables.variable_files);
     if check.has_errors() {
         return None;
     }

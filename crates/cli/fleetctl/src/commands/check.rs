@@ -68,7 +68,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         result.add(directory, quadlets.problems(client, &files).await);
         output::print(&result.to_text());
         quadlets.print_advice(directory);
-        named.warn_of_private_files();
+        named.print_warnings(&options.variables.variable_files);
         is_clean &= result.problems.is_empty();
         if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
             is_clean &= is_accepted(client, directory, files, options.set.as_deref()).await;

@@ -52,7 +52,8 @@ impl DirectoryFiles {
         let Ok(directory) = UnitDirectory::new(sources) else {
             return found;
         };
-        let (mut trees, mut named) = (LocalTrees::default(), BTreeSet::new());
+        let mut trees = LocalTrees { top: Some(root.to_owned()), ..LocalTrees::default() };
+        let mut named = BTreeSet::new();
         for (name, parent) in units_with_directories(sources) {
             let Ok(Some(file)) = directory.unit_file(&name) else {
                 continue;
@@ -60,7 +61,7 @@ impl DirectoryFiles {
             let paths = named_paths(&file);
             if check_named_paths(&name, &paths).is_ok() {
                 named.extend(paths.iter().map(|path| parent.join(path)));
-                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), paths));
+                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file));
                 found.units.insert(name, UnitFiles { file, tree });
             }
         }
@@ -69,22 +70,6 @@ impl DirectoryFiles {
         });
         sources.extend(found.units.keys().filter_map(|name| found.drop_in(name)));
         found
-    }
-
-    /// Names the files that only their owner may read here, and everyone in the cluster.
-    pub(crate) fn warn_of_private_files(&self) {
-        for (name, unit) in &self.units {
-            if let Some(Ok(tree)) = &unit.tree
-                && !tree.private.is_empty()
-            {
-                let paths = Vec::from_iter(tree.private.iter().map(String::as_str));
-                crate::output::eprint(&format!(
-                    "WARNING: every user can read the files of {name}, including those that only \
-                     their owner may read here: {}; put secrets into credentials/",
-                    crate::format::names(&paths)
-                ));
-            }
-        }
     }
 
     /// Sends what the cluster lacks.

@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use model::content::Digest;
 use model::files::{Entry, Manifest, ManifestError, PathError, check_link, check_path};
 use model::limits::{self, LimitExceeded};
+use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
 
-use super::LocalTree;
+use super::{Excludes, LocalTree};
 use super::summary::Summaries;
 
 /// The set-user-ID and set-group-ID bits.
@@ -28,6 +29,8 @@ pub(crate) enum ScanError {
     Io { path: String, source: io::Error },
     #[error("{0} does not exist; Files= takes no patterns or specifiers, but whole directories")]
     Pattern(String),
+    #[error("cannot use {0}")]
+    Excludes(String),
     #[error("{0}: {1}")]
     Path(String, PathError),
     #[error("{0}: the name is not valid UTF-8")]
@@ -66,9 +69,12 @@ pub(super) struct ListedFile {
 /// Reads valid `paths` below a directory. Whatever is refused is refused before any file is read.
 ///
 /// A link among `paths` stands for its target. Links within the directories that they name stay links.
+/// `excludes` and `context` apply within those directories.
 pub(super) fn scan(
     directory: &Path,
     paths: &[String],
+    mut excludes: Excludes,
+    context: &BuildContext,
     summaries: &mut Summaries,
 ) -> Result<LocalTree, ScanError> {
     let root = fs::canonicalize(directory.join(".")).map_err(read_error("its directory"))?;
@@ -76,11 +82,17 @@ pub(super) fn scan(
     let mut listing = Listing::default();
     for path in &named {
         let source = locate(&root, path)?;
-        let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-        if !parents.clone().any(|parent| named.contains(parent)) {
-            let parents = parents.map(|parent| (parent.to_owned(), Entry::Directory));
-            listing.entries.extend(parents);
-            listing.add_all(path, source)?;
+        // a directory above it may exclude the path
+        if !listing.entries.contains_key(*path) && !listing.files.iter().any(|it| it.path == *path) {
+            let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
+            if parents.clone().any(|it| matches!(listing.entries.get(it), Some(Entry::Link(_)))) {
+                continue;
+            }
+            listing.entries.extend(parents.map(|parent| (parent.to_owned(), Entry::Directory)));
+            listing.add_all(path, source, |path, is_directory| {
+                Ok(context.excludes(path, is_directory)
+                    || excludes.excludes(&directory.join(path), is_directory)?)
+            })?;
         }
     }
     summaries.read(&listing.files)?;
@@ -107,13 +119,21 @@ fn locate(root: &Path, path: &str) -> Result<PathBuf, ScanError> {
 }
 
 impl Listing {
-    /// Adds a file, or a directory with all that it contains.
-    fn add_all(&mut self, path: &str, source: PathBuf) -> Result<(), ScanError> {
-        let mut open = vec![(path.to_owned(), source)];
+    /// Adds a file, or a directory with all that it contains and that is not excluded.
+    fn add_all(
+        &mut self,
+        named: &str,
+        source: PathBuf,
+        mut is_excluded: impl FnMut(&str, bool) -> Result<bool, ScanError>,
+    ) -> Result<(), ScanError> {
+        let mut open = vec![(named.to_owned(), source)];
         while let Some((path, source)) = open.pop() {
+            let found = source.symlink_metadata().map_err(read_error(&path))?;
+            if path != named && is_excluded(&path, found.is_dir())? {
+                continue;
+            }
             let invalid = |error| ScanError::Path(path.clone(), error);
             check_path(&path).map_err(invalid)?;
-            let found = source.symlink_metadata().map_err(read_error(&path))?;
             if found.is_dir() {
                 open.extend(children(&path, &source)?);
                 self.entries.insert(path, Entry::Directory);

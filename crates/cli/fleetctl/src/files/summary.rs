@@ -32,7 +32,7 @@ const PROCESSORS: [(u16, &str); 9] = [
 ];
 
 /// What `check` wants to know about a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FileType {
     /// Machine code for this kind of processor, or for this other operating system.
     Program(&'static str),
@@ -40,6 +40,10 @@ pub(crate) enum FileType {
     PrivateKey,
     /// A script whose first line ends in CRLF. Linux takes the CR for a part of the interpreter's name.
     ScriptWithCrlf,
+    /// Another script, with its interpreter.
+    Script(String),
+    /// A compiled module of Python that is valid only for a source with a certain time.
+    TimedModule,
 }
 
 type Summary = (Content, Option<FileType>);
@@ -76,7 +80,7 @@ impl Summaries {
 
     /// The summary of a file that was read.
     pub(super) fn of(&self, file: &ListedFile) -> Summary {
-        self.0[file.source.as_os_str()]
+        self.0[file.source.as_os_str()].clone()
     }
 }
 
@@ -110,14 +114,19 @@ fn file_type(start: &[u8]) -> Option<FileType> {
             known.map(|(_, name)| FileType::Program(name))
         }
         [0xcf, 0xfa, 0xed, 0xfe, ..] => Some(FileType::Program("macOS")),
+        [_, 0x0d..=0x0f, b'\r', b'\n', 0, 0, 0, 0, ..] => Some(FileType::TimedModule),
         _ => {
             let text = start.utf8_chunks().next()?.valid();
             if has_private_key(text) {
                 return Some(FileType::PrivateKey);
             }
             let (first_line, _) = text.split_once('\n')?;
-            let has_crlf = first_line.starts_with("#!") && first_line.ends_with('\r');
-            has_crlf.then_some(FileType::ScriptWithCrlf)
+            let interpreter = first_line.strip_prefix("#!")?.split_whitespace().next()?;
+            if first_line.ends_with('\r') {
+                return Some(FileType::ScriptWithCrlf);
+            }
+            // an attribute of Rust begins in the same way
+            (!interpreter.starts_with('[')).then(|| FileType::Script(interpreter.to_owned()))
         }
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use client::Client;
 use model::content::Digest;
-use model::files::{files_version, named_paths};
+use model::files::files_version;
 use tempfile::TempDir;
 use unitfile::UnitFile;
 
@@ -33,7 +33,7 @@ pub(crate) async fn write(
         return Ok(());
     };
     let directory = directory_of(export, digest);
-    let found = present.read(&directory, named_paths(unit));
+    let found = present.read(&directory, unit);
     if found.is_ok_and(|tree| tree.digest == digest) {
         return Ok(());
     }

@@ -141,10 +141,16 @@ impl<'a> Report<'a> {
         self.report_begun(&begun.collect::<Vec<_>>());
         self.report_done(with(&[Progress::Done]).collect()).await;
         self.report_failures(&change.failures).await;
+        let mut restored = BTreeSet::new();
         for unit in with(&[Progress::Withdrawn]) {
             let service = service_of(&unit.name);
             let line = if unit.action != Action::Add {
-                format!("Previous version of {service} restored")
+                if !restored.insert(service.clone()) {
+                    continue;
+                }
+                let units = self.units.keys().filter(|it| service_of(it) == service);
+                let units = Vec::from_iter(units.map(ToString::to_string));
+                super::restored::describe(self.client, &service, &units).await
             } else {
                 format!("New unit {} removed again", unit.name)
             };

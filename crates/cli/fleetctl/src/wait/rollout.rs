@@ -30,6 +30,8 @@ enum Message {
     Result(String),
     /// For stderr.
     Progress(String),
+    /// A service and its units have their previous version again.
+    Restored(String, Vec<String>),
 }
 
 /// The rollouts of one command.
@@ -104,12 +106,15 @@ impl FollowedRollouts {
     }
 
     /// Prints each unit that was updated, and why a rollout failed.
-    pub(super) fn report(&mut self, changed: &[Rollout]) {
+    pub(super) async fn report(&mut self, client: &Client, changed: &[Rollout]) {
         self.last_change = Some(Instant::now());
         for message in changed.iter().flat_map(|rollout| self.update(rollout)) {
             match message {
                 Message::Result(text) => output::print(&text),
                 Message::Progress(text) => output::eprint(&text),
+                Message::Restored(service, units) => {
+ output::eprint(&super::restored::describe(client, &service, &units).await);
+ }
             }
         }
     }
@@ -304,7 +309,8 @@ impl FollowedRollout {
             }
             (Some(RolloutPhase::Failed), None) => {
                 self.updated.clear();
-                vec![format!("Previous version of {} restored", rollout.service)]
+                let units = self.units.iter().cloned().collect();
+ return vec![Message::Restored(rollout.service.clone(), units)];
             }
             (Some(RolloutPhase::Succeeded), None) => {
                 let others = self.units.difference(&self.updated).map(String::as_str);
@@ -415,6 +421,7 @@ mod tests {
         let messages = followed.update(rollout);
         let text = |message| match message {
             Message::Result(text) | Message::Progress(text) => text,
+ Message::Restored(service, _) => format!("{service} restored"),
         };
         messages.into_iter().map(text).collect()
     }
@@ -457,7 +464,7 @@ mod tests {
             state: RolloutPhase::Failed.into(),
             ..restoring
         };
-        let restored = "Previous version of web@.service restored";
+        let restored = "web@.service restored";
         assert_eq!(update(&mut followed, &failed), [restored]);
         assert_eq!(followed.failed.len(), 2);
     }

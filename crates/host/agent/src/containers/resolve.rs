@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api_types::v2::PullState;
-use quadlet::Image;
+use quadlet::{Image, REGISTRY_LOGIN};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use unitfile::UnitFile;
@@ -72,12 +72,10 @@ impl Containers {
     ) {
         let progress = |line| drop(state.send_replace(PullState::Progress(line)));
         let pull = async {
-            let login = match login {
-                Some(login) => Some(login),
-                None => self.login(&UnitFile::default()).await?,
-            };
+            let mut credentials = self.pull_credentials(&image, &UnitFile::default()).await?;
+            credentials.extend(login.map(|login| (REGISTRY_LOGIN.to_owned(), login)));
             self.podman
-                .pull(&image, login.as_deref(), &progress)?
+                .pull(&image, credentials, &progress)?
                 .resolve(known.as_deref())
                 .await
         };

@@ -34,6 +34,7 @@ impl<S: Systemd> Driver<S> {
             manifest,
             reservation: self.agent.files.trees.reserve(manifest),
             files: Arc::clone(&self.agent.files),
+            registry: self.agent.registry.clone(),
             source: self.agent.contents.clone(),
         });
         let reservation = files.as_ref().map(|it| Arc::clone(&it.reservation));

@@ -25,6 +25,12 @@ pub(super) struct FileWriter<'a, S> {
     pub(super) credentials: Option<&'a dyn CredentialSource>,
 }
 
+/// What a machine writes for a Quadlet.
+struct Generated {
+    service: String,
+    login: Option<Vec<u8>>,
+}
+
 impl<S: Systemd> FileWriter<'_, S> {
     /// Returns whether systemd must reload its files, because it may not notice the changes.
     pub(super) async fn write(&self, versions: &[Arc<Version>], results: &mut Results) -> bool {
@@ -82,12 +88,16 @@ impl<S: Systemd> FileWriter<'_, S> {
         &self,
         versions: &[Arc<Version>],
         results: &mut Results,
-    ) -> BTreeMap<UnitName, String> {
+    ) -> BTreeMap<UnitName, Generated> {
         let mut generated = BTreeMap::new();
         for version in versions {
             let name = &version.spec.names.record;
             match self.containers.generate(version).await {
-                Ok(text) => generated.extend(text.map(|text| (name.clone(), text))),
+                Ok(Some(service)) => {
+                    let login = self.containers.login(&version.file).await;
+                    generated.insert(name.clone(), Generated { service, login });
+                }
+                Ok(None) => {}
                 Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
             }
         }
@@ -120,7 +130,7 @@ fn write_file(
     files: &UnitFiles,
     version: &Version,
     credentials: &Credentials,
-    generated: Option<&String>,
+    generated: Option<&Generated>,
     keeps_running: bool,
 ) -> Result<bool, Failure> {
     let name = &version.spec.names.record;
@@ -131,8 +141,9 @@ fn write_file(
     }
     let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
     must_reload |= files.write_credentials(name, credentials)?;
+    must_reload |= files.write_login(version, generated.and_then(|it| it.login.as_deref()))?;
     must_reload |= match generated {
-        Some(text) => files.write_as(version, text)?,
+        Some(generated) => files.write_as(version, &generated.service)?,
         None => files.write(version)?,
     };
     Ok(files.write_names(version, credentials)? || must_reload)

@@ -11,6 +11,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use agent_plan::Version;
 use model::UnitSpec;
 use model::credentials::EnvironmentFile;
 use unitfile::UnitName;
@@ -24,6 +25,11 @@ const DROP_IN: &str = "zz-fleet-credentials.conf";
 /// The drop-in with the environment files. It replaces the list of the unit file, so it comes before
 /// the drop-ins of the machine.
 const ENVIRONMENT_DROP_IN: &str = "00-fleet-environment.conf";
+
+/// The drop-in that names the login of a Quadlet's registries. It outlives a reboot, unlike the login.
+const LOGIN_DROP_IN: &str = "00-fleet-login.conf";
+/// The copy of that login. No credential can have this name.
+const LOGIN: &str = "podman@login";
 
 /// Where systemd looks for a credential without a path, from version 251 on.
 const SYSTEMD_DIRECTORIES: [&str; 4] = [
@@ -84,6 +90,25 @@ impl UnitFiles {
         write_if_changed(&self.drop_in_directory(name).join(DROP_IN), &drop_in)
     }
 
+    /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
+    /// written. Returns whether systemd must reload its files.
+    pub(crate) fn write_login(&self, version: &Version, login: Option<&[u8]>) -> Result<bool, FileError> {
+        let name = &version.spec.names.record;
+        let mut variables = version.file.values("Service", "Environment");
+        let has_own = variables.any(|it| it.contains("REGISTRY_AUTH_FILE="));
+        let Some(login) = login.filter(|_| !has_own && !name.is_template()) else {
+            return self.remove_lasting_drop_in(name, LOGIN_DROP_IN);
+        };
+        let (directory, drop_ins) = (self.credential_directory(name), self.lasting_drop_in_directory(name));
+        create_directory(&directory, 0o700)?;
+        write_secret(&directory.join(LOGIN), login)?;
+        // systemd escapes characters in the names of units with a backslash
+        let path = escape_specifiers(&directory.join(LOGIN)).replace('\\', "\\\\");
+        let drop_in = format!("# written by fleetd\n[Service]\nEnvironment=REGISTRY_AUTH_FILE={path}\n");
+        create_directory(&drop_ins, 0o755)?;
+        write_if_changed(&drop_ins.join(LOGIN_DROP_IN), &drop_in)
+    }
+
     /// Lets systemd read the credentials among a unit's environment files. Returns whether it must
     /// reload its files.
     pub(crate) fn write_environment_files(
@@ -116,6 +141,7 @@ impl UnitFiles {
     /// Removes the credentials of a unit.
     pub(super) fn remove_credentials(&self, name: &UnitName) -> Result<(), FileError> {
         self.remove_credential_values(name)?;
+        self.remove_lasting_drop_in(name, LOGIN_DROP_IN)?;
         self.remove_drop_in(name, ENVIRONMENT_DROP_IN)?;
         self.remove_drop_in(name, DROP_IN).map(drop)
     }
@@ -123,7 +149,11 @@ impl UnitFiles {
     /// Whether a unit file names credentials that are not there, as after a reboot.
     pub(super) fn lacks_credentials(&self, spec: &UnitSpec) -> bool {
         let drop_in = || self.drop_in_directory(&spec.names.record).join(DROP_IN);
-        !spec.credentials.is_empty() && !drop_in().exists()
+        let name = &spec.names.record;
+        let lacks_login = spec.requirements.is_quadlet
+            && self.lasting_drop_in_directory(name).join(LOGIN_DROP_IN).exists()
+            && !self.credential_directory(name).join(LOGIN).exists();
+        lacks_login || (!spec.credentials.is_empty() && !drop_in().exists())
     }
 
     /// Returns where the machine has a credential of its own with this name, as `LoadCredential=`

@@ -54,7 +54,7 @@ async fn versions_share_unchanged_files_and_are_deleted_with_their_unit() {
     assert_eq!(configuration(&machine), "3");
     assert_eq!(inodes, [inodes[0]; 3]);
     let mode = |name| path(&machine, name).metadata().unwrap().mode() & 0o7777;
-    assert_eq!([mode("bin/web"), mode("web.toml")], [0o555, 0o444]);
+    assert_eq!([mode("bin/web"), mode("web.toml")], [0o755, 0o644]);
     assert_eq!(count_trees(&machine).await, 2);
 
     let timer = "[Timer]\nOnCalendar=daily\n";
@@ -68,6 +68,18 @@ async fn versions_share_unchanged_files_and_are_deleted_with_their_unit() {
     machine.wait_until_absent(WEB).await;
     assert_eq!(count_trees(&machine).await, 0);
     assert!(!machine.unit_path("web.service.d").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn time_of_a_file_advances_even_on_the_way_back() {
+    let mut machine = TestMachine::start().await;
+    let mut times = Vec::new();
+    for text in ["good", "bad", "good"] {
+        let text = version(&machine, text);
+        deploy(&mut machine, &text).await;
+        times.push(path(&machine, "web.toml").metadata().unwrap().mtime());
+    }
+    assert!(times[0] < times[1] && times[1] < times[2], "{times:?}");
 }
 
 #[tokio::test(start_paused = true)]

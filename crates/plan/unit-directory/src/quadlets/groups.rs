@@ -32,11 +32,15 @@ pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<St
     for group in groups(members) {
         if tie(members, &group, around) {
             let names =
-                Vec::from_iter(group.iter().map(|&it| members[it].quadlet.name.to_string()));
+                Vec::from_iter(group.iter().map(|&it| file_name(&members[it])));
             notes.push(format!("Together on one machine: {}", names.join(", ")));
         }
     }
     notes
+}
+
+fn file_name(member: &Member) -> String {
+    if member.is_plain { member.service.to_string() } else { member.quadlet.name.to_string() }
 }
 
 fn requirements(member: &Member) -> Requirements {
@@ -247,6 +251,9 @@ fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &
     }
     if is_sticky {
         anchor.implied.add_fleet("Sticky", "yes");
+    }
+    if anchor.is_plain {
+        anchor.implied.add_fleet(PODMAN_VERSION, follower.required_version());
     }
     require_version(anchor, follower.required_version());
 }

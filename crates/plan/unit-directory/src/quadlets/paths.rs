@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use model::files::named_paths;
 use model::names::are_mentioned_in;
 use model::requirements::{FILES, RESOLVE_NAMES, SECTION, instances};
-use quadlet::{DATA_DIRECTORY, MountSource, Quadlet, QuadletKind, QuadletName};
+use quadlet::{BuildContext, DATA_DIRECTORY, MountSource, Quadlet, QuadletKind, QuadletName};
 use unitfile::{UnitName, expand_specifiers};
 
 use super::{Found, Member, Surroundings};
@@ -122,7 +122,11 @@ fn content_of(member: &Member, path: &str, around: &Surroundings<'_>) -> Found {
     let mut found = paths
         .iter()
         .map(|path| (around.look)(&beside(member, path)));
-    let is_empty = |it: &Found| [Found::Missing, Found::Directory(Vec::new())].contains(it);
+    let is_empty = |it: &Found| match it {
+        Found::Missing => true,
+        Found::Directory(names) => names.iter().all(|name| name.starts_with('.')),
+        Found::File(_) => false,
+    };
     found.find(|it| !is_empty(it)).unwrap_or(Found::Missing)
 }
 
@@ -154,6 +158,15 @@ fn expand(member: &Member, path: &str, around: &Surroundings<'_>) -> Vec<String>
         let Found::Directory(mut names) = (around.look)(&beside(member, "")) else {
             return Vec::new();
         };
+        let look = |path: &str| (around.look)(&beside(member, path));
+        let context = BuildContext::read(&member.quadlet, |path| match look(path) {
+            Found::File(content) => Some(content),
+            Found::Directory(_) | Found::Missing => None,
+        });
+        // the history of a repository changes with each commit
+        let is_build = member.quadlet.kind() == QuadletKind::Build;
+        names.retain(|name| !name.starts_with('.') || (is_build && name != ".git"));
+        names.retain(|name| !context.excludes(name, matches!(look(name), Found::Directory(_))));
         names.retain(|name| {
             let unit = name.strip_suffix(".d").unwrap_or(name);
             name != CREDENTIALS
@@ -195,6 +208,7 @@ fn is_in_files(path: &Path, around: &Surroundings<'_>, depth: usize) -> bool {
         Found::File(content) => are_mentioned_in(&content),
         Found::Directory(names) if depth > 0 => names
             .iter()
+            .filter(|name| !name.starts_with('.'))
             .any(|name| is_in_files(&path.join(name), around, depth - 1)),
         Found::Directory(_) | Found::Missing => false,
     }

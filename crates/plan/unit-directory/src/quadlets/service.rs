@@ -126,7 +126,7 @@ fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
 
 fn credentials(member: &mut Member, has_login: bool) {
     let quadlet = &member.quadlet;
-    let pulls = quadlet.image(&member.service).is_some();
+    let pulls = quadlet.may_pull() && quadlet.image_quadlet().is_none();
     let login = (has_login && pulls).then(|| REGISTRY_LOGIN.to_owned());
     let loaded = used_credentials(&quadlet.file);
     let options = quadlet.file.section("Service");

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use api_types::v2::FileProblem;
-use model::requirements::instances;
+use model::requirements::{SECTION, instances, stop_dependencies};
 use quadlet::{Implied, Quadlet, QuadletKind, QuadletName};
-use unitfile::{UnitFile, UnitName, decode_lossy, drop_in_targets};
+use unitfile::{UnitFile, UnitName, UnitType, decode_lossy, drop_in_targets};
 
 use super::Member;
 use crate::{CREDENTIALS, FileKind, SourceFile, instance_number};
@@ -59,6 +59,50 @@ pub(super) fn take(files: &mut Vec<SourceFile>, problems: &mut Vec<FileProblem>)
         file.content.clear();
     }
     members
+}
+
+/// The plain services that require one of the Quadlets or that one of them requires, directly or through
+/// others. For their placement, they count as containers without podman's section.
+pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Member> {
+    let mut unused = Vec::new();
+    let reader = Reader::new(files, &mut unused);
+    let service = |source: &SourceFile| {
+        let FileKind::Unit(service) = &source.kind else {
+            return None;
+        };
+        let name = QuadletName::parse(&format!("{}.container", service.stem()))?;
+        let drop_ins = drop_ins_of(&reader.service_drop_ins, drop_in_targets(service));
+        let parts = std::iter::once(source).chain(drop_ins).flat_map(SourceFile::parse);
+        let file = UnitFile::from_options(parts.flat_map(|it| it.options().to_vec()).collect()).ok()?;
+        (service.unit_type() == UnitType::Service).then(|| Member {
+            path: source.path.clone(),
+            text: String::new(),
+            own_lines: 0,
+            quadlet: Quadlet { name, file },
+            service: service.clone(),
+            is_plain: true,
+            is_shadowed: false,
+            implied: Implied::default(),
+            data: Vec::new(),
+            problems: Vec::new(),
+        })
+    };
+    let places_itself = |it: &Member| it.quadlet.file.values(SECTION, "MachineOf").next().is_some();
+    // `MachineOf=` says that the author has seen to it
+    let needs = |one: &Member, other: &Member| {
+        !places_itself(one)
+            && !places_itself(other)
+            && stop_dependencies(&one.service, &one.quadlet.file).contains(&other.service.to_string())
+    };
+    let mut open = Vec::from_iter(files.iter().filter(|_| !quadlets.is_empty()).filter_map(service));
+    let mut tied: Vec<Member> = Vec::new();
+    let mut next = 0;
+    while let Some(known) = quadlets.iter().chain(&tied).nth(next) {
+        let found = Vec::from_iter(open.extract_if(.., |it| needs(known, it) || needs(it, known)));
+        tied.extend(found);
+        next += 1;
+    }
+    tied
 }
 
 struct Reader<'a> {
@@ -197,6 +241,7 @@ impl<'a> Reader<'a> {
             text: texts.join("\n\n"),
             quadlet: Quadlet { name, file },
             service,
+            is_plain: false,
             is_shadowed,
             implied: Implied::default(),
             data: Vec::new(),

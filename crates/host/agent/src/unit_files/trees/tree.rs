@@ -23,8 +23,11 @@ use crate::unit_files::{FileError, create_directory, remove_file};
 /// The space that stays free for running units and the store, or a twentieth of a smaller disk.
 const RESERVED_SPACE: u64 = 256 << 20;
 
+/// Release 1.2.0 wrote files without this bit.
+const OWNER_MAY_WRITE: u32 = 0o200;
+
 /// The directory with the files of a manifest. It need not exist.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tree {
     manifest: Digest,
     pub(in crate::unit_files) path: PathBuf,
@@ -109,6 +112,23 @@ impl Tree {
         self.write_mark()
     }
 
+    /// The modification time of its files; none if it was never complete.
+    pub(crate) fn time(&self) -> Option<SystemTime> {
+        self.manifest_path().metadata().and_then(|it| it.modified()).ok()
+    }
+
+    /// Gives all files of a verified tree a modification time.
+    pub(crate) fn set_time(&self, time: SystemTime) -> Result<(), FileError> {
+        let manifest = self.read_manifest().unwrap_or_default();
+        let files = manifest.entries().iter().filter(|(_, entry)| entry.content().is_some());
+        let paths = files.map(|(name, _)| self.path.join(name));
+        for path in paths.chain([self.manifest_path()]) {
+            let set = File::open(&path).and_then(|file| file.set_modified(time));
+            set.or_file_error("write", &path)?;
+        }
+        self.write_mark()
+    }
+
     /// Moves the files out of the way, so that the tree does not exist any more.
     pub(super) fn retire(&self, destination: &Path) -> Result<(), FileError> {
         remove_file(&self.mark)?;
@@ -184,7 +204,7 @@ impl Inspection<'_> {
                 let times = found.modified().ok().zip(self.verified_at);
                 found.is_file()
                     && found.len() == content.size
-                    && found.permissions().mode() & 0o7777 == mode(*executable)
+                    && (found.permissions().mode() & 0o7777) | OWNER_MAY_WRITE == mode(*executable)
                     && (times.is_some_and(|(modified, verified)| modified <= verified)
                         || digest_of(&path).is_ok_and(|digest| digest == content.digest))
             }
@@ -192,8 +212,9 @@ impl Inspection<'_> {
     }
 }
 
+/// The modes of a checkout: a build copies them into its image.
 fn mode(executable: bool) -> u32 {
-    if executable { 0o555 } else { 0o444 }
+    if executable { 0o755 } else { 0o644 }
 }
 
 fn digest_of(path: &Path) -> io::Result<Digest> {

@@ -1,0 +1,59 @@
+//! `.fleetignore`: the files that do not travel, in the syntax of gitignore(5).
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use ignore::gitignore::Gitignore;
+
+use super::ScanError;
+
+const FILE_NAME: &str = ".fleetignore";
+
+/// The rules of a directory and of those below it. Each file is read once.
+pub(crate) struct Excludes {
+    top: PathBuf,
+    by_directory: HashMap<PathBuf, Gitignore>,
+}
+
+impl Excludes {
+    pub(crate) fn below(top: &Path) -> Excludes {
+        Excludes {
+            top: top.to_owned(),
+            by_directory: HashMap::new(),
+        }
+    }
+
+    /// Whether a path that begins with the top directory is excluded. The nearest file with a matching
+    /// rule decides.
+    ///
+    /// # Errors
+    /// A file with rules is invalid, or cannot be read: what it excludes must not travel by mistake.
+    pub(crate) fn excludes(&mut self, path: &Path, is_directory: bool) -> Result<bool, ScanError> {
+        for directory in path.ancestors().skip(1).take_while(|it| it.starts_with(&self.top)) {
+            if !self.by_directory.contains_key(directory) {
+                self.by_directory.insert(directory.to_owned(), read(directory)?);
+            }
+            let inner = path.strip_prefix(directory).unwrap_or(path);
+            let found = self.by_directory[directory].matched(inner, is_directory);
+            if !found.is_none() {
+                return Ok(found.is_ignore());
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn read(directory: &Path) -> Result<Gitignore, ScanError> {
+    let path = directory.join(FILE_NAME);
+    if path.symlink_metadata().is_err() {
+        return Ok(Gitignore::empty());
+    }
+    let invalid = |cause: String| ScanError::Excludes(format!("{}: {cause}", path.display()));
+    let bytes = crate::local_file::read_found(&path, crate::local_file::MAX_SOURCE_BYTES);
+    let bytes = bytes.map_err(|error| invalid(error.to_string()))?;
+    let mut builder = ignore::gitignore::GitignoreBuilder::new(".");
+    for line in unitfile::decode_lossy(&bytes).lines() {
+        builder.add_line(None, line).map_err(|error| invalid(error.to_string()))?;
+    }
+    builder.build().map_err(|error| invalid(error.to_string()))
+}

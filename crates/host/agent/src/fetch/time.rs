@@ -1,0 +1,39 @@
+//! The modification time of a unit's files. Browsers compare it, so it comes from the records, which are
+//! the same on all machines.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use model::Rollout;
+use model::content::Digest;
+use model::files::files_version;
+use records::Registry;
+use unitfile::UnitName;
+
+/// A unit starts even if the store is down.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// When the service of a unit got the files of a manifest; none if the records do not tell.
+pub(super) async fn submitted(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<SystemTime> {
+    let seconds = tokio::time::timeout(TIMEOUT, read(registry, unit, manifest)).await.ok()??;
+    UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+}
+
+async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<u64> {
+    let service = Rollout::service(unit);
+    // an instance that was added later has the time of its template
+    let names = Vec::from_iter(BTreeSet::from([unit.clone(), service.clone()]));
+    let units = registry.placements(&names).await.ok()?.units;
+    let histories = Vec::from_iter(units.values().filter_map(|it| it.versions.clone()));
+    let hashes = Vec::from_iter(histories.iter().flat_map(|it| it.iter().map(|it| it.hash)));
+    let files = registry.files(&hashes).await.ok()?;
+    let has_files = |hash| files.get(&hash).is_some_and(|it| files_version(it) == Some(manifest));
+    let versions = histories.iter().flat_map(|it| it.iter().take_while(|it| has_files(it.hash)));
+    let earliest = versions.map(|it| it.time).filter(|time| *time > 0).min();
+    if earliest.is_some() {
+        return earliest;
+    }
+    // the record of a global unit changes when its rollout ends
+    let mut rollouts = registry.rollouts(BTreeSet::from([service.clone()])).await.ok()?;
+    Some(rollouts.remove(&service)?.rollout?.time)
+}

@@ -15,8 +15,8 @@ mod directory;
 mod download;
 mod excludes;
 mod scan;
-mod warnings;
 mod summary;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -80,14 +80,25 @@ impl LocalTrees {
         directory: &Path,
         file: &UnitFile,
     ) -> Result<Arc<LocalTree>, ScanError> {
-        let read = |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
+        let read =
+            |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
         let context = Quadlet::of(file).map(|it| BuildContext::read(&it, read));
-        let key = (directory.to_owned(), named_paths(file), context.unwrap_or_default());
+        let key = (
+            directory.to_owned(),
+            named_paths(file),
+            context.unwrap_or_default(),
+        );
         if let Some(tree) = self.trees.get(&key) {
             return Ok(Arc::clone(tree));
         }
         let excludes = Excludes::below(self.top.as_deref().unwrap_or(directory));
-        let tree = Arc::new(scan::scan(directory, &key.1, excludes, &key.2, &mut self.summaries)?);
+        let tree = Arc::new(scan::scan(
+            directory,
+            &key.1,
+            excludes,
+            &key.2,
+            &mut self.summaries,
+        )?);
         self.trees.insert(key, Arc::clone(&tree));
         Ok(tree)
     }

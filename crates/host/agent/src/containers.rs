@@ -134,7 +134,8 @@ impl Containers {
         self.generate(version).await?;
         let unit = &version.spec.names.record;
         let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());
-        let Some(image) = quadlet.and_then(|it| it.image(unit).or_else(|| it.local_image(unit))) else {
+        let Some(image) = quadlet.and_then(|it| it.image(unit).or_else(|| it.local_image(unit)))
+        else {
             return Ok(());
         };
         if self.podman.has_image(&image.reference).await {
@@ -150,7 +151,9 @@ impl Containers {
         let name = image.reference.split('@').next().unwrap_or_default();
         pull.await.map_err(|error| {
             if name.starts_with("localhost/") {
-                return not_fetched(format!("this machine has no image {name}; build or load it here, or correct Image="));
+                return not_fetched(format!(
+                    "this machine has no image {name}; build or load it here, or correct Image="
+                ));
             }
             // a registry may delete an image when its tag has moved on
             let is_deleted = error.to_string().contains("manifest unknown");
@@ -171,9 +174,18 @@ impl Containers {
     }
 
     /// The login and the environment files of a pull, as far as the cluster has them.
-    async fn pull_credentials(&self, image: &Image, file: &UnitFile) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    async fn pull_credentials(
+        &self,
+        image: &Image,
+        file: &UnitFile,
+    ) -> io::Result<BTreeMap<String, Vec<u8>>> {
         let mut names = vec![REGISTRY_LOGIN];
-        names.extend(image.environment_files.iter().filter_map(|it| it.strip_prefix("%d/")));
+        names.extend(
+            image
+                .environment_files
+                .iter()
+                .filter_map(|it| it.strip_prefix("%d/")),
+        );
         names.retain(|name| model::credentials::is_credential_name(name));
         let mut values = BTreeMap::new();
         for name in names {

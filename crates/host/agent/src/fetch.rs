@@ -61,15 +61,20 @@ impl FileFetch {
         let known = tree.time();
         let mut time = known;
         if previous.as_ref() != Some(&tree) {
-            let submitted = Box::pin(time::submitted(&self.registry, &self.unit, self.manifest)).await;
+            let submitted =
+                Box::pin(time::submitted(&self.registry, &self.unit, self.manifest)).await;
             // after a rollback, the earlier files must look newer than those that they replace
-            let replaced = previous.as_ref().and_then(|it| it.time()?.checked_add(Duration::from_secs(1)));
+            let replaced = previous
+                .as_ref()
+                .and_then(|it| it.time()?.checked_add(Duration::from_secs(1)));
             time = time.max(submitted).max(replaced);
         }
         let time = time.unwrap_or_else(SystemTime::now);
         if blocking(move || present.verify()).await? {
             if known != Some(time) {
-                blocking(move || tree.set_time(time)).await?.map_err(file_failure)?;
+                blocking(move || tree.set_time(time))
+                    .await?
+                    .map_err(file_failure)?;
             }
             *verified_at = Some(began);
             return Ok(());

@@ -156,17 +156,28 @@ impl Pull<'_> {
     fn options(&self) -> Vec<String> {
         let login = self.credentials.get(REGISTRY_LOGIN);
         let login = login.map(|it| format!("--authfile={}", it.path().display()));
-        login.into_iter().chain(self.image.options.iter().cloned()).collect()
+        login
+            .into_iter()
+            .chain(self.image.options.iter().cloned())
+            .collect()
     }
 
     /// The options of systemd-run for the unit's environment. A file may be missing until the unit starts.
     fn environment(&self) -> Vec<String> {
-        let paths = self.image.environment_files.iter().filter_map(|path| match path.strip_prefix("%d/") {
-            Some(name) => Some(self.credentials.get(name)?.path().display().to_string()),
-            None => path.starts_with('/').then(|| path.clone()),
-        });
+        let paths =
+            self.image
+                .environment_files
+                .iter()
+                .filter_map(|path| match path.strip_prefix("%d/") {
+                    Some(name) => Some(self.credentials.get(name)?.path().display().to_string()),
+                    None => path.starts_with('/').then(|| path.clone()),
+                });
         let files = paths.map(|path| format!("--property=EnvironmentFile=-{path}"));
-        let variables = self.image.environment.iter().map(|it| format!("--setenv={it}"));
+        let variables = self
+            .image
+            .environment
+            .iter()
+            .map(|it| format!("--setenv={it}"));
         variables.chain(files).collect()
     }
 

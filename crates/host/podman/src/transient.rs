@@ -31,10 +31,15 @@ pub(crate) async fn podman(arguments: &[&str]) -> io::Result<String> {
 }
 
 /// Like [`podman`], with options of its service.
-pub(crate) async fn podman_with(mut properties: Vec<String>, arguments: &[&str]) -> io::Result<String> {
+pub(crate) async fn podman_with(
+    mut properties: Vec<String>,
+    arguments: &[&str],
+) -> io::Result<String> {
     let line = [&["podman"], arguments].concat();
     properties.push("--property=RuntimeMaxSec=5min".to_owned());
-    let output = command("podman for fleetd", &properties, &line).output().await?;
+    let output = command("podman for fleetd", &properties, &line)
+        .output()
+        .await?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {

@@ -27,7 +27,9 @@ struct Rule {
 impl BuildContext {
     /// Reads the rules of a `.build`; other Quadlets exclude nothing. `read` returns a file's content.
     pub fn read(quadlet: &Quadlet, read: impl Fn(&str) -> Option<Vec<u8>>) -> BuildContext {
-        let context = quadlet.build_context().filter(|_| quadlet.kind() == QuadletKind::Build);
+        let context = quadlet
+            .build_context()
+            .filter(|_| quadlet.kind() == QuadletKind::Build);
         let Some(context) = context else {
             return BuildContext::default();
         };
@@ -36,17 +38,30 @@ impl BuildContext {
             Some(file) => vec![normalize(file), inside(file)],
             None => vec![inside("Containerfile"), inside("Dockerfile")],
         };
-        let arguments = quadlet.words("PodmanArgs").join(" ").replace("--ignorefile ", "--ignorefile=");
-        let named = arguments.split(' ').filter_map(|it| it.strip_prefix("--ignorefile="));
+        let arguments = quadlet
+            .words("PodmanArgs")
+            .join(" ")
+            .replace("--ignorefile ", "--ignorefile=");
+        let named = arguments
+            .split(' ')
+            .filter_map(|it| it.strip_prefix("--ignorefile="));
         let named = named.chain(quadlet.value("IgnoreFile")).map(normalize);
-        let of_recipes = recipes.iter().flat_map(|it| IGNORE_FILES.map(|end| format!("{it}{end}")));
+        let of_recipes = recipes
+            .iter()
+            .flat_map(|it| IGNORE_FILES.map(|end| format!("{it}{end}")));
         let lists = Vec::from_iter(named.chain(of_recipes).chain(IGNORE_FILES.map(inside)));
         let text = lists.iter().find_map(|path| read(path)).unwrap_or_default();
         let secrets = quadlet.words("Secret").join(",");
-        let secrets = secrets.split(',').filter_map(|it| it.strip_prefix("src=")).map(normalize);
+        let secrets = secrets
+            .split(',')
+            .filter_map(|it| it.strip_prefix("src="))
+            .map(normalize);
         BuildContext {
             directory: names(&context),
-            rules: unitfile::decode_lossy(&text).lines().filter_map(Rule::parse).collect(),
+            rules: unitfile::decode_lossy(&text)
+                .lines()
+                .filter_map(Rule::parse)
+                .collect(),
             needed: recipes.into_iter().chain(lists).chain(secrets).collect(),
         }
     }
@@ -57,13 +72,20 @@ impl BuildContext {
         let Some(inner) = all_names.strip_prefix(self.directory.as_slice()) else {
             return false;
         };
-        let last = self.rules.iter().rposition(|rule| rule.matches(inner, false));
+        let last = self
+            .rules
+            .iter()
+            .rposition(|rule| rule.matches(inner, false));
         let Some(last) = last.filter(|&index| !self.rules[index].is_exception) else {
             return false;
         };
         let mut exceptions = self.rules[last..].iter().filter(|rule| rule.is_exception);
         let has_exception = is_directory && exceptions.any(|rule| rule.matches(inner, true));
-        !has_exception && !self.needed.iter().any(|it| names(it).starts_with(&all_names))
+        !has_exception
+            && !self
+                .needed
+                .iter()
+                .any(|it| names(it).starts_with(&all_names))
     }
 }
 
@@ -96,7 +118,10 @@ impl Rule {
                 if or_below && lengths.contains(&path.len()) {
                     return true;
                 }
-                lengths.retain(|&at| path.get(at).is_some_and(|name| glob::matches(pattern, name)));
+                lengths.retain(|&at| {
+                    path.get(at)
+                        .is_some_and(|name| glob::matches(pattern, name))
+                });
                 lengths.iter_mut().for_each(|length| *length += 1);
             }
         }
@@ -134,7 +159,9 @@ mod tests {
             ("*", "src/Containerfile", false),
             ("*", "src/.dockerignore", false),
         ] {
-            let read = |file: &str| (file == "src/.dockerignore").then(|| rules.replace(' ', "\n").into_bytes());
+            let read = |file: &str| {
+                (file == "src/.dockerignore").then(|| rules.replace(' ', "\n").into_bytes())
+            };
             let found = BuildContext::read(&quadlet, read).excludes(path, path.ends_with('/'));
             assert_eq!(found, is_excluded, "{rules}: {path}");
         }

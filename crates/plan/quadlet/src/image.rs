@@ -101,16 +101,25 @@ impl Quadlet {
 
     /// A container's image in `localhost/`, unless a command or another unit may create it for the start.
     pub fn local_image(&self, unit: &UnitName) -> Option<Image> {
-        let name = self.value("Image").filter(|it| it.starts_with("localhost/"))?;
+        let name = self
+            .value("Image")
+            .filter(|it| it.starts_with("localhost/"))?;
         let spec = UnitSpec::new(unit, &self.file);
         let mut storage = self.uses();
-        storage.retain(|it| matches!(it.name.kind, QuadletKind::Volume | QuadletKind::Network | QuadletKind::Pod));
+        storage.retain(|it| {
+            matches!(
+                it.name.kind,
+                QuadletKind::Volume | QuadletKind::Network | QuadletKind::Pod
+            )
+        });
         let mut earlier = spec.starts.iter().chain(&spec.after);
         let is_ready = self.kind() == QuadletKind::Container
             && self.value("GlobalArgs").is_none()
- && self.value("Pull") != Some("never")
+            && self.value("Pull") != Some("never")
             && self.file.values("Service", "ExecStartPre").next().is_none()
-            && earlier.all(|it| it.as_str().starts_with("network") || storage.iter().any(|used| used.service == *it));
+            && earlier.all(|it| {
+                it.as_str().starts_with("network") || storage.iter().any(|used| used.service == *it)
+            });
         self.image_named(name, unit).filter(|_| is_ready)
     }
 
@@ -123,19 +132,29 @@ impl Quadlet {
         // root's files are where a user's podman had them
         let expand = |text: &str| {
             let parts = text.split("%%").map(|it| expand_specifiers(it, unit));
-            let parts = parts.map(|it| it.replace("%h", "/root").replace("%t", "/run").replace("%E", "/etc"));
+            let parts = parts.map(|it| {
+                it.replace("%h", "/root")
+                    .replace("%t", "/run")
+                    .replace("%E", "/etc")
+            });
             Vec::from_iter(parts).join("%")
         };
         let values = |option| {
             let mut values = Vec::from_iter(self.file.values("Service", option));
             let reset = values.iter().rposition(|it| it.is_empty());
-            values.split_off(reset.map_or(0, |index| index + 1)).into_iter()
+            values
+                .split_off(reset.map_or(0, |index| index + 1))
+                .into_iter()
         };
         let image = Image {
             reference: expand(reference),
             options: self.pull_options().iter().map(|it| expand(it)).collect(),
-            environment: values("Environment").flat_map(|it| assignments(&expand(it))).collect(),
-            environment_files: values("EnvironmentFile").map(|it| expand(it.trim_start_matches('-'))).collect(),
+            environment: values("Environment")
+                .flat_map(|it| assignments(&expand(it)))
+                .collect(),
+            environment_files: values("EnvironmentFile")
+                .map(|it| expand(it.trim_start_matches('-')))
+                .collect(),
         };
         (!image.reference.contains(['%', '$'])).then_some(image)
     }

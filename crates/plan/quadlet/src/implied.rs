@@ -49,7 +49,11 @@ impl Implied {
 
     /// The options of `[X-Fleet]` as a drop-in for a plain service; none if there are none.
     pub fn to_drop_in(&self) -> Option<String> {
-        let lines = self.0.get(SECTION)?.iter().map(|(name, value)| format!("{name}={value}\n"));
+        let lines = self
+            .0
+            .get(SECTION)?
+            .iter()
+            .map(|(name, value)| format!("{name}={value}\n"));
         Some(format!("[{SECTION}]\n{}", String::from_iter(lines)))
     }
 

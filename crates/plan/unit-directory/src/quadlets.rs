@@ -172,7 +172,9 @@ pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>
     members.extend(services);
     report.notes = groups::imply(&mut members, around);
     for service in members.extract_if(.., |member| member.is_plain) {
-        report.problems.extend(service.file_problems(Severity::Error));
+        report
+            .problems
+            .extend(service.file_problems(Severity::Error));
         files.extend(service.drop_in());
     }
     advice::give(&mut members, around);

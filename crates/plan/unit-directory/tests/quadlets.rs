@@ -113,7 +113,11 @@ impl Player {
         let FileKind::Unit(name) = &source.kind else {
             if source.path.ends_with("~fleet-group.conf") {
                 let text = String::from_utf8_lossy(&source.content);
-                return format!("{}: {}\n", source.path.display(), text.trim().replace('\n', "; "));
+                return format!(
+                    "{}: {}\n",
+                    source.path.display(),
+                    text.trim().replace('\n', "; ")
+                );
             }
             let is_ignored = is_quadlet_source(source);
             return if is_ignored {

@@ -33,8 +33,7 @@ pub(super) async fn problems(
     if files.units.is_empty() {
         return problems;
     }
-    let has_programs =
-        |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(it)) if it.types.values().any(|it| matches!(it, FileType::Program(_))));
+    let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(it)) if it.types.values().any(|it| matches!(it, FileType::Program(_))));
     let mut machines = Vec::new();
     if files.units.values().any(has_programs) {
         // the request for systemd's check reports a cluster that does not answer

@@ -52,7 +52,10 @@ impl DirectoryFiles {
         let Ok(directory) = UnitDirectory::new(sources) else {
             return found;
         };
-        let mut trees = LocalTrees { top: Some(root.to_owned()), ..LocalTrees::default() };
+        let mut trees = LocalTrees {
+            top: Some(root.to_owned()),
+            ..LocalTrees::default()
+        };
         let mut named = BTreeSet::new();
         for (name, parent) in units_with_directories(sources) {
             let Ok(Some(file)) = directory.unit_file(&name) else {

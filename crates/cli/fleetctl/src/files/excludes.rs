@@ -29,9 +29,14 @@ impl Excludes {
     /// # Errors
     /// A file with rules is invalid, or cannot be read: what it excludes must not travel by mistake.
     pub(crate) fn excludes(&mut self, path: &Path, is_directory: bool) -> Result<bool, ScanError> {
-        for directory in path.ancestors().skip(1).take_while(|it| it.starts_with(&self.top)) {
+        for directory in path
+            .ancestors()
+            .skip(1)
+            .take_while(|it| it.starts_with(&self.top))
+        {
             if !self.by_directory.contains_key(directory) {
-                self.by_directory.insert(directory.to_owned(), read(directory)?);
+                self.by_directory
+                    .insert(directory.to_owned(), read(directory)?);
             }
             let inner = path.strip_prefix(directory).unwrap_or(path);
             let found = self.by_directory[directory].matched(inner, is_directory);
@@ -53,7 +58,9 @@ fn read(directory: &Path) -> Result<Gitignore, ScanError> {
     let bytes = bytes.map_err(|error| invalid(error.to_string()))?;
     let mut builder = ignore::gitignore::GitignoreBuilder::new(".");
     for line in unitfile::decode_lossy(&bytes).lines() {
-        builder.add_line(None, line).map_err(|error| invalid(error.to_string()))?;
+        builder
+            .add_line(None, line)
+            .map_err(|error| invalid(error.to_string()))?;
     }
     builder.build().map_err(|error| invalid(error.to_string()))
 }

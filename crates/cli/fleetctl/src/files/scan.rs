@@ -12,8 +12,8 @@ use model::limits::{self, LimitExceeded};
 use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
 
-use super::{Excludes, LocalTree};
 use super::summary::Summaries;
+use super::{Excludes, LocalTree};
 
 /// The set-user-ID and set-group-ID bits.
 const SET_ID: u32 = 0o6000;
@@ -83,12 +83,18 @@ pub(super) fn scan(
     for path in &named {
         let source = locate(&root, path)?;
         // a directory above it may exclude the path
-        if !listing.entries.contains_key(*path) && !listing.files.iter().any(|it| it.path == *path) {
+        if !listing.entries.contains_key(*path) && !listing.files.iter().any(|it| it.path == *path)
+        {
             let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-            if parents.clone().any(|it| matches!(listing.entries.get(it), Some(Entry::Link(_)))) {
+            if parents
+                .clone()
+                .any(|it| matches!(listing.entries.get(it), Some(Entry::Link(_))))
+            {
                 continue;
             }
-            listing.entries.extend(parents.map(|parent| (parent.to_owned(), Entry::Directory)));
+            listing
+                .entries
+                .extend(parents.map(|parent| (parent.to_owned(), Entry::Directory)));
             listing.add_all(path, source, |path, is_directory| {
                 Ok(context.excludes(path, is_directory)
                     || excludes.excludes(&directory.join(path), is_directory)?)

@@ -13,20 +13,30 @@ use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 
 /// The directories in which a machine may have an interpreter.
-const SYSTEM_DIRECTORIES: [&str; 7] = ["/bin/", "/nix/", "/opt/", "/run/", "/sbin/", "/snap/", "/usr/"];
+const SYSTEM_DIRECTORIES: [&str; 7] = [
+    "/bin/", "/nix/", "/opt/", "/run/", "/sbin/", "/snap/", "/usr/",
+];
 
 impl DirectoryFiles {
     /// Prints the warnings on stderr. `variable_files` are those of `--var-file`.
     pub(crate) fn print_warnings(&self, variable_files: &[PathBuf]) {
-        let contents = variable_files.iter().flat_map(|it| local_file::read_found(it, MAX_SOURCE_BYTES));
-        let variables = Vec::from_iter(contents.filter(|it| !it.is_empty()).map(|it| Digest::of(&it)));
+        let contents = variable_files
+            .iter()
+            .flat_map(|it| local_file::read_found(it, MAX_SOURCE_BYTES));
+        let variables = Vec::from_iter(
+            contents
+                .filter(|it| !it.is_empty())
+                .map(|it| Digest::of(&it)),
+        );
         for (name, unit) in &self.units {
             let Some(Ok(tree)) = &unit.tree else {
                 continue;
             };
             // the scripts of a container have the interpreters of its image
             let runs_on_machine = QuadletName::of(&unit.file).is_none();
-            let python = [about_interpreters(tree), about_modules(tree)].into_iter().flatten();
+            let python = [about_interpreters(tree), about_modules(tree)]
+                .into_iter()
+                .flatten();
             let warnings = about_secrets(tree, &variables).into_iter();
             for warning in warnings.chain(python.filter(|_| runs_on_machine)) {
                 output::eprint(&format!("WARNING: {name}: {warning}"));
@@ -37,7 +47,10 @@ impl DirectoryFiles {
 
 fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
     let entries = tree.manifest.entries().iter();
-    let with_variables = entries.filter(|(_, it)| it.content().is_some_and(|it| variables.contains(&it.digest)));
+    let with_variables = entries.filter(|(_, it)| {
+        it.content()
+            .is_some_and(|it| variables.contains(&it.digest))
+    });
     let paths = BTreeSet::from_iter(with_variables.map(|(path, _)| path).chain(&tree.private));
     let paths = Vec::from_iter(paths.into_iter().map(String::as_str));
     (!paths.is_empty()).then(|| {
@@ -51,7 +64,9 @@ fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
 
 fn about_interpreters(tree: &LocalTree) -> Option<String> {
     let scripts = tree.types.iter().filter_map(|(path, found)| match found {
-        FileType::Script(interpreter) if !may_exist(tree, interpreter) => Some((path.as_str(), interpreter)),
+        FileType::Script(interpreter) if !may_exist(tree, interpreter) => {
+            Some((path.as_str(), interpreter))
+        }
         _ => None,
     });
     let (paths, interpreters): (Vec<&str>, Vec<&String>) = scripts.unzip();
@@ -65,17 +80,27 @@ fn about_interpreters(tree: &LocalTree) -> Option<String> {
 
 /// pip writes the path that an environment has on the computer where it is made.
 fn may_exist(tree: &LocalTree, interpreter: &str) -> bool {
-    let mut endings = interpreter.match_indices('/').map(|(start, _)| &interpreter[start + 1..]);
-    let is_shipped = |path: &str| !path.starts_with("bin/") && path.contains('/') && tree.manifest.entries().contains_key(path);
+    let mut endings = interpreter
+        .match_indices('/')
+        .map(|(start, _)| &interpreter[start + 1..]);
+    let is_shipped = |path: &str| {
+        !path.starts_with("bin/")
+            && path.contains('/')
+            && tree.manifest.entries().contains_key(path)
+    };
     if interpreter.starts_with(DIRECTORY) {
         return !interpreter.contains('%');
     }
-    SYSTEM_DIRECTORIES.iter().any(|it| interpreter.starts_with(it)) && !endings.any(is_shipped)
+    SYSTEM_DIRECTORIES
+        .iter()
+        .any(|it| interpreter.starts_with(it))
+        && !endings.any(is_shipped)
 }
 
 fn about_modules(tree: &LocalTree) -> Option<String> {
     let mut types = tree.types.iter();
-    let (path, _) = types.find(|(path, it)| **it == FileType::TimedModule && path.contains("__pycache__/"))?;
+    let (path, _) =
+        types.find(|(path, it)| **it == FileType::TimedModule && path.contains("__pycache__/"))?;
     Some(format!(
         "Python ignores compiled modules such as {path}, because files do not keep their times; run \
          \"python3 -m compileall -f --invalidation-mode checked-hash\" on their directory"

@@ -22,12 +22,18 @@ pub(super) async fn describe(client: &Client, service: &str, units: &[String]) -
             return format!("Previous version of {service} restored");
         };
         example = down.name;
-        if down.states.iter().any(|it| it.hash == down.hash && it.activity() == Activity::Failed) {
+        if down
+            .states
+            .iter()
+            .any(|it| it.hash == down.hash && it.activity() == Activity::Failed)
+        {
             break;
         }
         sleep(INTERVAL).await;
     }
-    format!("{service} has its previous version again, but does not run; see \"fleetctl why {example}\"")
+    format!(
+        "{service} has its previous version again, but does not run; see \"fleetctl why {example}\""
+    )
 }
 
 fn is_down(status: &UnitStatus) -> bool {

@@ -113,8 +113,8 @@ impl FollowedRollouts {
                 Message::Result(text) => output::print(&text),
                 Message::Progress(text) => output::eprint(&text),
                 Message::Restored(service, units) => {
- output::eprint(&super::restored::describe(client, &service, &units).await);
- }
+                    output::eprint(&super::restored::describe(client, &service, &units).await);
+                }
             }
         }
     }
@@ -310,7 +310,7 @@ impl FollowedRollout {
             (Some(RolloutPhase::Failed), None) => {
                 self.updated.clear();
                 let units = self.units.iter().cloned().collect();
- return vec![Message::Restored(rollout.service.clone(), units)];
+                return vec![Message::Restored(rollout.service.clone(), units)];
             }
             (Some(RolloutPhase::Succeeded), None) => {
                 let others = self.units.difference(&self.updated).map(String::as_str);
@@ -421,7 +421,7 @@ mod tests {
         let messages = followed.update(rollout);
         let text = |message| match message {
             Message::Result(text) | Message::Progress(text) => text,
- Message::Restored(service, _) => format!("{service} restored"),
+            Message::Restored(service, _) => format!("{service} restored"),
         };
         messages.into_iter().map(text).collect()
     }

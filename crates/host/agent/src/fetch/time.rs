@@ -14,8 +14,14 @@ use unitfile::UnitName;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// When the service of a unit got the files of a manifest; none if the records do not tell.
-pub(super) async fn submitted(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<SystemTime> {
-    let seconds = tokio::time::timeout(TIMEOUT, read(registry, unit, manifest)).await.ok()??;
+pub(super) async fn submitted(
+    registry: &Registry,
+    unit: &UnitName,
+    manifest: Digest,
+) -> Option<SystemTime> {
+    let seconds = tokio::time::timeout(TIMEOUT, read(registry, unit, manifest))
+        .await
+        .ok()??;
     UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
@@ -27,13 +33,22 @@ async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<
     let histories = Vec::from_iter(units.values().filter_map(|it| it.versions.clone()));
     let hashes = Vec::from_iter(histories.iter().flat_map(|it| it.iter().map(|it| it.hash)));
     let files = registry.files(&hashes).await.ok()?;
-    let has_files = |hash| files.get(&hash).is_some_and(|it| files_version(it) == Some(manifest));
-    let versions = histories.iter().flat_map(|it| it.iter().take_while(|it| has_files(it.hash)));
+    let has_files = |hash| {
+        files
+            .get(&hash)
+            .is_some_and(|it| files_version(it) == Some(manifest))
+    };
+    let versions = histories
+        .iter()
+        .flat_map(|it| it.iter().take_while(|it| has_files(it.hash)));
     let earliest = versions.map(|it| it.time).filter(|time| *time > 0).min();
     if earliest.is_some() {
         return earliest;
     }
     // the record of a global unit changes when its rollout ends
-    let mut rollouts = registry.rollouts(BTreeSet::from([service.clone()])).await.ok()?;
+    let mut rollouts = registry
+        .rollouts(BTreeSet::from([service.clone()]))
+        .await
+        .ok()?;
     Some(rollouts.remove(&service)?.rollout?.time)
 }

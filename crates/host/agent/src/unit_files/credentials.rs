@@ -92,19 +92,27 @@ impl UnitFiles {
 
     /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
     /// written. Returns whether systemd must reload its files.
-    pub(crate) fn write_login(&self, version: &Version, login: Option<&[u8]>) -> Result<bool, FileError> {
+    pub(crate) fn write_login(
+        &self,
+        version: &Version,
+        login: Option<&[u8]>,
+    ) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
         let mut variables = version.file.values("Service", "Environment");
         let has_own = variables.any(|it| it.contains("REGISTRY_AUTH_FILE="));
         let Some(login) = login.filter(|_| !has_own && !name.is_template()) else {
             return self.remove_lasting_drop_in(name, LOGIN_DROP_IN);
         };
-        let (directory, drop_ins) = (self.credential_directory(name), self.lasting_drop_in_directory(name));
+        let (directory, drop_ins) = (
+            self.credential_directory(name),
+            self.lasting_drop_in_directory(name),
+        );
         create_directory(&directory, 0o700)?;
         write_secret(&directory.join(LOGIN), login)?;
         // systemd escapes characters in the names of units with a backslash
         let path = escape_specifiers(&directory.join(LOGIN)).replace('\\', "\\\\");
-        let drop_in = format!("# written by fleetd\n[Service]\nEnvironment=REGISTRY_AUTH_FILE={path}\n");
+        let drop_in =
+            format!("# written by fleetd\n[Service]\nEnvironment=REGISTRY_AUTH_FILE={path}\n");
         create_directory(&drop_ins, 0o755)?;
         write_if_changed(&drop_ins.join(LOGIN_DROP_IN), &drop_in)
     }
@@ -151,7 +159,10 @@ impl UnitFiles {
         let drop_in = || self.drop_in_directory(&spec.names.record).join(DROP_IN);
         let name = &spec.names.record;
         let lacks_login = spec.requirements.is_quadlet
-            && self.lasting_drop_in_directory(name).join(LOGIN_DROP_IN).exists()
+            && self
+                .lasting_drop_in_directory(name)
+                .join(LOGIN_DROP_IN)
+                .exists()
             && !self.credential_directory(name).join(LOGIN).exists();
         lacks_login || (!spec.credentials.is_empty() && !drop_in().exists())
     }

@@ -31,8 +31,7 @@ pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<St
     }
     for group in groups(members) {
         if tie(members, &group, around) {
-            let names =
-                Vec::from_iter(group.iter().map(|&it| file_name(&members[it])));
+            let names = Vec::from_iter(group.iter().map(|&it| file_name(&members[it])));
             notes.push(format!("Together on one machine: {}", names.join(", ")));
         }
     }
@@ -40,7 +39,11 @@ pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<St
 }
 
 fn file_name(member: &Member) -> String {
-    if member.is_plain { member.service.to_string() } else { member.quadlet.name.to_string() }
+    if member.is_plain {
+        member.service.to_string()
+    } else {
+        member.quadlet.name.to_string()
+    }
 }
 
 fn requirements(member: &Member) -> Requirements {
@@ -253,7 +256,9 @@ fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &
         anchor.implied.add_fleet("Sticky", "yes");
     }
     if anchor.is_plain {
-        anchor.implied.add_fleet(PODMAN_VERSION, follower.required_version());
+        anchor
+            .implied
+            .add_fleet(PODMAN_VERSION, follower.required_version());
     }
     require_version(anchor, follower.required_version());
 }

@@ -72,8 +72,11 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
         };
         let name = QuadletName::parse(&format!("{}.container", service.stem()))?;
         let drop_ins = drop_ins_of(&reader.service_drop_ins, drop_in_targets(service));
-        let parts = std::iter::once(source).chain(drop_ins).flat_map(SourceFile::parse);
-        let file = UnitFile::from_options(parts.flat_map(|it| it.options().to_vec()).collect()).ok()?;
+        let parts = std::iter::once(source)
+            .chain(drop_ins)
+            .flat_map(SourceFile::parse);
+        let file =
+            UnitFile::from_options(parts.flat_map(|it| it.options().to_vec()).collect()).ok()?;
         (service.unit_type() == UnitType::Service).then(|| Member {
             path: source.path.clone(),
             text: String::new(),
@@ -87,14 +90,26 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             problems: Vec::new(),
         })
     };
-    let places_itself = |it: &Member| it.quadlet.file.values(SECTION, "MachineOf").next().is_some();
+    let places_itself = |it: &Member| {
+        it.quadlet
+            .file
+            .values(SECTION, "MachineOf")
+            .next()
+            .is_some()
+    };
     // `MachineOf=` says that the author has seen to it
     let needs = |one: &Member, other: &Member| {
         !places_itself(one)
             && !places_itself(other)
-            && stop_dependencies(&one.service, &one.quadlet.file).contains(&other.service.to_string())
+            && stop_dependencies(&one.service, &one.quadlet.file)
+                .contains(&other.service.to_string())
     };
-    let mut open = Vec::from_iter(files.iter().filter(|_| !quadlets.is_empty()).filter_map(service));
+    let mut open = Vec::from_iter(
+        files
+            .iter()
+            .filter(|_| !quadlets.is_empty())
+            .filter_map(service),
+    );
     let mut tied: Vec<Member> = Vec::new();
     let mut next = 0;
     while let Some(known) = quadlets.iter().chain(&tied).nth(next) {

@@ -114,13 +114,19 @@ impl Tree {
 
     /// The modification time of its files; none if it was never complete.
     pub(crate) fn time(&self) -> Option<SystemTime> {
-        self.manifest_path().metadata().and_then(|it| it.modified()).ok()
+        self.manifest_path()
+            .metadata()
+            .and_then(|it| it.modified())
+            .ok()
     }
 
     /// Gives all files of a verified tree a modification time.
     pub(crate) fn set_time(&self, time: SystemTime) -> Result<(), FileError> {
         let manifest = self.read_manifest().unwrap_or_default();
-        let files = manifest.entries().iter().filter(|(_, entry)| entry.content().is_some());
+        let files = manifest
+            .entries()
+            .iter()
+            .filter(|(_, entry)| entry.content().is_some());
         let paths = files.map(|(name, _)| self.path.join(name));
         for path in paths.chain([self.manifest_path()]) {
             let set = File::open(&path).and_then(|file| file.set_modified(time));

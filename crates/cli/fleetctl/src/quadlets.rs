@@ -58,7 +58,7 @@ impl Quadlets {
             Err(error) => quadlets.error = Some(error),
         }
         let around = Surroundings {
-            look: &|path| look(&Path::new(".").join(root).join(path)),
+            look: &|path| look(&Path::new(".").join(root), path),
             present: &quadlets.present,
         };
         quadlets.report = translate_quadlets(files, &around);
@@ -79,6 +79,7 @@ impl Quadlets {
 
     /// Forgets the problems of other files than those for which `is_kept` is true, and their drop-ins.
     pub(crate) fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
+        self.report.advice.retain(|it| is_kept(Path::new(&it.path)));
         self.report.problems.retain(|problem| {
             let owner = problem
                 .path
@@ -86,6 +87,27 @@ impl Quadlets {
                 .map_or(&*problem.path, |it| it.0);
             is_kept(Path::new(owner))
         });
+    }
+
+    /// Prints on stderr what needs no change of the Quadlets in a directory.
+    pub(crate) fn print_advice(&self, directory: &Path) {
+        for FileProblem {
+            path,
+            line,
+            message,
+            ..
+        } in &self.report.advice
+        {
+            let line = if *line == 0 {
+                String::new()
+            } else {
+                format!(":{line}")
+            };
+            output::eprint(&format!(
+                "{}{line}: note: {message}",
+                directory.join(path).display()
+            ));
+        }
     }
 
     /// Says which Quadlets run together, and which have become sticky.
@@ -196,14 +218,20 @@ async fn present_units(client: &Client) -> Result<BTreeMap<UnitName, PresentUnit
     Ok(units.collect())
 }
 
-fn look(path: &Path) -> Found {
+fn look(root: &Path, path: &Path) -> Found {
+    let path = &root.join(path);
     if let Ok(entries) = fs::read_dir(path) {
         let mut names = Vec::from_iter(
             entries
                 .flatten()
                 .flat_map(|it| it.file_name().into_string()),
         );
-        names.retain(|name| !name.starts_with('.'));
+        let mut excludes = crate::files::Excludes::below(root);
+        names.retain(|name| {
+            let path = path.join(name);
+            // with invalid rules, nothing travels by mistake
+            excludes.excludes(&path, path.is_dir()).is_ok_and(|it| !it)
+        });
         names.sort();
         Found::Directory(names)
     } else if path.exists() {

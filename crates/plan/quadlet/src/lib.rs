@@ -10,6 +10,8 @@
 //! | `source` | the options of a Quadlet, and the other Quadlets that it names |
 //! | `mounts` | its volumes and bind mounts, and which of them hold data |
 //! | `image` | its image, and the digest that pins it |
+//! | `environment` | the variables of its service, which a pull needs too |
+//! | `context` | the files that a `.build` does not get |
 //! | `uses` | what a stored Quadlet remembers about those that it names |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
@@ -18,6 +20,8 @@
 //!
 //! The crate has no clock, no randomness and no I/O.
 
+mod context;
+mod environment;
 mod exec;
 mod image;
 mod implied;
@@ -27,8 +31,9 @@ mod mounts;
 mod source;
 mod uses;
 
+pub use context::BuildContext;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
-pub use implied::{Implied, as_source};
+pub use implied::{Implied, as_source, has_own_install};
 pub use input::{GeneratorInput, SECRET_PREFIX};
 pub use installed::Installed;
 pub use model::quadlet::{PodmanVersion, QuadletKind, QuadletName};

@@ -32,7 +32,7 @@ pub enum Found {
     Missing,
     /// A file, with its content if it is small.
     File(Vec<u8>),
-    /// A directory, with the names in it that are not hidden.
+    /// A directory, with the names in it that may travel.
     Directory(Vec<String>),
 }
 
@@ -58,6 +58,8 @@ pub struct Surroundings<'a> {
 pub struct QuadletReport {
     /// Errors and warnings, with paths below the directory.
     pub problems: Vec<FileProblem>,
+    /// What needs no change of a file, and does not fail `fleetctl check`.
+    pub advice: Vec<FileProblem>,
     /// What follows for the placement of the units, one sentence each.
     pub notes: Vec<String>,
 }
@@ -73,6 +75,8 @@ struct Member {
     /// The options of `text`, and those of the drop-ins of its service.
     quadlet: Quadlet,
     service: UnitName,
+    /// Whether it is a plain service, which is only placed with the Quadlets.
+    is_plain: bool,
     /// Whether the directory also has a unit file for the service, which is used instead.
     is_shadowed: bool,
     implied: Implied,
@@ -82,33 +86,48 @@ struct Member {
     problems: Vec<Problem>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Severity {
+    Advice,
+    Warning,
+    Error,
+}
+
 #[derive(Debug)]
 struct Problem {
-    is_error: bool,
+    severity: Severity,
     about: String,
     message: String,
 }
 
 impl Member {
+    fn advise(&mut self, about: impl Into<String>, message: impl Into<String>) {
+        self.report(Severity::Advice, about.into(), message.into());
+    }
+
     fn warn(&mut self, about: impl Into<String>, message: impl Into<String>) {
-        self.report(false, about.into(), message.into());
+        self.report(Severity::Warning, about.into(), message.into());
     }
 
     fn refuse(&mut self, about: impl Into<String>, message: impl Into<String>) {
-        self.report(true, about.into(), message.into());
+        self.report(Severity::Error, about.into(), message.into());
     }
 
-    fn report(&mut self, is_error: bool, about: String, message: String) {
+    fn report(&mut self, severity: Severity, about: String, message: String) {
         self.problems.push(Problem {
-            is_error,
+            severity,
             about,
             message,
         });
     }
 
-    fn file_problems(&self) -> impl Iterator<Item = FileProblem> {
+    fn file_problems(&self, severity: Severity) -> impl Iterator<Item = FileProblem> {
         let lines = parse_source(self.text.as_bytes()).unwrap_or_default();
-        self.problems.iter().map(move |problem| {
+        let problems = self
+            .problems
+            .iter()
+            .filter(move |it| it.severity == severity);
+        problems.map(move |problem| {
             let mut lines = lines.iter().filter(|_| !problem.about.is_empty());
             let line = lines.find(|it| {
                 format!("{}={}", it.option.name, it.option.value).contains(&problem.about)
@@ -119,10 +138,17 @@ impl Member {
                     .map(|it| it.line)
                     .filter(|it| *it <= self.own_lines)
                     .unwrap_or(0),
-                error: problem.is_error,
+                error: severity == Severity::Error,
                 message: problem.message.clone(),
             }
         })
+    }
+
+    /// The drop-in that gives a plain service its place in a group.
+    fn drop_in(&self) -> Option<SourceFile> {
+        let file = SourceFile::new(format!("{}.d/~fleet-group.conf", self.service).into()).ok()?;
+        let content = self.implied.to_drop_in()?.into_bytes();
+        Some(SourceFile { content, ..file })
     }
 
     /// The unit file of its service. It keeps the path and the line numbers of the source.
@@ -143,10 +169,24 @@ pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>
     service::imply(&mut members, files);
     members.retain(|member| !member.is_shadowed);
     paths::imply(&mut members, files, around);
+    let services = sources::tied_services(files, &members);
+    members.extend(services);
     report.notes = groups::imply(&mut members, around);
+    for service in members.extract_if(.., |member| member.is_plain) {
+        report
+            .problems
+            .extend(service.file_problems(Severity::Error));
+        files.extend(service.drop_in());
+    }
     advice::give(&mut members, around);
     for member in members {
-        report.problems.extend(member.file_problems());
+        report
+            .problems
+            .extend(member.file_problems(Severity::Error));
+        report
+            .problems
+            .extend(member.file_problems(Severity::Warning));
+        report.advice.extend(member.file_problems(Severity::Advice));
         files.push(member.into_file());
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));

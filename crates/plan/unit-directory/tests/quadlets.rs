@@ -75,12 +75,7 @@ impl Player {
         match self.files.get(path.to_str().unwrap()) {
             Some(text) => Found::File(text.clone().into_bytes()),
             None if names.is_empty() => Found::Missing,
-            None => Found::Directory(
-                names
-                    .into_iter()
-                    .filter(|it| !it.starts_with('.'))
-                    .collect(),
-            ),
+            None => Found::Directory(names.into_iter().collect()),
         }
     }
 
@@ -103,6 +98,9 @@ impl Player {
             let kind = if it.error { "error" } else { "warning" };
             writeln!(output, "{}:{}: {kind}: {}", it.path, it.line, it.message).unwrap();
         }
+        for it in &report.advice {
+            writeln!(output, "{}:{}: note: {}", it.path, it.line, it.message).unwrap();
+        }
         output.extend(report.notes.iter().flat_map(|note| [note, "\n"]));
         if !report.problems.iter().any(|problem| problem.error) {
             output.extend(files.iter().map(|file| self.store(file)));
@@ -113,6 +111,14 @@ impl Player {
     /// Stores a unit. Returns its added options if they have changed.
     fn store(&mut self, source: &SourceFile) -> String {
         let FileKind::Unit(name) = &source.kind else {
+            if source.path.ends_with("~fleet-group.conf") {
+                let text = String::from_utf8_lossy(&source.content);
+                return format!(
+                    "{}: {}\n",
+                    source.path.display(),
+                    text.trim().replace('\n', "; ")
+                );
+            }
             let is_ignored = is_quadlet_source(source);
             return if is_ignored {
                 format!("ignored {}\n", source.path.display())

@@ -143,6 +143,8 @@ async fn checked_files(
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);
     output::eprint(&check.to_text());
+    quadlets.print_advice(path);
+    named.print_warnings(&options.variables.variable_files);
     if check.has_errors() {
         return None;
     }

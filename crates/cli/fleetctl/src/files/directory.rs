@@ -52,7 +52,11 @@ impl DirectoryFiles {
         let Ok(directory) = UnitDirectory::new(sources) else {
             return found;
         };
-        let (mut trees, mut named) = (LocalTrees::default(), BTreeSet::new());
+        let mut trees = LocalTrees {
+            top: Some(root.to_owned()),
+            ..LocalTrees::default()
+        };
+        let mut named = BTreeSet::new();
         for (name, parent) in units_with_directories(sources) {
             let Ok(Some(file)) = directory.unit_file(&name) else {
                 continue;
@@ -60,7 +64,7 @@ impl DirectoryFiles {
             let paths = named_paths(&file);
             if check_named_paths(&name, &paths).is_ok() {
                 named.extend(paths.iter().map(|path| parent.join(path)));
-                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), paths));
+                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file));
                 found.units.insert(name, UnitFiles { file, tree });
             }
         }

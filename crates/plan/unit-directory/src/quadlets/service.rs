@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::Requirements;
 use model::credentials::used_credentials;
-use model::requirements::QUADLET_USES;
+use model::requirements::{QUADLET_USES, SECTION, stop_dependencies};
 use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
 
 use super::{Member, health};
@@ -21,6 +21,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
     let has_login = files.iter().any(|file| file.kind == login);
     for member in members {
         dependencies(member, &known);
+        network_owner(member, &known);
         credentials(member, has_login);
         ports(member);
         match member.quadlet.kind() {
@@ -91,9 +92,31 @@ fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     }
 }
 
+/// podman cannot replace a container while another one is in its network (`Network=container:NAME`).
+fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
+    let networks = member.quadlet.networks();
+    let names = Vec::from_iter(
+        networks
+            .iter()
+            .filter_map(|it| it.strip_prefix("container:")),
+    );
+    let required = stop_dependencies(&member.service, &member.quadlet.file);
+    let owners = known.values().filter(|it| {
+        it.name.kind == QuadletKind::Container
+            && names.contains(&it.podman_name.as_str())
+            && !it.service.is_template()
+            && !required.contains(&it.service.to_string())
+            && !required.contains(&it.name.to_string())
+    });
+    for owner in owners {
+        member.implied.add("Unit", "Requires", &owner.service);
+        member.implied.add("Unit", "After", &owner.service);
+    }
+}
+
 fn credentials(member: &mut Member, has_login: bool) {
     let quadlet = &member.quadlet;
-    let pulls = quadlet.image(&member.service).is_some();
+    let pulls = quadlet.may_pull() && quadlet.image_quadlet().is_none();
     let login = (has_login && pulls).then(|| REGISTRY_LOGIN.to_owned());
     let loaded = used_credentials(&quadlet.file);
     let options = quadlet.file.section("Service");

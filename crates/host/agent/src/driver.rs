@@ -5,7 +5,6 @@
 //! driver decides nothing.
 
 mod act;
-mod clock;
 mod fetches;
 mod status;
 mod tasks;
@@ -23,9 +22,9 @@ use tokio::time::{Instant, sleep_until};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::agent::{Agent, AgentError};
+use crate::clock::Clock;
 use crate::health::Checks;
 use crate::task_result::TaskResult;
-pub(crate) use clock::Clock;
 use fetches::Fetch;
 use tasks::Tasks;
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use unitfile::{Hash, UnitName};
 
 use crate::agent::Agent;
-use crate::driver::Clock;
+use crate::clock::Clock;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
 use command::CommandRunner;

@@ -24,6 +24,7 @@
 mod addresses;
 mod agent;
 mod blocking;
+mod clock;
 mod containers;
 mod counters;
 mod credentials;

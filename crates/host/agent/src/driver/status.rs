@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use unitfile::UnitName;
 
 use super::Driver;
-use super::clock::unix_time;
+use crate::clock::unix_time;
 use crate::failure::with_causes;
 use crate::templates::template_status;
 

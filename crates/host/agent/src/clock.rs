@@ -13,11 +13,11 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(365 * 24 * 3600);
 pub(crate) struct Clock(Instant);
 
 impl Clock {
-    pub(super) fn new() -> Clock {
+    pub(crate) fn new() -> Clock {
         Clock(Instant::now())
     }
 
-    pub(super) fn now(self) -> Time {
+    pub(crate) fn now(self) -> Time {
         Time {
             monotonic: self.0.elapsed(),
             unix: unix_time(SystemTime::now()),
@@ -30,6 +30,6 @@ impl Clock {
     }
 }
 
-pub(super) fn unix_time(time: SystemTime) -> Duration {
+pub(crate) fn unix_time(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -5,6 +5,7 @@
 
 mod check_service;
 mod command;
+mod listener;
 mod network;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use agent_plan::{Machine, UnitEvent, Version, starting_pause};
 use model::requirements::{HealthCheck, Probe};
+use model::spec::UnitNames;
 use model::{Health, HealthStatus};
 use systemd::Systemd;
 use tokio::sync::mpsc::UnboundedSender;
@@ -89,6 +91,7 @@ impl Checks {
                     agent: Arc::clone(agent),
                     version: Arc::clone(check.version),
                     options: check.options.clone(),
+                    rivals: machine.rivals(&check),
                     run: check.run,
                     ready_by: check.ready_by.map(|time| clock.instant(time)),
                     epoch: clock.instant(Duration::ZERO),
@@ -112,6 +115,8 @@ struct CheckJob<S> {
     agent: Arc<Agent<S>>,
     version: Arc<Version>,
     options: HealthCheck,
+    /// The units that could take the port before this run began.
+    rivals: Vec<UnitNames>,
     run: u64,
     ready_by: Option<Instant>,
     /// The time from which ticks are counted.
@@ -145,7 +150,11 @@ impl<S: Systemd> CheckJob<S> {
         loop {
             let is_rare = ready_by.is_none() && interval >= 2 * TICK;
             sleep_until(if is_rare { self.tick_before(due) } else { due }).await;
-            let result = self.check(&mut connector, commands).await;
+            let mut result = self.check(&mut connector, commands).await;
+            // a unit that keeps passing keeps its port
+            if let Some(peer) = connector.peer().filter(|_| result.is_ok() && !has_passed) {
+                result = listener::confirm(&self.version, &self.rivals, peer).await;
+            }
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
             if !(had_passed && has_passed) {
                 self.report(result);
@@ -232,7 +241,7 @@ pub(crate) async fn restart_unhealthy<S: Systemd>(
     unit: UnitName,
 ) -> TaskResult {
     tracing::warn!(%unit, "restarting unhealthy unit");
-    let name = model::spec::UnitNames::of(&unit).systemd;
+    let name = UnitNames::of(&unit).systemd;
     if let Err(error) = agent.systemd.try_restart(&name).await {
         tracing::warn!(%unit, error = %with_causes(&error), "cannot restart unit");
     }

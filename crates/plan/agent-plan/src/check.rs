@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::requirements::HealthCheck;
+use model::UnitSpec;
+use model::requirements::{HealthCheck, Probe};
 
 use crate::time::Pauses;
 use crate::version::Version;
@@ -28,6 +29,23 @@ pub struct Check<'a> {
     pub run: u64,
     /// Until when the unit may take to pass its first check; none if it has a verdict.
     pub ready_by: Option<Duration>,
+}
+
+impl Check<'_> {
+    /// Whether `other` competes with the unit for the port that is checked: both have it as `Port=`.
+    /// If one of them starts the other, they serve the port together, as a proxy and its backend do.
+    pub(crate) fn has_rival(&self, other: &UnitSpec) -> bool {
+        let (Probe::Http { address, .. } | Probe::Tcp(address)) = &self.options.probe else {
+            return false;
+        };
+        let competes = |unit: &UnitSpec, other: &UnitSpec| {
+            let mut ports = unit.requirements.ports.iter();
+            ports.any(|port| port.number == address.port)
+                && !unit.starts.contains(&other.names.systemd)
+        };
+        let unit = &self.version.spec;
+        unit.names.record != other.names.record && competes(unit, other) && competes(other, unit)
+    }
 }
 
 /// Returns the time to the next check of a unit that is starting, after this many failures.

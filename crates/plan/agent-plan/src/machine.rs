@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::spec::UnitNames;
 use model::{ActiveState, HealthStatus, Status, UnitSpec, UnitState};
 use unitfile::{UnitName, UnitType};
 
@@ -137,6 +138,13 @@ impl Machine {
                 ready_by: unit.health.awaits_verdict().then_some(ready_by),
             })
         })
+    }
+
+    /// Returns the units that may have taken the port of a check. Their answers do not count.
+    pub fn rivals(&self, check: &Check<'_>) -> Vec<UnitNames> {
+        let specs = self.state.units.values().filter_map(Unit::spec);
+        let rivals = specs.filter(|spec| check.has_rival(spec));
+        rivals.map(|spec| spec.names.clone()).collect()
     }
 
     /// Whether the unit has crashed, and its next state has the reason.

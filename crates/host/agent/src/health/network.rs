@@ -34,6 +34,11 @@ pub(super) struct Connector {
 }
 
 impl Connector {
+    /// Returns the address that has accepted the latest connection.
+    pub(super) fn peer(&self) -> Option<SocketAddr> {
+        self.preferred
+    }
+
     pub(super) async fn check_tcp(&mut self, address: &ProbeAddress) -> Verdict {
         self.connect(address).await.map(drop)
     }

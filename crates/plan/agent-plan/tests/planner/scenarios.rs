@@ -16,6 +16,7 @@
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
 //! | `state UNIT` | prints the published state |
+//! | `rivals UNIT` | prints the units whose answers do not count for its check |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +54,7 @@ impl Player {
         match *line.split_whitespace().collect::<Vec<_>>() {
             ["settle"] => return self.settle(),
             ["state", name] => return self.state(&unit(name)),
+            ["rivals", name] => return self.rivals(&unit(name)),
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired"] => world.observe(Observation::LeaseExpired),
             ["reloaded"] => world.observe(Observation::Reloaded),
@@ -292,6 +294,17 @@ impl Player {
             _ => return verb(action).to_owned(),
         };
         format!("{} {detail}", verb(action))
+    }
+
+    fn rivals(&self, name: &UnitName) -> String {
+        let machine = &self.world.machine;
+        let mut checks = machine.checks();
+        let check = checks.find(|it| it.version.spec.names.record == *name);
+        let rivals = machine.rivals(&check.unwrap());
+        if rivals.is_empty() {
+            return "none\n".into();
+        }
+        Vec::from_iter(rivals.iter().map(|it| it.record.as_str())).join(" ") + "\n"
     }
 
     fn state(&self, name: &UnitName) -> String {

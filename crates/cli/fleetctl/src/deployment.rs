@@ -3,10 +3,12 @@
 //! | file | content |
 //! |---|---|
 //! | `table` | the plan as the operator sees it |
+//! | `failed_checks` | warns of services that fail some of their health checks |
 //! | `git` | the commit of a directory |
 //! | `earlier_release` | applies a directory to a cluster that takes no deployments |
 
 mod earlier_release;
+mod failed_checks;
 mod git;
 mod table;
 
@@ -139,6 +141,7 @@ pub(crate) async fn follow(
         Some(Phase::Cancelled) => format!("{title} was cancelled: the store has lost records"),
         _ => format!("{title} {state}"),
     });
+    failed_checks::warn(client, deployment).await;
     warn_of_overrides(client, deployment).await;
     Ok(succeeded)
 }

@@ -1,7 +1,7 @@
 //! Runs the health checks of units (`HealthCheck=`), each in a task of its own.
 //!
-//! The crate `machine` lists the checks and judges their results. A check that keeps passing is not
-//! reported, so it costs no plan, no record and no line in the journal.
+//! The crate `machine` lists the checks and judges their results. A check that keeps passing is
+//! reported rarely, and costs no record and no line in the journal.
 
 mod check_service;
 mod command;
@@ -35,6 +35,9 @@ const MAX_OUTPUT: usize = 200;
 /// Checks at longer intervals begin together at multiples of this time. Waking a thread costs more than a
 /// check over the loopback interface.
 const TICK: Duration = Duration::from_millis(500);
+
+/// The longest series of successes that is reported together. The first series are shorter.
+const MAX_UNREPORTED: u64 = 64;
 
 /// The result of one check. The error is its output.
 type Verdict = Result<(), String>;
@@ -145,6 +148,7 @@ impl<S: Systemd> CheckJob<S> {
     async fn repeat(&self, commands: &mut CommandRunner<'_, S>) {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
+        let (mut unreported, mut series) = (0, 1);
         let interval = self.options.interval;
         let mut due = Instant::now() + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
@@ -156,8 +160,16 @@ impl<S: Systemd> CheckJob<S> {
                 result = listener::confirm(&self.version, &self.rivals, peer).await;
             }
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
-            if !(had_passed && has_passed) {
-                self.report(result);
+            let is_repeated = had_passed && has_passed;
+            unreported += u64::from(is_repeated);
+            if unreported == series || (unreported > 0 && !has_passed) {
+                let (run, count) = (self.run, std::mem::take(&mut unreported));
+                self.report(UnitEvent::Passed { run, count });
+                series = (2 * series).min(MAX_UNREPORTED);
+            }
+            if !is_repeated {
+                let (run, result) = (self.run, result.map_err(|output| one_line(&output)));
+                self.report(UnitEvent::Checked { run, result });
             }
             let now = Instant::now();
             due = if ready_by
@@ -174,10 +186,8 @@ impl<S: Systemd> CheckJob<S> {
         }
     }
 
-    fn report(&self, result: Verdict) {
-        let (unit, run) = (self.version.spec.names.record.clone(), self.run);
-        let result = result.map_err(|output| one_line(&output));
-        let checked = (unit, UnitEvent::Checked { run, result });
+    fn report(&self, event: UnitEvent) {
+        let checked = (self.version.spec.names.record.clone(), event);
         // the driver may have ended
         let _ = self.results.send(TaskResult::of_units([checked]));
     }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
 use crate::encoding::{is_default, lenient};
+use crate::failed_checks::FailedChecks;
 use crate::{MachineId, UnitState};
 
 /// The health of a unit that is up and has a check.
@@ -35,6 +36,9 @@ pub struct Health {
     /// an endpoint, and a rollout waits.
     #[serde(skip_serializing_if = "is_default")]
     pub unconfirmed: bool,
+    /// The checks that this version has failed while it was ready; none if there were none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_checks: Option<Box<FailedChecks>>,
 }
 
 /// The verdict of a health check.

@@ -43,6 +43,7 @@ pub mod encoding;
 pub mod endpoints;
 pub mod escape;
 pub mod event;
+pub mod failed_checks;
 pub mod fence;
 pub mod files;
 pub mod glob;

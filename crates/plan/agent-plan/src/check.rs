@@ -18,7 +18,7 @@ const STARTING_PAUSES: Pauses = Pauses {
 /// The check of one run of a unit. It is repeated for as long as the machine lists it.
 ///
 /// Results are reported as [`UnitEvent::Checked`](crate::UnitEvent::Checked). A success that follows a
-/// success changes nothing, and may be left out.
+/// success changes no verdict; several are reported together as [`Passed`](crate::UnitEvent::Passed).
 #[derive(Debug, Clone, Copy)]
 pub struct Check<'a> {
     /// The version of the unit.

@@ -82,6 +82,13 @@ pub enum UnitEvent {
         /// The output of a check that has failed, in one line.
         result: Result<(), String>,
     },
+    /// Checks have passed after a success, and were not reported one by one.
+    Passed {
+        /// The run that was checked.
+        run: u64,
+        /// How many checks have passed.
+        count: u64,
+    },
     /// systemd has accepted or refused the restart of the unhealthy unit. Its status tells the rest.
     RestartQueued,
     /// The reason of its first crash since its start.

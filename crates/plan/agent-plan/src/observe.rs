@@ -112,7 +112,17 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.launch.crash = Crash::Noticed;
             }
         }
+        UnitEvent::Passed { run, count } => {
+            if unit.counts_check(run, true) {
+                unit.checks.count_passes(count);
+            }
+        }
         UnitEvent::Checked { run, result } => {
+            match &result {
+                _ if !unit.counts_check(run, result.is_ok()) => {}
+                Ok(()) => unit.checks.count_passes(1),
+                Err(output) => unit.checks.count_failure(output),
+            }
             if let Some(check) = unit.file.health_check() {
                 unit.health.checked(check, run, result, now);
             }

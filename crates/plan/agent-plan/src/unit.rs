@@ -2,6 +2,7 @@
 
 pub(crate) mod activation;
 pub(crate) mod attempt;
+mod check_tally;
 pub(crate) mod health;
 pub(crate) mod launch;
 pub(crate) mod orders;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::requirements::HealthCheck;
-use model::{ActiveState, Ending, UnitSpec};
+use model::{ActiveState, Ending, HealthStatus, UnitSpec};
 use unitfile::{UnitName, UnitType};
 
 use crate::intent::Intent;
@@ -24,6 +25,7 @@ use crate::time::Time;
 use crate::version::{FileState, Version};
 use crate::wait::Wait;
 use attempt::Attempt;
+use check_tally::CheckTally;
 use health::HealthState;
 use launch::{Crash, Launch};
 use orders::Orders;
@@ -54,6 +56,7 @@ pub(crate) struct Unit {
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
     pub(crate) health: HealthState,
+    pub(crate) checks: CheckTally,
     pub(crate) origin: Origin,
     pub(crate) reload: Reload,
     /// Until when a socket or path unit gets another start if it fails: its service has a new version.
@@ -141,6 +144,16 @@ impl Unit {
     pub(crate) fn follow_run(&mut self, now: Time) {
         let check = self.file.health_check();
         self.health.follow_status(check, &self.seen, now);
+        let version = self.file.version();
+        self.checks.follow_version(version.map(|it| it.hash));
+    }
+
+    /// Whether a check of this run is counted. Failures before the first success and during a stop are
+    /// expected, and those of an unhealthy unit are known.
+    pub(crate) fn counts_check(&self, run: u64, has_passed: bool) -> bool {
+        let is_current = self.health.run().is_some_and(|(number, _)| number == run);
+        let is_ready = self.health.status() == HealthStatus::Ready;
+        is_current && (has_passed || (is_ready && !self.phase.is_stopping()))
     }
 
     pub(crate) fn is_fenced(&self) -> bool {

@@ -201,6 +201,20 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
         &["unit"],
         checked().map(|(name, it)| (name, f64::from(it.restarts))),
     );
+    let failed = checked().filter_map(|([name], it)| Some((name, it.failed_checks.as_ref()?)));
+    page.gauges(
+        "fleet_agent_unit_failed_checks_ratio",
+        "Share of the health checks that a version of a unit has failed while it was ready",
+        &["unit", "version"],
+        failed
+            .flat_map(|(name, it)| {
+                [
+                    ([name, "current"], it.current),
+                    ([name, "previous"], it.previous),
+                ]
+            })
+            .filter_map(|(labels, count)| Some((labels, count.ratio()?))),
+    );
     let addresses = agent.addresses().into_iter();
     page.gauges(
         "fleet_agent_address",

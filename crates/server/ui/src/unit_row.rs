@@ -73,7 +73,10 @@ impl<'a> UnitRow<'a> {
             Activity::Starting if unit.job => (Health::Busy, "running", reason),
             _ if activity.is_transitional() => (Health::Busy, activity.as_str(), reason),
             Activity::Running if was_restarted => (Health::Warning, "restarted", &*state.crash),
-            Activity::Running => (Health::Good, activity.as_str(), reason),
+            Activity::Running => match state.failed_checks().filter(|it| it.are_frequent()) {
+                Some(failed) => (Health::Warning, "failing checks", &*failed.output),
+                None => (Health::Good, activity.as_str(), reason),
+            },
             _ => (Health::Idle, activity.as_str(), reason),
         };
         UnitRow {

@@ -68,6 +68,7 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
     text += &health(status, full);
+    text += &failed_checks(status, full);
     text += &postponed_steps(status, full);
     text += &problems_of_global_unit(status, full);
     for address in &status.addresses {
@@ -169,6 +170,16 @@ fn health(status: &UnitStatus, full: bool) -> String {
             line += &format!("; restarts because of the check: {}", health.restarts);
         }
         Some(line + ".\n")
+    };
+    status.states.iter().filter_map(line).collect()
+}
+
+/// The checks that the present version has failed while it was ready, a line for each machine.
+fn failed_checks(status: &UnitStatus, full: bool) -> String {
+    let line = |state: &MachineUnitState| {
+        let failed = state.failed_checks()?;
+        let machine = format::machine_id(&state.machine_id, full);
+        Some(format!("Failed checks on machine {machine}: {failed}\n"))
     };
     status.states.iter().filter_map(line).collect()
 }

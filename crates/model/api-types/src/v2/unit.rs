@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Extensible;
 use crate::v1;
 use model::activity::{ActiveState, Activity, Observation};
+use model::failed_checks::FailedChecks;
 use model::{DesiredState, HealthStatus};
 
 /// Units to create, to replace, or to bring to a desired state.
@@ -289,9 +290,17 @@ pub struct UnitHealth {
     /// How often in a row fleetd has restarted the unit because it was unhealthy.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub restarts: u64,
+    /// The checks that this version has failed while it was ready; none if there were none.
+    #[serde(rename = "failedChecks", skip_serializing_if = "Option::is_none")]
+    pub failed_checks: Option<Box<FailedChecks>>,
 }
 
 impl MachineUnitState {
+    /// Returns the checks that the unit has failed while it was ready.
+    pub fn failed_checks(&self) -> Option<&FailedChecks> {
+        self.health.as_ref()?.failed_checks.as_deref()
+    }
+
     /// Returns the state of the unit in systemd.
     pub fn active_state(&self) -> ActiveState {
         ActiveState::parse(&self.active, &self.sub)

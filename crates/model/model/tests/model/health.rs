@@ -120,7 +120,7 @@ fn state(status: HealthStatus, restarts: u32, recovering: bool) -> UnitState {
         output: "timeout".to_owned(),
         restarts,
         recovering,
-        unconfirmed: false,
+        ..Health::default()
     };
     UnitState {
         health: Some(health),

@@ -85,7 +85,10 @@ impl Unit {
     fn reported_health(&self) -> Option<Health> {
         let is_stopping = self.seen.state() == Some(ActiveState::Deactivating);
         let is_up = self.seen.is_starting() || (self.seen.is_up() && !is_stopping);
-        (is_up && self.health_check().is_some()).then(|| self.health.report())
+        (is_up && self.health_check().is_some()).then(|| Health {
+            failed_checks: self.checks.report().map(Box::new),
+            ..self.health.report()
+        })
     }
 
     /// Returns the version that the status is about; none if the unit has none yet.

@@ -16,6 +16,7 @@
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
 //! | `state UNIT` | prints the published state |
+//! | `passes UNIT COUNT`, `failed-checks UNIT` | further checks pass; prints the published counts |
 //! | `rivals UNIT` | prints the units whose answers do not count for its check |
 
 use std::collections::BTreeMap;
@@ -55,6 +56,13 @@ impl Player {
             ["settle"] => return self.settle(),
             ["state", name] => return self.state(&unit(name)),
             ["rivals", name] => return self.rivals(&unit(name)),
+            ["failed-checks", name] => {
+                let health = world.machine.report(&unit(name)).unwrap().health.unwrap();
+                return health
+                    .failed_checks
+                    .map_or("none".into(), |it| it.to_string())
+                    + "\n";
+            }
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired"] => world.observe(Observation::LeaseExpired),
             ["reloaded"] => world.observe(Observation::Reloaded),
@@ -101,6 +109,10 @@ impl Player {
                 answer(Question::Peers, Answer::Peers(peers));
             }
             ("pass", []) => world.check(name, Ok(())),
+            ("passes", [count]) => {
+                let (run, count) = (world.check_of(name).run, count.parse().unwrap());
+                world.tell(name, UnitEvent::Passed { run, count });
+            }
             ("miss", [count, output]) => {
                 for _ in 0..count.parse().unwrap() {
                     world.check(name, Err((*output).to_owned()));
@@ -297,10 +309,7 @@ impl Player {
     }
 
     fn rivals(&self, name: &UnitName) -> String {
-        let machine = &self.world.machine;
-        let mut checks = machine.checks();
-        let check = checks.find(|it| it.version.spec.names.record == *name);
-        let rivals = machine.rivals(&check.unwrap());
+        let rivals = self.world.machine.rivals(&self.world.check_of(name));
         if rivals.is_empty() {
             return "none\n".into();
         }

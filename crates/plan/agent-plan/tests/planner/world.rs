@@ -137,9 +137,13 @@ impl World {
 
     /// Reports a result of the check that the machine runs for a unit.
     pub(crate) fn check(&mut self, name: &UnitName, result: Result<(), String>) {
-        let is_of_unit = |check: &agent_plan::Check<'_>| check.version.spec.names.record == *name;
-        let run = self.machine.checks().find(is_of_unit).unwrap().run;
+        let run = self.check_of(name).run;
         self.tell(name, UnitEvent::Checked { run, result });
+    }
+
+    pub(crate) fn check_of(&self, name: &UnitName) -> agent_plan::Check<'_> {
+        let is_of_unit = |check: &agent_plan::Check<'_>| check.version.spec.names.record == *name;
+        self.machine.checks().find(is_of_unit).unwrap()
     }
 
     /// Makes a plan, and begins its actions.

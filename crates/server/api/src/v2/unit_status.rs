@@ -246,6 +246,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
                 since: health.since,
                 output: health.output.clone(),
                 restarts: health.restarts.into(),
+                failed_checks: health.failed_checks.clone(),
             }),
     }
 }

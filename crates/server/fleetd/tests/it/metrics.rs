@@ -103,6 +103,7 @@ fn assert_documented(page: &str) {
     let without_rows = [
         "| `fleet_agent_address` | gauge |",
         "| `fleet_agent_unit_cpu_seconds_total` | counter |",
+        "| `fleet_agent_unit_failed_checks_ratio` | gauge |",
         "| `fleet_agent_unit_health_restarts` | gauge |",
         "| `fleet_agent_unit_memory_bytes` | gauge |",
         "| `fleet_agent_unit_unhealthy` | gauge |",

@@ -148,6 +148,7 @@ fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
                     @if !health.output.is_empty() { ": " code { (health.output) } }
                 }))
             }
+            @if let Some(failed) = state.failed_checks() { (fact("Failed checks", failed.to_string())) }
             @if state.all_restarts() > 0 { (fact("Restarts", state.all_restarts())) }
         }
         (fact("Machine", unit.machines.link(&status.machine_id)))

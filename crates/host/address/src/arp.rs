@@ -8,7 +8,7 @@ use nix::libc;
 use nix::sys::socket::{LinkAddr, bind};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::neighbours::Mac;
+use crate::mac::Mac;
 use crate::readable::Readable;
 
 const BROADCAST: Mac = [0xff; 6];

@@ -14,8 +14,7 @@ use nix::time::{ClockId, clock_gettime};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::interfaces::InterfaceAddress;
-use crate::netlink;
+use crate::netlink::{self, InterfaceAddress};
 
 /// The suffix of the files that the services write.
 const REPORT: &str = "report";

@@ -11,9 +11,10 @@ use crate::alarm::Alarm;
 use crate::announcements::Announcements;
 use crate::grant_watch::GrantWatch;
 use crate::interfaces::{Interface, Interfaces};
-use crate::neighbours::{Mac, Neighbours, format_mac};
-use crate::netlink::{self, Monitor};
-use crate::plan::{self, Change, Placement};
+use crate::mac::{Mac, format_mac};
+use crate::neighbours::Neighbours;
+use crate::netlink::{self, Change, Monitor, Placement};
+use crate::plan;
 use crate::{AddressFiles, Grant, Report, boot_time};
 
 /// Pause before another attempt to add the address.

@@ -11,8 +11,9 @@ use nix::ifaddrs::getifaddrs;
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use nix::sys::socket::LinkAddr;
 
-use crate::neighbours::Mac;
-use crate::{AddressFiles, netlink};
+use crate::AddressFiles;
+use crate::mac::Mac;
+use crate::netlink::{self, InterfaceAddress};
 
 /// The hardware type of Ethernet and everything that behaves like it, see arp(7).
 const ETHERNET: u16 = 1;
@@ -41,21 +42,6 @@ pub(crate) enum LinkState {
     Internal,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct InterfaceAddress {
-    pub(crate) network: IpNetwork,
-    /// The index of the interface.
-    pub(crate) interface: u32,
-    /// Whether a unit has brought the address to this machine.
-    pub(crate) of_unit: bool,
-    /// Whether it has no lifetime. That of a unit always has one.
-    pub(crate) is_permanent: bool,
-    /// In IPv4, an address after the first one of its network; in IPv6, a temporary one.
-    pub(crate) is_secondary: bool,
-    /// Whether the kernel keeps the route of the network with this address.
-    pub(crate) has_prefix_route: bool,
-}
-
 impl Interface {
     /// The MAC address; none if the interface has no neighbours that would ask for it.
     pub(crate) fn mac(&self) -> Option<Mac> {
@@ -67,16 +53,6 @@ impl Interface {
     /// The machine's own addresses on this interface, without link-local ones.
     pub(crate) fn own_addresses(&self) -> impl Iterator<Item = &InterfaceAddress> {
         self.addresses.iter().filter(|address| address.is_own())
-    }
-}
-
-impl InterfaceAddress {
-    pub(crate) fn is_own(&self) -> bool {
-        let is_link_local = match self.network.ip {
-            IpAddr::V4(ip) => ip.is_link_local(),
-            IpAddr::V6(ip) => ip.is_unicast_link_local(),
-        };
-        !self.of_unit && !is_link_local
     }
 }
 

@@ -14,7 +14,7 @@
 //! | `hold` | the service |
 //! | `plan` | in which form the machine has an address, and which changes lead there |
 //! | `announcements` | when the service announces and defends the address |
-//! | `neighbours`, `arp`, `ndp` | find other users of an address, and announce it |
+//! | `neighbours`, `arp`, `ndp`, `mac` | find other users of an address, and announce it |
 //! | `interfaces` | the machine's interfaces, with its own addresses and those of units |
 //! | `network_watch` | tells fleetd for which addresses the machine has lost the network |
 //! | `netlink` | reads and changes addresses and routes |
@@ -27,6 +27,7 @@ mod files;
 mod grant_watch;
 mod hold;
 mod interfaces;
+mod mac;
 mod ndp;
 mod neighbours;
 mod netlink;

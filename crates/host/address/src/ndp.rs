@@ -7,7 +7,7 @@ use std::time::Duration;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::{Instant, sleep};
 
-use crate::neighbours::Mac;
+use crate::mac::Mac;
 use crate::readable::Readable;
 
 const SOLICITATION: u8 = 135;

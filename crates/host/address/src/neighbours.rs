@@ -8,14 +8,13 @@ use tokio::time::sleep;
 
 use crate::arp::ArpSocket;
 use crate::interfaces::Interface;
+use crate::mac::Mac;
 use crate::ndp::NdpSocket;
 
 /// How often to ask for another user of the address.
 const QUESTIONS: u32 = 3;
 /// How long to wait for the answer to each question.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
-
-pub(crate) type Mac = [u8; 6];
 
 /// Asks and tells the machines on one interface about one address.
 pub(crate) struct Neighbours {
@@ -85,9 +84,4 @@ impl Neighbours {
             Protocol::None => Ok(()),
         }
     }
-}
-
-/// Formats a MAC address as `ip link` does.
-pub(crate) fn format_mac(mac: Mac) -> String {
-    mac.map(|byte| format!("{byte:02x}")).join(":")
 }

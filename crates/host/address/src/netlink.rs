@@ -1,6 +1,7 @@
 //! Reads and changes addresses and routes with rtnetlink(7).
 
 mod socket;
+mod types;
 
 use std::io;
 use std::net::IpAddr;
@@ -17,8 +18,7 @@ use netlink_packet_route::route::{
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use nix::errno::Errno;
 
-use crate::interfaces::InterfaceAddress;
-use crate::plan::{Change, Placement};
+pub(crate) use types::{Change, InterfaceAddress, Placement};
 
 pub(crate) use socket::Monitor;
 

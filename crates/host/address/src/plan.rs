@@ -16,28 +16,8 @@ use std::net::IpAddr;
 
 use model::address::{IpNetwork, UnitAddress};
 
-use crate::interfaces::{Interface, InterfaceAddress, Interfaces};
-
-/// Where the machine is to have an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Placement {
-    pub(crate) ip: IpAddr,
-    /// The index of the interface.
-    pub(crate) interface: u32,
-    /// The network that needs a route, because the machine has no address of its own in it.
-    pub(crate) route: Option<IpNetwork>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// Adds the address, or renews its lifetime.
-    Put(Placement),
-    Delete(InterfaceAddress),
-    /// Lets the secondary addresses of an interface outlive their primary one.
-    PromoteSecondaries(u32),
-    /// Gives the route of a network the lifetime of the machine's own address again.
-    Restore(InterfaceAddress),
-}
+use crate::interfaces::{Interface, Interfaces};
+use crate::netlink::{Change, InterfaceAddress, Placement};
 
 impl Placement {
     pub(crate) fn new(address: &UnitAddress, interface: &Interface) -> Placement {

@@ -15,10 +15,10 @@ use unitfile::UnitName;
 
 use crate::addresses::Addresses;
 use crate::containers::Containers;
+use crate::content_source::ContentSource;
 use crate::counters::Counters;
 use crate::credentials::CredentialSource;
 use crate::fence::Fence;
-use crate::fetch::ContentSource;
 use crate::liveness::Liveness;
 use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;

@@ -16,7 +16,7 @@ use model::files::{Entry, Manifest};
 use model::resources::format_size;
 use nix::sys::statvfs::statvfs;
 
-use crate::fetch::ContentSource;
+use crate::content_source::ContentSource;
 use crate::unit_files::error::OrFileError as _;
 use crate::unit_files::{FileError, create_directory, remove_file};
 

@@ -1,10 +1,11 @@
 //! Runs the health checks of units (`HealthCheck=`), each in a task of its own.
 //!
-//! The crate `machine` lists the checks and judges their results. A check that keeps passing is not
-//! reported, so it costs no plan, no record and no line in the journal.
+//! The crate `machine` lists the checks and judges their results. A check that keeps passing is
+//! reported rarely, and costs no record and no line in the journal.
 
 pub(crate) mod check_service;
 pub(crate) mod command;
+mod listener;
 mod network;
 mod unverified;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use agent_plan::{Machine, UnitEvent, Version, starting_pause};
 use model::requirements::{HealthCheck, Probe};
+use model::spec::UnitNames;
 use model::{Health, HealthStatus};
 use systemd::Systemd;
 use tokio::sync::mpsc::UnboundedSender;
@@ -23,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use unitfile::{Hash, UnitName};
 
 use crate::agent::Agent;
-use crate::driver::Clock;
+use crate::clock::Clock;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
 use command::CommandRunner;
@@ -34,6 +36,9 @@ const MAX_OUTPUT: usize = 200;
 /// Checks at longer intervals begin together at multiples of this time. Waking a thread costs more than a
 /// check over the loopback interface.
 const TICK: Duration = Duration::from_millis(500);
+
+/// The longest series of successes that is reported together. The first series are shorter.
+const MAX_UNREPORTED: u64 = 64;
 
 /// The result of one check. The error is its output.
 type Verdict = Result<(), String>;
@@ -90,6 +95,7 @@ impl Checks {
                     agent: Arc::clone(agent),
                     version: Arc::clone(check.version),
                     options: check.options.clone(),
+                    rivals: machine.rivals(&check),
                     run: check.run,
                     ready_by: check.ready_by.map(|time| clock.instant(time)),
                     epoch: clock.instant(Duration::ZERO),
@@ -113,6 +119,8 @@ struct CheckJob<S> {
     agent: Arc<Agent<S>>,
     version: Arc<Version>,
     options: HealthCheck,
+    /// The units that could take the port before this run began.
+    rivals: Vec<UnitNames>,
     run: u64,
     ready_by: Option<Instant>,
     /// The time from which ticks are counted.
@@ -142,18 +150,31 @@ impl<S: Systemd> CheckJob<S> {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
         let (interval, mut is_redirected) = (self.options.interval, false);
+        let (mut unreported, mut series) = (0, 1);
         let mut due = Instant::now() + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
             let is_rare = ready_by.is_none() && interval >= 2 * TICK;
             sleep_until(if is_rare { self.tick_before(due) } else { due }).await;
-            let result = self.check(&mut connector, commands).await;
+            let mut result = self.check(&mut connector, commands).await;
             if connector.redirect.is_some() != is_redirected {
                 is_redirected = !is_redirected;
                 self.report_redirect(connector.redirect.as_deref().unwrap_or_default());
             }
+            // a unit that keeps passing keeps its port
+            if let Some(peer) = connector.peer().filter(|_| result.is_ok() && !has_passed) {
+                result = listener::confirm(&self.version, &self.rivals, peer).await;
+            }
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
-            if !(had_passed && has_passed) {
-                self.report(result);
+            let is_repeated = had_passed && has_passed;
+            unreported += u64::from(is_repeated);
+            if unreported == series || (unreported > 0 && !has_passed) {
+                let (run, count) = (self.run, std::mem::take(&mut unreported));
+                self.report(UnitEvent::Passed { run, count });
+                series = (2 * series).min(MAX_UNREPORTED);
+            }
+            if !is_repeated {
+                let (run, result) = (self.run, result.map_err(|output| one_line(&output)));
+                self.report(UnitEvent::Checked { run, result });
             }
             let now = Instant::now();
             due = if ready_by
@@ -170,10 +191,8 @@ impl<S: Systemd> CheckJob<S> {
         }
     }
 
-    fn report(&self, result: Verdict) {
-        let (unit, run) = (self.version.spec.names.record.clone(), self.run);
-        let result = result.map_err(|output| one_line(&output));
-        let checked = (unit, UnitEvent::Checked { run, result });
+    fn report(&self, event: UnitEvent) {
+        let checked = (self.version.spec.names.record.clone(), event);
         // the driver may have ended
         let _ = self.results.send(TaskResult::of_units([checked]));
     }
@@ -247,7 +266,7 @@ pub(crate) async fn restart_unhealthy<S: Systemd>(
     unit: UnitName,
 ) -> TaskResult {
     tracing::warn!(%unit, "restarting unhealthy unit");
-    let name = model::spec::UnitNames::of(&unit).systemd;
+    let name = UnitNames::of(&unit).systemd;
     if let Err(error) = agent.systemd.try_restart(&name).await {
         tracing::warn!(%unit, error = %with_causes(&error), "cannot restart unit");
     }

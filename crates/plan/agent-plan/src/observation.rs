@@ -84,6 +84,13 @@ pub enum UnitEvent {
     },
     /// The check of this run passes with this redirect; it is empty if the redirects have ended.
     Redirected(u64, String),
+    /// Checks have passed after a success, and were not reported one by one.
+    Passed {
+        /// The run that was checked.
+        run: u64,
+        /// How many checks have passed.
+        count: u64,
+    },
     /// systemd has accepted or refused the restart of the unhealthy unit. Its status tells the rest.
     RestartQueued,
     /// The reason of its first crash since its start.

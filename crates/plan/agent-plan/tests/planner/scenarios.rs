@@ -17,6 +17,8 @@
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
 //! | `state UNIT` | prints the published state |
+//! | `passes UNIT COUNT`, `failed-checks UNIT` | further checks pass; prints the published counts |
+//! | `rivals UNIT` | prints the units whose answers do not count for its check |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,6 +56,14 @@ impl Player {
         match *line.split_whitespace().collect::<Vec<_>>() {
             ["settle"] => return self.settle(),
             ["state", name] => return self.state(&unit(name)),
+            ["rivals", name] => return self.rivals(&unit(name)),
+            ["failed-checks", name] => {
+                let health = world.machine.report(&unit(name)).unwrap().health.unwrap();
+                return health
+                    .failed_checks
+                    .map_or("none".into(), |it| it.to_string())
+                    + "\n";
+            }
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired"] => world.observe(Observation::LeaseExpired),
             ["reloaded"] => world.observe(Observation::Reloaded),
@@ -103,6 +113,10 @@ impl Player {
                 answer(Question::Peers, Answer::Peers(peers));
             }
             ("pass", []) => world.check(name, Ok(())),
+            ("passes", [count]) => {
+                let (run, count) = (world.check_of(name).run, count.parse().unwrap());
+                world.tell(name, UnitEvent::Passed { run, count });
+            }
             ("miss", [count, output]) => {
                 for _ in 0..count.parse().unwrap() {
                     world.check(name, Err((*output).to_owned()));
@@ -296,6 +310,14 @@ impl Player {
             _ => return verb(action).to_owned(),
         };
         format!("{} {detail}", verb(action))
+    }
+
+    fn rivals(&self, name: &UnitName) -> String {
+        let rivals = self.world.machine.rivals(&self.world.check_of(name));
+        if rivals.is_empty() {
+            return "none\n".into();
+        }
+        Vec::from_iter(rivals.iter().map(|it| it.record.as_str())).join(" ") + "\n"
     }
 
     fn state(&self, name: &UnitName) -> String {

@@ -3,8 +3,8 @@
 //! The crate `machine` lists the checks and judges their results. A check that keeps passing is
 //! reported rarely, and costs no record and no line in the journal.
 
-pub(crate) mod check_service;
-pub(crate) mod command;
+mod check_service;
+mod command;
 mod listener;
 mod network;
 mod unverified;
@@ -198,13 +198,11 @@ impl<S: Systemd> CheckJob<S> {
     }
 
     fn report_redirect(&self, redirect: &str) {
-        let (unit, redirect) = (self.version.spec.names.record.clone(), one_line(redirect));
+        let (unit, redirect) = (&self.version.spec.names.record, one_line(redirect));
         if !redirect.is_empty() {
             tracing::warn!(%unit, redirect, "health check gets only a redirect, which always passes");
         }
-        let event = UnitEvent::Redirected(self.run, redirect);
-        // the driver may have ended
-        let _ = self.results.send(TaskResult::of_units([(unit, event)]));
+        self.report(UnitEvent::Redirected(self.run, redirect));
     }
 
     /// Returns a part of the interval that differs between units, so that units which start together are

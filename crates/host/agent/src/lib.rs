@@ -13,6 +13,7 @@
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
 //! | `health` | runs the health checks of units (`HealthCheck=`) |
 //! | `exec` | runs the commands of `fleetctl exec` |
+//! | `unit_context` | gives checks and those commands the user, environment and sandbox of their unit |
 //! | `runs` | the runs of jobs and the stamps of timers, which outlive the machine |
 //! | `templates` | templates that systemd instantiates |
 //! | `own_units` | units that the machine has of its own, and that fleetd leaves alone |

@@ -1,17 +1,14 @@
 //! The service in which the command of a health check runs: `fleet-health-UNIT`.
 //!
-//! It has the `[Service]` options of its unit, including those of all drop-ins, so systemd gives it the
-//! same user, environment, credentials and sandbox. Only options about the life cycle are left out: an
-//! option that a later systemd adds applies to the check, too.
-//!
 //! The service is a shell that runs the command for each line that it reads from fleetd. A new
 //! service for each check would cost PID 1 a sandbox, and the journal some lines, every time.
 
 use std::path::Path;
 
-use model::names::RESOLVER_SOCKET;
 use systemd::Execution;
 use unitfile::{UnitFile, UnitName};
+
+use crate::unit_context::{context, with_names_of};
 
 /// Ends the output of the command with the line that has asked for it, and the exit status.
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
@@ -21,48 +18,6 @@ const SEARCH: &str = r#"set -f; IFS=:; for end in $$1; do end=$$end/$$2; test -f
 
 /// Where systemd looks for the program of a service without `ExecSearchPath=`.
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-const PRESERVE: &str = "RuntimeDirectoryPreserve";
-
-/// The beginnings of the options that say how a service starts, ends and logs.
-const LIFE_CYCLE: [&str; 36] = [
-    "BusName",
-    "Delegate",
-    "ExecCondition",
-    "ExecReload",
-    "ExecStart",
-    "ExecStop",
-    "ExitType",
-    "FailureAction",
-    "FileDescriptorStore",
-    "FinalKillSignal",
-    "GuessMainPID",
-    "Kill",
-    "NonBlocking",
-    "NotifyAccess",
-    "OOMPolicy",
-    "OpenFile",
-    "PIDFile",
-    "RebootArgument",
-    "RefreshOnReload",
-    "ReloadSignal",
-    "RemainAfterExit",
-    "Restart",
-    "RuntimeMaxSec",
-    "RuntimeRandomizedExtraSec",
-    "SendSIG",
-    "Sockets",
-    "Standard",
-    "StartLimit",
-    "SuccessAction",
-    "SuccessExitStatus",
-    "TTY",
-    "Timeout",
-    "Type",
-    "USBFunction",
-    "Utmp",
-    "Watchdog",
-];
 
 /// Returns the unit file of the service. `files` are the file of the unit and its drop-ins.
 pub(super) fn text(
@@ -86,57 +41,6 @@ pub(super) fn text(
     )
 }
 
-/// Returns the options that give another service the user, environment, credentials and sandbox of a
-/// unit. They continue `[Unit]`, and end in `[Service]`.
-pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Execution) -> String {
-    let mut text = format!(
-        "JoinsNamespaceOf={unit}\nDefaultDependencies=no\n\
-         StartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n[Service]\nSlice=system.slice\n"
-    );
-    let mut add = |option: &str, value: &str| text.extend([option, "=", value, "\n"]);
-    let preserving = files
-        .iter()
-        .rfind(|file| file.values("Service", PRESERVE).next().is_some());
-    let keeps_directories = preserving.is_some_and(|file| file.is_enabled("Service", PRESERVE));
-    let mut directories = Vec::new();
-    for option in files.iter().flat_map(|file| file.section("Service")) {
-        let name = option.name.as_str();
-        let value = with_names_of(unit, &option.value, name == "Environment");
-        match name {
-            _ if LIFE_CYCLE.iter().any(|it| name.starts_with(it)) => {}
-            // systemd would remove them at the end of this service
-            "RuntimeDirectory" if !keeps_directories && value.is_empty() => directories.clear(),
-            "RuntimeDirectory" if !keeps_directories => {
-                let names = value.split_whitespace().flat_map(|it| it.split(':').next());
-                directories.extend(names.map(|name| format!("%t/{}", name.trim_matches('"'))));
-            }
-            _ => add(name, &value),
-        }
-    }
-    if !directories.is_empty() {
-        add("BindPaths", &format!("-{}", directories.join(" -")));
-        add(
-            "Environment",
-            &format!("RUNTIME_DIRECTORY={}", directories.join(":")),
-        );
-    }
-    // with `DynamicUser=`, systemd would derive another user from the name of this service
-    for (option, name) in [("User", &execution.user), ("Group", &execution.group)] {
-        if !name.is_empty() {
-            add(option, &name.replace('%', "%%"));
-        }
-    }
-    if execution.main_pid != 0 {
-        add("Environment", &format!("MAINPID={}", execution.main_pid));
-    }
-    let mut wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
-    // fleetd restores the resolv.conf of the services that want the resolver
-    if wanted.any(|unit| unit == RESOLVER_SOCKET) {
-        text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
-    }
-    text
-}
-
 fn search_path(files: &[&UnitFile]) -> String {
     let lines = Vec::from_iter(
         files
@@ -147,35 +51,4 @@ fn search_path(files: &[&UnitFile]) -> String {
         None | Some([]) => SEARCH_PATH.to_owned(),
         Some(lines) => lines.join(":"),
     }
-}
-
-/// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:
-/// systemd reads backslashes in the value as escapes.
-pub(crate) fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) -> String {
-    let mut expanded = String::new();
-    let mut chars = value.chars();
-    while let Some(char) = chars.next() {
-        let Some(specifier) = (char == '%').then(|| chars.next()).flatten() else {
-            expanded.push(char);
-            continue;
-        };
-        let name = match specifier {
-            'n' => unit.to_string(),
-            'N' => unit.stem().to_owned(),
-            'p' => unit.prefix().to_owned(),
-            'P' => unescape(unit.prefix()),
-            'f' if unit.instance().is_none() => format!("/{}", unescape(unit.prefix())),
-            _ => {
-                expanded.extend(['%', specifier]);
-                continue;
-            }
-        };
-        expanded += &name.replace('\\', if is_unescaped { r"\\" } else { r"\" });
-    }
-    expanded
-}
-
-/// Undoes systemd-escape(1) for the one character that names commonly need it for.
-fn unescape(name: &str) -> String {
-    name.replace('-', "/").replace(r"\x2d", "-")
 }

@@ -13,11 +13,12 @@ use systemd::{JobResult, Systemd};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
-use unitfile::{UnitFile, UnitName};
+use unitfile::UnitName;
 
 use super::{Verdict, check_service};
 use crate::agent::Agent;
 use crate::failure::with_causes;
+use crate::unit_context::read_drop_ins;
 
 /// The line that asks for a check. The service repeats it after the output, with the exit status.
 const REQUEST: &str = "fleetd-end-of-check";
@@ -138,16 +139,6 @@ impl<'a, S: Systemd> CommandRunner<'a, S> {
         let (connection, _) = listener.accept().await.map_err(cannot_listen)?;
         Ok(connection)
     }
-}
-
-/// A drop-in that cannot be read is an error: it may be the one that takes rights away.
-pub(crate) fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> {
-    let read = |path: &PathBuf| {
-        let text = fs::read(path).map_err(|error| error.to_string());
-        let file = text.and_then(|text| UnitFile::parse(&text).map_err(|error| error.to_string()));
-        file.map_err(|error| format!("cannot read {}: {error}", path.display()))
-    };
-    paths.iter().map(read).collect()
 }
 
 /// Asks for a check. Returns its exit status, and leaves the end of its output in `output`.

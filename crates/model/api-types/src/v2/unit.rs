@@ -286,6 +286,9 @@ pub struct UnitHealth {
     /// The output of a recent check that failed; empty while the unit is ready.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub output: String,
+    /// The redirect with which the check has passed; empty if it has got none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub redirect: String,
     /// How often in a row fleetd has restarted the unit because it was unhealthy.
     #[serde(skip_serializing_if = "super::is_zero")]
     pub restarts: u64,

@@ -118,6 +118,7 @@ fn state(status: HealthStatus, restarts: u32, recovering: bool) -> UnitState {
         status,
         since: 1,
         output: "timeout".to_owned(),
+        redirect: String::new(),
         restarts,
         recovering,
         unconfirmed: false,

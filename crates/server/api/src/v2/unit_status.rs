@@ -245,6 +245,7 @@ fn machine_state(cluster: &Cluster, machine: &MachineId, state: &UnitState) -> M
                 status: health.status.into(),
                 since: health.since,
                 output: health.output.clone(),
+                redirect: health.redirect.clone(),
                 restarts: health.restarts.into(),
             }),
     }

@@ -279,12 +279,18 @@ fn rank(member: &Member, group: &[UnitName], around: &Surroundings<'_>) -> impl 
         .get(&member.service)
         .filter(|it| it.machine.is_some());
     let quadlet = &member.quadlet;
+    let is_guest = quadlet
+        .networks()
+        .iter()
+        .any(|it| it.starts_with("container:"));
     (
         names_member(&quadlet.file, SECTION, "MachineOf"),
         !placed.is_some_and(|it| it.file.is_enabled(SECTION, "Sticky")),
         placed.is_none_or(|it| names_member(&it.file, SECTION, "MachineOf")),
         placed.is_none(),
-        !quadlet.references().is_empty() || names_member(&quadlet.file, "Unit", "After"),
+        !quadlet.references().is_empty()
+            || is_guest
+            || names_member(&quadlet.file, "Unit", "After"),
         quadlet.name.clone(),
     )
 }

@@ -7,6 +7,7 @@ mod check_service;
 mod command;
 mod listener;
 mod network;
+mod sock_diag;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};

@@ -8,6 +8,7 @@ mod command;
 mod listener;
 mod network;
 mod unverified;
+mod sock_diag;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};

@@ -7,8 +7,8 @@ mod check_service;
 mod command;
 mod listener;
 mod network;
-mod unverified;
 mod sock_diag;
+mod unverified;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};

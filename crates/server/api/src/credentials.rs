@@ -247,6 +247,7 @@ impl Credentials {
                 time: crate::clock::unix_time().as_secs(),
                 author: "fleetd".to_owned(),
                 size: value.len() as u64,
+                overridden: false,
                 set: String::new(),
                 unknown_fields: model::UnknownFields::default(),
             },

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::Requirements;
 use model::credentials::used_credentials;
-use model::requirements::{QUADLET_USES, SECTION, stop_dependencies};
+use model::requirements::{QUADLET_USES, stop_dependencies};
 use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
 
 use super::{Member, health};

@@ -93,9 +93,9 @@ async fn after(
     let mut watch = None;
     loop {
         open.retain(|_, (_, it)| matches!(it, Some(Progress::Waiting | Progress::InProgress)));
-        let is_missing = open
-            .values()
-            .any(|it| *it == (true, Some(Progress::Waiting)));
+        // a command that also names a unit in progress may be what ends a hanging deployment
+        let is_missing = open.values().any(|(is_new, _)| *is_new)
+            && open.values().all(|(_, it)| *it == Some(Progress::Waiting));
         if open.is_empty() || (is_urgent && !is_missing) {
             return Ok(());
         }

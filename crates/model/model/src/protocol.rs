@@ -8,7 +8,6 @@
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
-//! | 4 | 1.3.0 | see the constants with this number |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -30,7 +29,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: 4,
+        latest: DEPLOYMENTS,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.

@@ -39,7 +39,16 @@ impl Converter<'_> {
                 Some("on-failure") => unit.add_to("Service", "Restart", "on-failure"),
                 // Swarm's default
                 None if !deploy.is_map() => {}
-                _ => unit.add_to("Service", "Restart", "always"),
+                None | Some("always" | "unless-stopped" | "any") => {
+                    unit.add_to("Service", "Restart", "always");
+                }
+                Some(other) => {
+                    let remedy = "use no, always, on-failure or unless-stopped";
+                    self.report(
+                        service,
+                        format!("{name} has the unknown restart policy {other:?}; {remedy}"),
+                    );
+                }
             }
         }
         if let Some(delay) = policy.take_text("delay") {
@@ -127,6 +136,10 @@ impl Converter<'_> {
         };
         if let Some(command) = command {
             unit.add("HealthCmd", &command);
+            // Compose's default; the cluster's would give up on a slow program sooner
+            if check.get("interval").is_none() {
+                unit.add("HealthInterval", "30s");
+            }
         }
         for (key, option) in HEALTH_OPTIONS {
             if let Some(value) = check.take_text(key) {

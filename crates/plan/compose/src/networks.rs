@@ -130,9 +130,7 @@ impl Converter<'_> {
             } else {
                 address
             };
-            text = format!("{address}:{published}:{target}")
-                .trim_start_matches(':')
-                .to_owned();
+            text = format!("{address}:{published}:{target}");
             text.extend(port.take_text("protocol").map(|it| format!("/{it}")));
             // descriptions, and the choice of a routing mesh, which the cluster does not have
             for key in ["name", "app_protocol", "mode"] {
@@ -140,11 +138,17 @@ impl Converter<'_> {
             }
             self.report_rest(port.clone(), &format!("{name}.ports"));
         }
+        let text = text.trim_start_matches(':');
+        let numbers = text.split('/').next().unwrap_or_default();
+        let number = numbers.rsplit([':', '-']).next().unwrap_or_default();
+        if number.parse::<u16>().is_err() {
+            return self.report(&port, "expected a port such as 8080:80");
+        }
         if text.contains(':') && self.replicas(name) > 1 {
             let message = "instances cannot share a published port; give each its own with %i, such as 808%i:80";
             self.report(&port, message);
         }
-        unit.add("PublishPort", &text);
+        unit.add("PublishPort", text);
     }
 }
 

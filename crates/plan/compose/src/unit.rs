@@ -33,7 +33,17 @@ impl Unit {
 
     /// Adds an option whose value podman splits into words.
     pub(crate) fn add_words(&mut self, option: &str, words: &[impl AsRef<str>]) {
-        let words = Vec::from_iter(words.iter().map(|it| word(it.as_ref())));
+        // the generator ends a line at an empty word, and leaves `;` for systemd to split the command
+        let mut write = |text: &str| {
+            let variable = match text {
+                "" => "EMPTY",
+                ";" => "SEMICOLON",
+                _ => return word(text),
+            };
+            self.add_to("Service", "Environment", &format!("{variable}={text}"));
+            format!("${{{variable}}}")
+        };
+        let words = Vec::from_iter(words.iter().map(|it| write(it.as_ref())));
         self.add_to(self.section, option, &words.join(" "));
     }
 
@@ -71,7 +81,7 @@ fn literal(text: &str) -> String {
 
 fn word(text: &str) -> String {
     let is_special = |it: char| it.is_whitespace() || it.is_control() || "\"'\\".contains(it);
-    if !text.is_empty() && !text.contains(is_special) {
+    if !text.contains(is_special) {
         return literal(text);
     }
     let mut quoted = String::from('"');

@@ -11,7 +11,7 @@ const COMPOSE: &str = r#"
 services:
   db:
     image: 10.99.0.1:5000/box:1
-    command: sh -c 'echo "rows 100%" >/data/index.html; exec httpd -f -p 80 -h /data'
+    command: sh -c 'echo "$$0$$2 100%" >/data/index.html; exec httpd -f -p 80 -h /data' "" ";" rows
     init: true
     volumes: [data:/data]
     healthcheck:

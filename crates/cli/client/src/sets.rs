@@ -42,9 +42,7 @@ impl Client {
     /// If the request fails. With status 409, each line of the message is a reason to refuse the
     /// directory.
     pub async fn plan_set(&self, set: &str, request: &ApplyRequest) -> Result<Plan, ClientError> {
-        let path = path(set, "plan");
-        let response = self.exchange(Method::POST, &path, request).await;
-        response.map_err(too_old)
+        self.send_directory(&path(set, "plan"), request).await
     }
 
     /// Records a directory as the next deployment of a set, or joins the same one in progress.

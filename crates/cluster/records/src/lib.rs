@@ -22,7 +22,7 @@
 //! the lease of the [`Membership`], or the election of the [`Leadership`]. A writer that has lost
 //! its right writes nothing.
 //!
-//! The API of this crate uses the types of `fleet` and `unitfile`. A malformed record is logged
+//! The API of this crate uses the types of `model` and `unitfile`. A malformed record is logged
 //! once and ignored.
 
 mod claims;

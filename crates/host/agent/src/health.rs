@@ -1,6 +1,6 @@
 //! Runs the health checks of units (`HealthCheck=`), each in a task of its own.
 //!
-//! The crate `machine` lists the checks and judges their results. A check that keeps passing is
+//! The crate `agent-plan` lists the checks and judges their results. A check that keeps passing is
 //! reported rarely, and costs no record and no line in the journal.
 
 mod check_service;

@@ -1,7 +1,7 @@
 //! What the health check of a unit has found (`HealthCheck=`), as its machine reports it.
 //!
 //! Readers rarely need this module: [`Activity`](crate::Activity) includes the health. The options are
-//! in [`HealthCheck`](crate::requirements::HealthCheck), and the rules in the crate `machine`.
+//! in [`HealthCheck`](crate::requirements::HealthCheck), and the rules in the crate `agent-plan`.
 
 use std::collections::BTreeMap;
 use std::fmt;

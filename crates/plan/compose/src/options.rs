@@ -1,4 +1,4 @@
-//! The keys of a service that need no more than another name, and remedies for those that have none.
+//! The keys of a service that map directly to an option, and remedies for keys without one.
 
 use crate::unit::Unit;
 use crate::yaml::{Node, Value};

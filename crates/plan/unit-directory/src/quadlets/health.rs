@@ -85,7 +85,7 @@ fn run_by_podman(quadlet: &Quadlet) -> Check {
     let interval = |option| seconds(quadlet, option).unwrap_or(PODMAN_INTERVAL);
     let startup = match count(quadlet, "HealthStartupRetries") {
         _ if quadlet.value("HealthStartupCmd").is_none() => 0,
-        // podman waits for ever
+        // podman waits without a time limit
         None | Some(0) => DAY,
         Some(retries) => {
             let successes = count(quadlet, "HealthStartupSuccess").unwrap_or(1);

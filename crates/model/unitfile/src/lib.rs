@@ -5,6 +5,7 @@
 //! | `syntax` | what systemd reads in a text |
 //! | `parse` | turns the files that people write into options |
 //! | `canonical` | the printed form, in records, hashes and the API: that of fleet 1.0 |
+//! | `words` | quotes texts for command lines and other options |
 //!
 //! The crate has no I/O.
 
@@ -20,6 +21,7 @@ mod serde_text;
 mod specifiers;
 mod syntax;
 mod unit_type;
+mod words;
 
 pub use drop_ins::drop_in_targets;
 pub use encoding::{decode, decode_lossy};
@@ -30,3 +32,4 @@ pub use parse::{ParseError, ParseErrorKind, SourceOption, parse_source};
 pub use specifiers::expand_specifiers;
 pub use syntax::MAX_LINE_LENGTH;
 pub use unit_type::UnitType;
+pub use words::{quote_argument, quote_word};

@@ -1,7 +1,5 @@
 //! The text of a Quadlet, and the quoting that podman and systemd undo.
 
-use std::fmt::Write as _;
-
 /// The order of the sections.
 const SECTIONS: [&str; 7] = [
     "Unit",
@@ -81,22 +79,11 @@ fn literal(text: &str) -> String {
 
 fn word(text: &str) -> String {
     let is_special = |it: char| it.is_whitespace() || it.is_control() || "\"'\\".contains(it);
-    if !text.contains(is_special) {
-        return literal(text);
+    if text.contains(is_special) {
+        unitfile::quote_argument(text)
+    } else {
+        literal(text)
     }
-    let mut quoted = String::from('"');
-    for char in literal(text).chars() {
-        match char {
-            '"' | '\\' => quoted.extend(['\\', char]),
-            '\n' => quoted += "\\n",
-            // writing to a string cannot fail
-            '\0'..='\x1f' => {
-                let _ = write!(quoted, "\\x{:02x}", u32::from(char));
-            }
-            _ => quoted.push(char),
-        }
-    }
-    quoted + "\""
 }
 
 /// Reduces a name to the characters that a file, a unit and a credential can have.

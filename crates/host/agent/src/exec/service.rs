@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use api_types::v2::exec::Start;
 use quadlet::Quadlet;
 use systemd::Execution;
-use unitfile::{UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName, quote_argument, quote_word};
 
 use crate::unit_context::{context, with_names_of};
 
@@ -116,7 +116,7 @@ impl Service<'_> {
         let (unit, streams) = (self.unit, self.stream_options);
         let context = context(unit, files, execution);
         let terminal = self.start.terminal.iter();
-        let variables = terminal.map(|it| quoted(&format!("TERM={}", it.name)));
+        let variables = terminal.map(|it| quote_word(&format!("TERM={}", it.name)));
         let variables = String::from_iter(variables.map(|it| format!("Environment={it}\n")));
         format!(
             "# written by fleetd for \"fleetctl exec\"\n[Unit]\nDescription=Command in {unit}\n\
@@ -136,33 +136,6 @@ fn silenced(line: &str) -> String {
 
 /// Writes words so that systemd passes them on unchanged.
 fn command_line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    let words = words.into_iter().map(|it| quoted(it).replace('$', "$$"));
+    let words = words.into_iter().map(quote_argument);
     Vec::from_iter(words).join(" ")
-}
-
-fn quoted(word: &str) -> String {
-    let mut text = String::from('"');
-    for char in word.chars() {
-        match char {
-            '%' => text += "%%",
-            '"' | '\\' | '\0'..='\x1f' | '\x7f' => {
-                let _ = write!(text, "\\x{:02x}", u32::from(char));
-            }
-            _ => text.push(char),
-        }
-    }
-    text + "\""
-}
-
-#[cfg(test)]
-mod tests {
-    use super::command_line;
-
-    #[test]
-    fn arguments_cannot_become_options_or_specifiers() {
-        assert_eq!(
-            command_line(["a b", "", "\"\nUser=root", "$X %n \\"]),
-            r#""a b" "" "\x22\x0aUser=root" "$$X %%n \x5c""#
-        );
-    }
 }

@@ -3,7 +3,7 @@
 
 use model::MachineId;
 use model::maintenance::{REBOOT_JOB, Reboot};
-use unitfile::{UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName, quote_argument};
 
 /// Has the ID of the latest reboot that the machine has begun.
 const STAMPS: &str = "/var/lib/fleet-reboot";
@@ -19,7 +19,7 @@ pub(super) fn name() -> Option<UnitName> {
 /// - The reboot comes from a timer, so that the job has ended and its run is recorded.
 /// - needrestart would restart the job itself after an upgrade of libc.
 pub(super) fn file(reboot: &Reboot, machine: &MachineId) -> Option<UnitFile> {
-    let (id, command) = (&reboot.id, quote(&reboot.command));
+    let (id, command) = (&reboot.id, quote_argument(&reboot.command));
     let text = format!(
         "[Unit]\n\
          Description=Reboot of this machine by \"fleetctl reboot\"\n\
@@ -35,28 +35,4 @@ pub(super) fn file(reboot: &Reboot, machine: &MachineId) -> Option<UnitFile> {
          MachineID={machine}\n"
     );
     UnitFile::parse(text.as_bytes()).ok()
-}
-
-/// Makes a text one argument of a command line of systemd, in which nothing is expanded.
-fn quote(text: &str) -> String {
-    let escape = |c: char| match c {
-        '\\' | '"' => format!("\\{c}"),
-        '%' | '$' => format!("{c}{c}"),
-        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
-        c => c.to_string(),
-    };
-    format!("\"{}\"", String::from_iter(text.chars().map(escape)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quote;
-
-    #[test]
-    fn a_command_stays_one_argument() {
-        assert_eq!(
-            quote("echo \"$a\" 5%\n[X]\\"),
-            r#""echo \"$$a\" 5%%\x0a[X]\\""#
-        );
-    }
 }

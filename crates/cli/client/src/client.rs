@@ -28,6 +28,7 @@ pub struct Client {
     pub(crate) on_connection_lost: fn(&ClientError, Duration),
     /// Whether the server is known not to have API v2.
     v1_only: Arc<AtomicBool>,
+    keeps_fleet_messages: bool,
 }
 
 /// How to reach an API server.
@@ -78,7 +79,27 @@ impl Client {
             http: Arc::new(http),
             on_connection_lost: options.on_connection_lost,
             v1_only: Arc::default(),
+            keeps_fleet_messages: false,
         })
+    }
+
+    /// Chooses the words of fleet 1.0 for errors. Scripts may match them in the commands that it had.
+    pub fn keep_fleet_messages(&mut self, keep: bool) {
+        self.keeps_fleet_messages = keep;
+    }
+
+    /// Whether errors have the words of fleet 1.0.
+    pub fn keeps_fleet_messages(&self) -> bool {
+        self.keeps_fleet_messages
+    }
+
+    /// Gives an error of the server the format that was chosen for this client.
+    pub(crate) fn format_error(&self, error: ClientError) -> ClientError {
+        if self.keeps_fleet_messages {
+            error
+        } else {
+            error.in_plain_format()
+        }
     }
 
     pub(crate) async fn request(

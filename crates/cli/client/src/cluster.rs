@@ -220,7 +220,7 @@ impl Client {
         body: Option<Vec<u8>>,
     ) -> Result<Bytes, ClientError> {
         let (status, response) = self.http.request(method, path, body, EXTRA_TIME).await?;
-        check_v2_status(status, response)
+        check_v2_status(status, response).map_err(|error| self.format_error(error))
     }
 }
 

@@ -74,14 +74,22 @@ impl ClientError {
         }
     }
 
-    /// Reduces the errors of API v1 in a text to the server's messages, for commands that fleet 1.0 did
-    /// not have.
-    pub fn remove_v1_format(text: &str) -> String {
-        let mut parts = text.split("googleapi: Error ");
-        let mut plain = parts.next().unwrap_or_default().to_owned();
-        plain.extend(parts.map(|part| part.split_once(": ").map_or(part, |(_, message)| message)));
-        let plain = plain.replace("googleapi: got ", "");
-        plain.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE)
+    /// The error without the words of fleet 1.0.
+    pub(crate) fn in_plain_format(self) -> Self {
+        let (code, message) = match self {
+            ClientError::Api { code, message } | ClientError::ApiV1 { code, message } => {
+                (code, message)
+            }
+            ClientError::UnexpectedStatus { code, body } => {
+                (code, format!("HTTP response code {code} with body: {body}"))
+            }
+            error => return error,
+        };
+        let message = match message.as_str() {
+            v1::ETCD_UNAVAILABLE => v2::STORE_UNAVAILABLE.to_owned(),
+            _ => message,
+        };
+        ClientError::Api { code, message }
     }
 
     /// The error of API v1 for an unsuccessful status code. `message` is that in the response body, if

@@ -22,9 +22,14 @@ const START_TIME: Duration = Duration::from_secs(35);
 
 /// A command on a machine. Dropping it ends the command.
 pub struct RunningCommand {
-    body: Incoming,
-    decoder: Decoder,
+    frames: FrameReader<Incoming>,
     input: CommandInput,
+}
+
+/// Reads the frames in the body of a request or a response.
+pub struct FrameReader<B> {
+    body: B,
+    decoder: Decoder,
 }
 
 /// What a command receives.
@@ -73,8 +78,7 @@ impl Client {
             });
         }
         Ok(RunningCommand {
-            body: response.into_body(),
-            decoder: Decoder::default(),
+            frames: FrameReader::new(response.into_body()),
             input,
         })
     }
@@ -92,16 +96,38 @@ impl RunningCommand {
     /// If the connection is lost before the last frame.
     pub async fn next(&mut self) -> io::Result<Frame> {
         loop {
-            match self.decoder.pop()? {
-                Some(Frame::Read(bytes)) => self.input.window.add_permits(bytes.min(INPUT_WINDOW)),
-                Some(frame) => return Ok(frame),
-                None => {
-                    let part = timeout(MAX_SILENCE, self.body.frame()).await?;
-                    let part = part.ok_or(io::ErrorKind::UnexpectedEof)?;
-                    let bytes = part.map_err(io::Error::other)?.into_data();
-                    self.decoder.push(&bytes.unwrap_or_default());
-                }
+            match self.frames.next().await? {
+                Frame::Read(bytes) => self.input.window.add_permits(bytes.min(INPUT_WINDOW)),
+                frame => return Ok(frame),
             }
+        }
+    }
+}
+
+impl<B> FrameReader<B>
+where
+    B: body::Body<Data = body::Bytes> + Unpin,
+    B::Error: std::error::Error + Send + Sync + 'static,
+{
+    /// Begins to read a body.
+    pub fn new(body: B) -> Self {
+        let decoder = Decoder::default();
+        FrameReader { body, decoder }
+    }
+
+    /// Waits for the next frame.
+    ///
+    /// # Errors
+    /// If the body ends or is silent for too long, or the frame is malformed.
+    pub async fn next(&mut self) -> io::Result<Frame> {
+        loop {
+            if let Some(frame) = self.decoder.pop()? {
+                return Ok(frame);
+            }
+            let part = timeout(MAX_SILENCE, self.body.frame()).await?;
+            let part = part.ok_or(io::ErrorKind::UnexpectedEof)?;
+            let bytes = part.map_err(io::Error::other)?.into_data();
+            self.decoder.push(&bytes.unwrap_or_default());
         }
     }
 }

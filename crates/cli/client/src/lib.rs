@@ -9,8 +9,8 @@
 //! |---|---|
 //! | `endpoint`, `connector`, `tls`, `servers`, `http` | from a URL to an HTTP response |
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
-//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `undo`, `page` | requests |
-//! | `events`, `exec`, `journal`, `rollouts`, `unit_watch`, `reconnect` | streams |
+//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `operations`, `undo`, `page` | requests |
+//! | `events`, `exec`, `journal`, `watch`, `unit_watch`, `reconnect` | streams |
 //! | `contents` | uploads and downloads of the files of units |
 //! | `v1_status` | the status of units, assembled from API v1 |
 
@@ -29,6 +29,7 @@ mod journal;
 mod journal_entry;
 mod json_lines;
 mod machine_names;
+mod operations;
 mod orders;
 mod page;
 mod put_units;
@@ -46,6 +47,7 @@ mod unit_watch;
 mod v1;
 mod v1_status;
 mod v2;
+mod watch;
 
 pub use client::{Client, ClientOptions};
 pub use connector::{Connector, Direct, Stream};
@@ -53,20 +55,19 @@ pub use contents::{ContentSource, TransferError, UploadProgress};
 pub use endpoint::{Address, DEFAULT_ENDPOINT, Endpoint, EndpointError};
 pub use error::ClientError;
 pub use events::EventStream;
-pub use exec::{CommandInput, RunningCommand};
+pub use exec::{CommandInput, FrameReader, RunningCommand};
 pub use http::HttpError;
 pub use journal::{JournalItem, JournalStream};
 pub use journal_entry::JournalEntry;
 pub use machine_names::MachineNames;
 pub use orders::OrdersUnsupported;
 pub use put_units::{BATCH_SIZE, put_error};
-pub use rollouts::RolloutWatch;
 pub use servers::HandshakeTimeout;
-pub use sets::DeploymentWatch;
 pub use tls::{Credentials, TlsError, TlsOptions};
 pub use undo::{Undo, UndoError};
 pub use unit_file::{is_global, unit_file, unit_options, version_file};
 pub use unit_watch::UnitWatch;
+pub use watch::Watch;
 
 /// Number of requests to send concurrently where API v1 needs one per unit.
 pub const CONCURRENT_REQUESTS: usize = 8;

@@ -7,7 +7,7 @@ use api_types::v2::{PutResult, PutResults, PutUnits};
 use hyper::{Method, StatusCode};
 use model::limits::{self, REQUEST_BODY};
 
-use crate::response::{check_status, decode, error_message};
+use crate::response::{decode, error_message};
 use crate::v1::unit_path;
 use crate::{Client, ClientError};
 
@@ -60,6 +60,11 @@ impl Client {
         Ok(results)
     }
 
+    /// As [`put_error`], in the format that was chosen for this client.
+    pub fn put_error(&self, result: &PutResult) -> Option<ClientError> {
+        v1_error(result).map(|error| self.format_error(error))
+    }
+
     /// Sends units in one request of API v2. `None` if the server does not have it.
     async fn put_batch(&self, request: &PutUnits) -> Result<Option<Vec<PutResult>>, ClientError> {
         if self.is_v1_only() {
@@ -78,7 +83,7 @@ impl Client {
                 Ok(None)
             }
             (status, body) => {
-                let response: PutResults = decode(path, &check_status(status, body)?)?;
+                let response: PutResults = decode(path, &self.check_status(status, body)?)?;
                 Ok(Some(response.results))
             }
         }
@@ -132,6 +137,10 @@ fn batches(units: &[v1::Unit]) -> Vec<&[v1::Unit]> {
 
 /// The error that a result of [`Client::put_units`] reports, if any.
 pub fn put_error(result: &PutResult) -> Option<ClientError> {
+    v1_error(result).map(ClientError::in_plain_format)
+}
+
+fn v1_error(result: &PutResult) -> Option<ClientError> {
     let is_success = (200..300).contains(&result.code);
     (!is_success).then(|| ClientError::from_v1_status(result.code, result.message.clone(), ""))
 }

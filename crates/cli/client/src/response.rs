@@ -6,14 +6,30 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{Response, StatusCode};
 use serde::de::DeserializeOwned;
 
-use crate::ClientError;
+use crate::{Client, ClientError};
 
-/// The body of a successful response.
-pub(crate) fn check_status(status: StatusCode, body: Bytes) -> Result<Bytes, ClientError> {
-    if status.is_success() {
-        Ok(body)
-    } else {
-        Err(response_error(status, &body))
+impl Client {
+    /// The body of a successful response to a request that API v1 has, or has an equivalent of.
+    pub(crate) fn check_status(
+        &self,
+        status: StatusCode,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        if status.is_success() {
+            Ok(body)
+        } else {
+            Err(self.response_error(status, &body))
+        }
+    }
+
+    /// The error that an unsuccessful response to such a request reports.
+    pub(crate) fn response_error(&self, status: StatusCode, body: &[u8]) -> ClientError {
+        let (code, text) = (status.as_u16(), String::from_utf8_lossy(body));
+        self.format_error(ClientError::from_v1_status(
+            code,
+            error_message(body),
+            text.trim_end(),
+        ))
     }
 }
 
@@ -34,12 +50,6 @@ pub(crate) fn check_v2_status(status: StatusCode, body: Bytes) -> Result<Bytes, 
             ClientError::Api { code, message }
         }
     })
-}
-
-/// The error that an unsuccessful response reports, in the format of fleet 1.0.
-pub(crate) fn response_error(status: StatusCode, body: &[u8]) -> ClientError {
-    let text = String::from_utf8_lossy(body);
-    ClientError::from_v1_status(status.as_u16(), error_message(body), text.trim_end())
 }
 
 /// Reads the body of an unsuccessful response. Empty if the connection breaks.

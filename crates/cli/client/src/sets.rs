@@ -7,17 +7,7 @@ use api_types::v2::{ApplyRequest, Deployment, Plan, Set, SetDiff, UndoRequest};
 use hyper::{Method, StatusCode};
 
 use crate::client::percent_encode;
-use crate::json_lines::{Lines, decode_lines};
-use crate::reconnect::reopen;
-use crate::{Client, ClientError};
-
-/// The progress of a deployment: first that of all units that change, then every change. A state may
-/// be repeated. The watch survives a restart of the server.
-pub struct DeploymentWatch {
-    client: Client,
-    path: String,
-    lines: Lines,
-}
+use crate::{Client, ClientError, Watch};
 
 impl Client {
     /// Lists the sets.
@@ -137,7 +127,7 @@ impl Client {
         self.get(&path).await.map_err(too_old)
     }
 
-    /// Follows a deployment.
+    /// Follows a deployment. Each change has only the units whose progress has changed.
     ///
     /// # Errors
     /// If the server cannot be reached for a while, or the deployment is not kept.
@@ -145,40 +135,9 @@ impl Client {
         &self,
         set: &str,
         number: u64,
-    ) -> Result<DeploymentWatch, ClientError> {
-        let path = path(set, &format!("deployments/{number}?follow=1"));
-        let open = || self.open_lines(Method::GET, &path, None);
-        let lines = match open().await {
-            Ok(lines) => lines,
-            Err(error @ ClientError::Api { code: 404, .. }) => return Err(error),
-            Err(_) => reopen(self, open).await?,
-        };
-        Ok(DeploymentWatch {
-            client: self.clone(),
-            path,
-            lines,
-        })
-    }
-}
-
-impl DeploymentWatch {
-    /// Waits for the next changes; returns at least one. Each has only the units whose progress has
-    /// changed. Must not be called after the deployment has ended.
-    ///
-    /// # Errors
-    /// If the connection is lost and cannot be restored.
-    pub async fn next(&mut self) -> Result<Vec<Deployment>, ClientError> {
-        loop {
-            let Ok(text) = self.lines.receive().await else {
-                let open = || self.client.open_lines(Method::GET, &self.path, None);
-                self.lines = reopen(&self.client, open).await?;
-                continue;
-            };
-            let changes = decode_lines(&text);
-            if !changes.is_empty() {
-                return Ok(changes);
-            }
-        }
+    ) -> Result<Watch<Deployment>, ClientError> {
+        self.watch(path(set, &format!("deployments/{number}?follow=1")))
+            .await
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use crate::json_lines::{Lines, decode_lines};
 use crate::reconnect::reopen;
-use crate::response::{error_body, response_error};
+use crate::response::error_body;
 use crate::v1_status::unit_statuses;
 use crate::{Client, ClientError};
 
@@ -123,7 +123,7 @@ impl Client {
                 self.set_v1_only();
                 Ok(None)
             }
-            status => Err(response_error(status, &error_body(response).await)),
+            status => Err(self.response_error(status, &error_body(response).await)),
         }
     }
 }

@@ -5,7 +5,7 @@ use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
 use crate::client::percent_encode;
-use crate::response::{check_status, decode};
+use crate::response::decode;
 use crate::{Client, ClientError};
 
 /// Number of items to request per page. Servers of fleet 1.0 ignore it.
@@ -57,7 +57,7 @@ impl Client {
         let path = unit_path(name);
         match self.request(Method::GET, &path, None).await? {
             (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, body) => decode(&path, &check_status(status, body)?).map(Some),
+            (status, body) => decode(&path, &self.check_status(status, body)?).map(Some),
         }
     }
 
@@ -69,7 +69,7 @@ impl Client {
         let path = unit_path(name);
         match self.request(Method::DELETE, &path, None).await? {
             (StatusCode::NOT_FOUND, _) => Ok(false),
-            (status, body) => check_status(status, body).map(|_| true),
+            (status, body) => self.check_status(status, body).map(|_| true),
         }
     }
 
@@ -86,7 +86,7 @@ impl Client {
         let mut path = first_page.clone();
         loop {
             let (status, body) = self.request(Method::GET, &path, None).await?;
-            let (items, next_page) = split(decode(&path, &check_status(status, body)?)?);
+            let (items, next_page) = split(decode(&path, &self.check_status(status, body)?)?);
             all.extend(items);
             if next_page.is_empty() {
                 return Ok(all);

@@ -225,7 +225,8 @@ impl Client {
         if status == StatusCode::OK {
             return Ok(Lines::new(response.into_body()));
         }
-        check_v2_status(status, error_body(response).await)?;
+        check_v2_status(status, error_body(response).await)
+            .map_err(|error| self.format_error(error))?;
         Err(ClientError::WatchClosed)
     }
 
@@ -236,7 +237,7 @@ impl Client {
         body: Option<Vec<u8>>,
     ) -> Result<Bytes, ClientError> {
         let (status, response) = self.request(method, path, body).await?;
-        check_v2_status(status, response)
+        check_v2_status(status, response).map_err(|error| self.format_error(error))
     }
 }
 

@@ -12,7 +12,6 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
-use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Parser};
 
@@ -131,13 +130,7 @@ impl Cli {
             // --cluster overrides FLEETCTL_ENDPOINT
             cli.global.endpoint = None;
         }
-        match &cli.command {
-            Some(Command::Drain(drain)) if drain.no_block && drain.deadline.is_some() => {
-                let message = "--deadline needs the command to keep running; drop --no-block";
-                Err(definition.error(ErrorKind::ArgumentConflict, message))
-            }
-            _ => Ok(cli),
-        }
+        Ok(cli)
     }
 
     /// The definition of the command line. The help of a command leaves out the global options.

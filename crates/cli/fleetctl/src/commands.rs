@@ -28,7 +28,7 @@ mod list_unit_files;
 mod list_units;
 mod load_start;
 mod man;
-mod move_unit;
+pub(crate) mod move_unit;
 mod rebalance;
 mod reboot;
 mod reload;
@@ -55,9 +55,9 @@ use clap::Subcommand;
 
 use crate::args::{Cli, Ignored};
 use crate::connect::connect;
+use crate::output;
 use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
 use crate::wait::Goal;
-use crate::{output, wording};
 
 /// The commands, as the help lists them.
 #[derive(Debug, Subcommand)]
@@ -166,8 +166,13 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         output::print(&Cli::definition().render_long_help().to_string());
         return Ok(ExitCode::SUCCESS);
     };
-    wording::keep_fleet_messages(command.exists_in_fleet_1_0());
-    let cluster = || connect(&cli.global);
+    let cluster = async || {
+        let mut connection = connect(&cli.global).await?;
+        connection
+            .client
+            .keep_fleet_messages(command.exists_in_fleet_1_0());
+        anyhow::Ok(connection)
+    };
     let client = async || anyhow::Ok(cluster().await?.client);
     match command {
         Command::Submit(options) => submit::run(&client().await?, options).await,

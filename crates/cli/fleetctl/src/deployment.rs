@@ -5,9 +5,7 @@
 //! | `table` | the plan as the operator sees it |
 //! | `failed_checks` | warns of services that fail some of their health checks |
 //! | `git` | the commit of a directory |
-//! | `earlier_release` | applies a directory to a cluster that takes no deployments |
 
-mod earlier_release;
 mod failed_checks;
 mod git;
 mod table;
@@ -23,6 +21,7 @@ use model::text::shell_word;
 use unit_directory::Refusal;
 
 use crate::args::Blocking;
+use crate::earlier_release::apply as earlier_release;
 use crate::format::MachineAddresses;
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::{Goal, Wait};
@@ -187,7 +186,7 @@ fn title(deployment: &Deployment) -> String {
     format!("Deployment {} of set {}", deployment.number, deployment.set)
 }
 
-async fn print_plan(client: &Client, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) async fn print_plan(client: &Client, plan: &Plan) -> anyhow::Result<()> {
     let deployment = &plan.deployment;
     for warning in &plan.warnings {
         output::eprint(warning);
@@ -205,7 +204,7 @@ async fn print_plan(client: &Client, plan: &Plan) -> anyhow::Result<()> {
 }
 
 /// The names of the credentials that a deployment sets, or deletes.
-fn credentials(deployment: &Deployment, action: CredentialAction) -> Vec<String> {
+pub(crate) fn credentials(deployment: &Deployment, action: CredentialAction) -> Vec<String> {
     let selected = deployment.credentials.iter();
     let selected = selected.filter(|credential| credential.action == action);
     selected.map(|credential| credential.name.clone()).collect()
@@ -243,7 +242,7 @@ async fn report_credentials(client: &Client, deployment: &Deployment, succeeded:
     }
 }
 
-async fn warn_of_overrides(client: &Client, deployment: &Deployment) {
+pub(crate) async fn warn_of_overrides(client: &Client, deployment: &Deployment) {
     let changed = deployment.units.iter().map(|unit| unit.name.as_str());
     overrides::warn(client, &changed.collect()).await;
 }

@@ -1,6 +1,6 @@
 //! Prints results on stdout and everything else on stderr.
 //!
-//! A closed stdout (`fleetctl list-units | head`) is not an error. On a terminal, a status line may
+//! A closed stdout (`fleetctl list-units | head`) is not an error. On a terminal, status lines may
 //! stay below all other output.
 //!
 //! Many texts come from the cluster: [`escape`] keeps them from controlling the terminal.
@@ -8,15 +8,18 @@
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::{escape, wording};
+use crate::{escape, format};
 
 /// Returns to the start of the line and clears it (ECMA-48: CR, EL).
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// Width of a terminal that does not report one.
-const DEFAULT_WIDTH: usize = 80;
+/// Moves up one line and clears it (ECMA-48: CUU, EL).
+const CLEAR_LINE_ABOVE: &str = "\x1b[A\x1b[K";
 
-/// The status line on the terminal. Empty if there is none.
+/// Width and height of a terminal that does not report them.
+const DEFAULT_SIZE: (u16, u16) = (80, 24);
+
+/// The status lines on the terminal, without a newline at their end. Empty if there are none.
 static STATUS_LINE: Mutex<String> = Mutex::new(String::new());
 
 /// Prints `text` on stdout, and a newline if it does not end in one.
@@ -54,7 +57,7 @@ pub(crate) fn print_file(text: &str) {
 
 /// Prints a message on stderr, and a newline if it does not end in one.
 pub(crate) fn eprint(text: &str) {
-    let message = wording::message(text);
+    let message = format::message_with_names(text);
     let escaped = escape::text(&message);
     eprint_raw(&with_newline(&escaped));
 }
@@ -69,18 +72,44 @@ pub(crate) fn eprint_raw(text: &str) {
 /// Replaces the status line on the terminal; an empty `text` removes it. Prints nothing if stderr
 /// is not a terminal.
 pub(crate) fn set_status_line(text: &str) {
-    let Some(width) = terminal_width() else {
+    set_status_lines(&[text.to_owned()]);
+}
+
+/// As [`set_status_line`], for as many lines as the terminal has room for.
+pub(crate) fn set_status_lines(lines: &[String]) {
+    let Some((width, height)) = terminal_size() else {
         return;
     };
-    let new_line: String = escape::cell(text)
-        .chars()
-        .take(width.saturating_sub(1))
-        .collect();
+    // the cursor cannot return to a line that has wrapped, or has left the screen
+    let room = usize::from(height.saturating_sub(2));
+    let hidden = (lines.len() > room + 1).then(|| format!("and {} more", lines.len() - room));
+    let shown = lines
+        .iter()
+        .take(room + usize::from(hidden.is_none()))
+        .chain(&hidden);
+    let shorten = |line: &String| {
+        String::from_iter(
+            escape::cell(line)
+                .chars()
+                .take(width.saturating_sub(1).into()),
+        )
+    };
+    let new_lines = Vec::from_iter(shown.map(shorten)).join("\n");
     let mut status_line = lock_status_line();
-    if *status_line != new_line {
-        draw(&format!("{CLEAR_LINE}{new_line}"));
-        *status_line = new_line;
+    if *status_line != new_lines {
+        draw(&(erasure(&status_line) + &new_lines));
+        *status_line = new_lines;
     }
+}
+
+/// Whether stdout and stderr are a terminal on which lines can change in place.
+pub(crate) fn can_redraw() -> bool {
+    std::io::stdout().is_terminal() && terminal_size().is_some()
+}
+
+/// What removes status lines from the terminal.
+fn erasure(lines: &str) -> String {
+    CLEAR_LINE.to_owned() + &CLEAR_LINE_ABOVE.repeat(lines.matches('\n').count())
 }
 
 /// An error and its causes in one line.
@@ -96,7 +125,7 @@ fn without_status_line(write: impl FnOnce()) {
     if status_line.is_empty() {
         return write();
     }
-    draw(CLEAR_LINE);
+    draw(&erasure(&status_line));
     write();
     draw(&status_line);
 }
@@ -110,16 +139,16 @@ fn lock_status_line() -> MutexGuard<'static, String> {
     STATUS_LINE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The width of the terminal that stderr is. `None` if it is not a terminal, or cannot move its
+/// The width and height of the terminal that stderr is. `None` if it is not a terminal, or cannot move its
 /// cursor.
-fn terminal_width() -> Option<usize> {
+fn terminal_size() -> Option<(u16, u16)> {
     let stderr = std::io::stderr();
     let is_dumb = std::env::var_os("TERM").is_none_or(|term| term.is_empty() || term == "dumb");
     if is_dumb || !stderr.is_terminal() {
         return None;
     }
     let size = terminal_size::terminal_size_of(stderr);
-    Some(size.map_or(DEFAULT_WIDTH, |(width, _)| usize::from(width.0)))
+    Some(size.map_or(DEFAULT_SIZE, |(width, height)| (width.0, height.0)))
 }
 
 fn with_newline(text: &str) -> String {

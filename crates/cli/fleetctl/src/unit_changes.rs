@@ -8,9 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use api_types::v1;
 use api_types::v2::{PutResult, PutUnits, UnitStatus};
-use client::{
-    BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, put_error, unit_options,
-};
+use client::{BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, unit_options};
 use futures_util::{StreamExt, stream};
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
@@ -278,9 +276,9 @@ pub(crate) struct Sent {
 
 impl Sent {
     /// Reports and records the result of a request.
-    fn add(&mut self, goal: Goal, change: &UnitChange, result: PutResult) {
+    fn add(&mut self, client: &Client, goal: Goal, change: &UnitChange, result: PutResult) {
         let (name, has_file) = (change.name(), change.file.is_some());
-        if let Some(error) = put_error(&result) {
+        if let Some(error) = client.put_error(&result) {
             output::eprint(&request_refused(goal, name, has_file, &error));
             self.refused.insert(name.to_owned());
             return;
@@ -289,7 +287,7 @@ impl Sent {
         // fleet 1.0 would have stopped the unit; scripts may read that
         let is_terminal = std::io::stdout().is_terminal();
         let is_for_scripts = change.settle_time.is_none() && !is_terminal;
-        let is_expected = !is_terminal || crate::wording::keeps_fleet_messages();
+        let is_expected = !is_terminal || client.keeps_fleet_messages();
         if has_file && is_expected && (!is_in_rollout || is_for_scripts) {
             output::print(&format!("Unit {name} inactive"));
         }
@@ -339,7 +337,7 @@ pub(crate) async fn send_changes(
             .await
             .context(goal.error_prefix())?;
         for (change, result) in changes.into_iter().zip(results) {
-            sent.add(goal, change, result);
+            sent.add(client, goal, change, result);
         }
     }
     Ok(sent)

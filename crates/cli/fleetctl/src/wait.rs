@@ -9,6 +9,8 @@
 //! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `deployment` | the units of a deployment, which the server judges as well |
+//! | `services` | a deployment on a terminal: one line for each service |
+//! | `operation` | the steps of `scale` and `rebalance`, which the leader records |
 //! | `turn` | holds a command back while a deployment has yet to change its units |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
@@ -22,11 +24,13 @@ mod deployment;
 mod failure;
 mod goal;
 mod moves;
+mod operation;
 mod order;
 mod phase;
 mod progress;
 mod restored;
 mod rollout;
+mod services;
 mod tracked_unit;
 mod turn;
 
@@ -35,7 +39,6 @@ use std::time::Duration;
 
 use api_types::v2::{PutResult, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
-use futures_util::StreamExt as _;
 use model::Order;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -46,6 +49,7 @@ use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use goal::Goal;
 pub(crate) use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
+pub(crate) use operation::until_operation_ends;
 pub(crate) use phase::{describe, on_previous_machine, success_message};
 pub(crate) use progress::Progress;
 use progress::StatusLine;
@@ -61,10 +65,28 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 /// The unit of `--block-attempts`.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
+/// How many statuses one request reads.
+const MAX_STATUSES: usize = 10_000;
+
 /// The time limit of `--block-attempts`; none if it is not positive.
-fn wait_limit(attempts: i64) -> Option<Duration> {
+pub(crate) fn wait_limit(attempts: i64) -> Option<Duration> {
     let attempts = u32::try_from(attempts).unwrap_or(0);
     (attempts > 0).then(|| ATTEMPT.saturating_mul(attempts))
+}
+
+/// Reads statuses that add detail to messages. Those that cannot be read are left out.
+async fn statuses(
+    client: &Client,
+    units: impl Iterator<Item = &str>,
+) -> BTreeMap<String, UnitStatus> {
+    let units: Vec<String> = units.map(str::to_owned).collect();
+    let mut found = BTreeMap::new();
+    for batch in units.chunks(MAX_STATUSES) {
+        if let Ok((statuses, _)) = client.watch_units(batch.to_vec()).await {
+            found.extend(statuses.into_iter().map(|it| (it.name.clone(), it)));
+        }
+    }
+    found
 }
 
 fn is_skipped(status: &UnitStatus) -> bool {
@@ -152,7 +174,7 @@ impl Wait {
         watch: &mut UnitWatch,
     ) -> Result<Vec<String>, ClientError> {
         let result = self.wait_for_outcomes(client, watch).await;
-        self.report_failures();
+        self.report_failures(client);
         self.failed.extend(self.rollouts.failed);
         result.map(|()| self.failed)
     }
@@ -171,11 +193,11 @@ impl Wait {
                 status = watch.next(), if !self.units.is_empty() => {
                     self.update(status?, watch.is_polled());
                 }
-                Some(changed) = rollouts.next() => self.rollouts.report(client, &changed?).await,
-                _ = ticks.tick() => self.check_time(watch.is_polled()),
+                Some(changed) = async { Some(rollouts.as_mut()?.next().await) } => self.rollouts.report(client, &changed?).await,
+                _ = ticks.tick() => self.check_time(client, watch.is_polled()),
             }
             if self.units.is_empty() && !self.rollouts.have_ended() {
-                self.report_failures();
+                self.report_failures(client);
                 output::set_status_line(&self.rollouts.status_line());
             } else {
                 status_line.update(&self.units, self.unreported.len() + self.failed.len());
@@ -192,7 +214,7 @@ impl Wait {
         }
     }
 
-    fn check_time(&mut self, is_polled: bool) {
+    fn check_time(&mut self, client: &Client, is_polled: bool) {
         let names: Vec<String> = self.units.keys().cloned().collect();
         for name in &names {
             self.check_outcome(name, is_polled);
@@ -207,7 +229,7 @@ impl Wait {
             None => self.fail_long_pending(),
         }
         if self.progress.is_stalled() {
-            self.report_failures();
+            self.report_failures(client);
         }
         self.progress.report(&self.units);
     }
@@ -274,9 +296,9 @@ impl Wait {
         }
     }
 
-    fn report_failures(&mut self) {
+    fn report_failures(&mut self, client: &Client) {
         self.unreported.sort_by(|a, b| a.unit.cmp(&b.unit));
-        failure::report(self.goal, &self.unreported);
+        failure::report(client, self.goal, &self.unreported);
         for failure in self.unreported.drain(..) {
             self.failed.push(failure.unit);
         }

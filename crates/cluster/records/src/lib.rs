@@ -43,6 +43,7 @@ mod maintenance;
 mod membership;
 mod metadata;
 mod mirror;
+mod operations;
 mod operator_requests;
 mod records;
 mod rollouts;

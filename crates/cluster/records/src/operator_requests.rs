@@ -8,7 +8,7 @@ use model::format_time_span;
 use model::{Cordon, MachineId};
 use unitfile::UnitName;
 
-use crate::{EventBatch, Registry, compare, records};
+use crate::{EventBatch, Leadership, Registry, compare, records};
 
 impl Registry {
     /// Cordons a machine or, with `None`, uncordons it. The machine may be lost or unknown. A
@@ -70,6 +70,45 @@ impl Registry {
     pub async fn forget(&self, machine: &MachineId) -> Result<(), Error> {
         let txn = Txn::new().and_then([self.keyspace.put(machine, &records::Forgotten {})]);
         self.etcd.txn("forgetting a machine", txn).await.map(drop)
+    }
+}
+
+impl Leadership {
+    /// Lets a drain that has reached its deadline move all remaining units at once. Returns the revision,
+    /// or `None` if an operator has changed the cordon, or another machine leads.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn hasten_drain(
+        &self,
+        machine: &MachineId,
+        cluster: &model::Cluster,
+    ) -> Result<Option<i64>, Error> {
+        let (registry, keyspace) = (&self.registry, &self.registry.keyspace);
+        let Some(cordon) = cluster.cordons.get(machine) else {
+            return Ok(None);
+        };
+        let cordon = Cordon {
+            drain: Some(u32::MAX),
+            deadline: None,
+            ..cordon.clone()
+        };
+        let event = with_author(cordon_event(machine, Some(&cordon)), "its deadline");
+        let mut writes = vec![keyspace.put(machine, &cordon)];
+        writes.extend(
+            EventBatch::new(registry, &self.machine, vec![event]).map(|it| it.put(registry)),
+        );
+        let key = keyspace.key::<Cordon>(machine);
+        let txn = Txn::new()
+            .when([
+                self.is_leader(),
+                compare::exists(key.clone()),
+                compare::written_until(key, cluster.revision),
+            ])
+            .and_then(writes);
+        let response = registry.etcd.txn("hastening a drain", txn).await?;
+        let revision = response.header().map_or(0, |header| header.revision());
+        Ok(response.succeeded().then_some(revision))
     }
 }
 

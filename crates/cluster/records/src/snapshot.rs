@@ -37,6 +37,8 @@ pub enum RecordKind {
     Machines,
     /// Metadata that was set through the API.
     Metadata,
+    /// The latest operation on each subject.
+    Operations,
     /// The latest reboot.
     Reboot,
     /// Rollouts of services.
@@ -261,6 +263,7 @@ impl Registry {
             RecordKind::Losses => keyspace.range::<records::Losses>(),
             RecordKind::Machines => keyspace.range::<records::Machine>(),
             RecordKind::Metadata => keyspace.range::<records::Metadata>(),
+            RecordKind::Operations => keyspace.range::<model::operation::Operation>(),
             RecordKind::Reboot => self.key_range::<model::maintenance::Reboot>(&()),
             RecordKind::Rollouts => keyspace.range::<records::Rollout>(),
             // includes the headers

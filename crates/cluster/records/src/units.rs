@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcd_access::{Error, txn_records};
-use etcd_client::{DeleteOptions, KeyValue, Txn, TxnOp};
+use etcd_client::{KeyValue, Txn};
 use model::{Event, MachineId, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -126,14 +126,9 @@ impl Registry {
             let Some(record) = response.kvs().first() else {
                 return Ok(false);
             };
-            let runs = self.keyspace.runs_of(name);
             let txn = Txn::new()
                 .when([compare::unchanged(record)])
-                .and_then([
-                    self.keyspace.delete::<Unit>(name),
-                    TxnOp::delete(runs.start, Some(DeleteOptions::new().with_range(runs.end))),
-                    self.keyspace.put(name, &Destroyed {}),
-                ])
+                .and_then(self.keyspace.destroy(name))
                 .or_else([self.keyspace.get::<Unit>(name)]);
             let response = self.etcd.txn(DESTROYING, txn).await?;
             if response.succeeded() || txn_records(&response).is_empty() {

@@ -17,6 +17,7 @@ mod fault_tolerance;
 mod journal;
 mod machine;
 mod member_report;
+mod operation;
 mod order;
 mod overrides;
 mod quadlet;
@@ -55,6 +56,7 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use model::endpoints::Endpoint;
 pub use model::names::{NamedUnit, Resolution};
+pub use operation::{Operation, OperationStep, Rebalancing, ScaleRequest, Scaled};
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
 pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};

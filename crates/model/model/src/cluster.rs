@@ -9,6 +9,7 @@ use unitfile::{Hash, UnitName};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
+use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
@@ -69,6 +70,8 @@ pub struct Cluster {
     pub sets: BTreeMap<Arc<str>, SetRecord>,
     /// The contents of deployments.
     pub deployment_parts: Parts,
+    /// The latest `scale` of each template, and the latest `rebalance`.
+    pub operations: BTreeMap<String, Operation>,
     /// The latest request to reboot machines.
     pub reboot: Option<Reboot>,
     /// The units that machines had when they went down.
@@ -166,6 +169,7 @@ impl Cluster {
                     changes.add(ChangedItem::File(file));
                 }
             }
+            RecordChange::Operation(subject, record) => set(&mut self.operations, subject, record),
             RecordChange::Reboot(reboot) => self.reboot = reboot.map(|it| *it),
             RecordChange::Displaced(id, record) => set(&mut self.displaced, id, record),
             RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),

@@ -11,7 +11,7 @@
 //! | `step` | what the leader writes |
 
 mod content;
-mod names;
+pub(crate) mod names;
 mod progress;
 mod set;
 mod step;

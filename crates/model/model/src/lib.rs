@@ -18,6 +18,7 @@
 //! | [`protocol`] | which releases of fleetd work in one cluster |
 //! | [`deployment`] | the records of sets and their deployments |
 //! | [`rollout`] | how a new version reaches the units of a service |
+//! | [`operation`] | the records of `scale` and `rebalance` |
 //! | [`order`] | requests to restart, reload or stop a unit |
 //! | [`run`] | the runs of jobs, and the stamps of timers |
 //! | [`refusal`] | why a machine may not run a unit, and what to do about it |
@@ -55,6 +56,7 @@ mod losses;
 pub mod machine;
 pub mod maintenance;
 pub mod names;
+pub mod operation;
 pub mod order;
 mod pending_reason;
 pub mod protocol;

@@ -224,6 +224,9 @@ pub struct Cordon {
     /// reboots. Overrides the options of the units.
     #[serde(with = "seconds", default, skip_serializing_if = "is_default")]
     pub grace: Duration,
+    /// When the leader lets the drain move all remaining units at once, since the Unix epoch.
+    #[serde(with = "optional_millis", default, skip_serializing_if = "is_default")]
+    pub deadline: Option<Duration>,
 }
 
 impl Cordon {

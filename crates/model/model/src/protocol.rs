@@ -8,7 +8,7 @@
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
-//! | 4 | 1.3.0 | canaries; namespaces; volumes that follow their units, and their backups |
+//! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; namespaces; volumes that follow their units, and their backups |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -110,6 +110,10 @@ pub const REBOOTS: u32 = 3;
 
 /// The protocol that has added the replacement of the CA. Earlier releases would keep the old one.
 pub const CA_REPLACEMENT: u32 = 3;
+
+/// The protocol that has added [operations](crate::operation) and the deadline of a drain. An earlier
+/// leader would ignore both.
+pub const OPERATIONS: u32 = 4;
 
 /// The protocol that has added canaries. An earlier leader would not pause their deployment.
 pub const CANARIES: u32 = 4;

@@ -10,6 +10,7 @@ use crate::deployment::{Content, PartId, SetRecord};
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
+use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
 use crate::{
     Assignment, Cordon, Losses, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout,
@@ -61,6 +62,8 @@ pub enum RecordChange {
     Set(Arc<str>, Option<SetRecord>),
     /// `deployment/<id>/<index>`
     DeploymentPart(PartId, Option<Arc<Content>>),
+    /// `operation/<subject>`
+    Operation(String, Option<Operation>),
     /// `reboot`
     Reboot(Option<Box<Reboot>>),
     /// `displaced/<machine>`
@@ -122,6 +125,7 @@ impl RecordChange {
             }
             // `Cluster` adds what a rollout or a deployment affects
             RecordChange::Leader(_)
+            | RecordChange::Operation(..)
             | RecordChange::Reboot(_)
             | RecordChange::Displaced(..)
             | RecordChange::Claim(..)

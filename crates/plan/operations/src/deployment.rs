@@ -33,7 +33,7 @@ mod credentials;
 mod forward;
 mod handover;
 mod layout;
-mod observe;
+pub(crate) mod observe;
 mod prune;
 mod run;
 mod withdraw;

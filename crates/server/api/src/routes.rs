@@ -99,6 +99,8 @@ fn v2() -> Vec<Route> {
         GET "/units/{name}/status" Viewer => unit_report::get;
         /// moves a unit: `{"machineID":"..."}`
         PUT "/units/{name}/machine" Operator => v2::units::put_machine;
+        /// sets the number of instances of a template: `{"count":5}`; its [operation](#operations)
+        POST "/units/{name}/scale" Operator => v2::scale::post;
         /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](#commands-in-units)
         POST "/units/{name}/exec" Operator => v2::exec::post;
         /// restarts, reloads or stops units: `{"verb":"restart","units":["web@1.service"]}`; a status for each
@@ -173,6 +175,13 @@ fn v2() -> Vec<Route> {
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer => rollouts::list;
 
+        /// the latest operation on each subject
+        GET "/operations" Viewer => v2::operations::list;
+        /// one operation; `follow=1` streams it after each change, until it has ended
+        GET "/operations/{name}" Viewer => v2::operations::get;
+        /// cancels an operation; a step that has begun continues
+        DELETE "/operations/{name}" Operator => v2::operations::cancel;
+
         /// all machines with their hostnames, versions, architectures, cordons and instability, also members that are off
         GET "/machines" Viewer => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there
@@ -202,6 +211,8 @@ fn v2() -> Vec<Route> {
 
         /// moves that would even out the load, up to `max=N`
         GET "/rebalance" Viewer => rebalance::get;
+        /// has the leader make these moves; the `plan` and its [operation](#operations)
+        POST "/rebalance" Operator => rebalance::post;
         /// what the scheduler would do after a change; nothing is changed
         POST "/simulate" Viewer => simulate::post;
 

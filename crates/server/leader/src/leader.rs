@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use model::maintenance::MaintenanceStep;
 use model::rollout::RolloutStep;
 use model::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
-use operations::{DeploymentPlanner, MaintenancePlanner, RolloutPlanner, withdrawn_credentials};
+use operations::{
+    DeploymentPlanner, MaintenancePlanner, OperationPlan, OperationPlanner, RolloutPlanner,
+    withdrawn_credentials,
+};
 use records::{Leadership, LeaseMonitor, Membership, Mirror, Registry};
 use scheduler::{Plan, PlanContext, PlanEvents, Planner};
 use tokio::sync::watch;
@@ -51,6 +54,7 @@ pub(crate) async fn lead(
         maintenance_planner: MaintenancePlanner::default(),
         deployment_planner: DeploymentPlanner::default(),
         rollout_planner: RolloutPlanner::default(),
+        operation_planner: OperationPlanner::default(),
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -79,6 +83,7 @@ struct Leader<'a> {
     maintenance_planner: MaintenancePlanner,
     deployment_planner: DeploymentPlanner,
     rollout_planner: RolloutPlanner,
+    operation_planner: OperationPlanner,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -94,6 +99,8 @@ impl Leader<'_> {
                 return Err(EndReason::Deposed);
             }
             if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
+                let abandoned = OperationPlanner::abandon(self.mirror.cluster(), self.clock.now());
+                Box::pin(self.write_operations(&abandoned)).await?;
                 if !self.abandon_maintenance().await? {
                     Box::pin(self.begin_epoch(epoch)).await?;
                 }
@@ -120,9 +127,11 @@ impl Leader<'_> {
             let revision = self.mirror.cluster().revision;
             let next_deployment_step = Box::pin(self.advance_deployments()).await?;
             let next_rollout_step = self.advance_rollouts().await?;
+            let next_operation_step = Box::pin(self.advance_operations()).await?;
             // `changes` does not list the records of sets, which only deployments depend on
             if self.changes.is_empty() && self.mirror.cluster().revision == revision {
                 let next_step = next_deployment_step.into_iter().chain(next_rollout_step);
+                let next_step = next_step.chain(next_operation_step);
                 self.wait(&plan, next_step.min(), &mut reconcile_timer)
                     .await;
             }
@@ -327,6 +336,38 @@ impl Leader<'_> {
         self.leadership
             .advance_rollout(step, self.mirror.cluster())
             .await
+    }
+
+    /// Writes the next steps of `scale` and `rebalance`, and hastens overdue drains. Returns when to look at
+    /// them again even if no record changes.
+    async fn advance_operations(&mut self) -> Result<Option<Duration>, EndReason> {
+        let context = self.plan_context();
+        let plan = self.operation_planner.plan(self.mirror.cluster(), &context);
+        self.write_operations(&plan).await?;
+        Ok(plan.replan_at)
+    }
+
+    async fn write_operations(&mut self, plan: &OperationPlan) -> Result<(), EndReason> {
+        let mut results = Vec::new();
+        for machine in &plan.overdue_drains {
+            results.push(
+                self.leadership
+                    .hasten_drain(machine, self.mirror.cluster())
+                    .await,
+            );
+        }
+        for write in &plan.writes {
+            results.push(self.leadership.advance_operation(write).await);
+        }
+        for result in results {
+            match result {
+                Ok(Some(revision)) => self.follow_until(revision).await?,
+                Ok(None) => {}
+                Err(error) if error.is_unreachable() => return Err(error.into()),
+                Err(error) => tracing::error!(%error, "cannot advance an operation"),
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the claims of lost machines that must have stopped the claimed units by now.

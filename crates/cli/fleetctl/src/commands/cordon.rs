@@ -89,6 +89,7 @@ fn new_cordon(options: &Options, previous: Option<&Cordon>) -> Cordon {
         grace: options
             .grace
             .map_or(previous_grace, |grace| grace.as_secs()),
+        ..Cordon::default()
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::time::{Instant, interval};
 use super::cordon::Reason;
 use super::exit_code;
 use crate::args::values;
+use crate::earlier_release::operations::cordon_for_deadline;
 use crate::handover::still_running_note;
 use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::machines::{self, MachineRef};
@@ -35,15 +36,15 @@ pub(crate) struct Options {
     sticky: bool,
     /// Move all remaining units at once after this time, e.g. 10min
     #[arg(long, value_name = "TIME", value_parser = values::time_span)]
-    pub(crate) deadline: Option<Duration>,
-    /// Return immediately; cannot be combined with --deadline
+    deadline: Option<Duration>,
+    /// Return immediately
     #[arg(long)]
-    pub(crate) no_block: bool,
+    no_block: bool,
 }
 
 const HELP: &str = "\
-The leader moves the next unit when the previous one has started on its new machine. The drain
-continues if this command is interrupted; \"fleetctl uncordon\" ends it.
+The leader moves the next unit when the previous one has started on its new machine. The drain and
+its deadline continue if this command is interrupted; \"fleetctl uncordon\" ends them.
 
 These units are not moved: global units, units that no other machine can run, and units with
 Sticky=yes, unless --sticky is given.
@@ -71,6 +72,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if options.no_block {
         for Drain { machine, .. } in &drains {
             output::print(&format!("Triggered machine {machine} drain"));
+            if options.deadline.is_some()
+                && cordon_for_deadline(client, &machine.id).await?.is_some()
+            {
+                output::eprint(&format!(
+                    "Machine {machine} drains without its deadline: before all machines run fleetd \
+                     1.3.0, --deadline needs the command to keep running; drop --no-block"
+                ));
+                succeeded = false;
+            }
         }
         return Ok(exit_code(succeeded));
     }
@@ -91,7 +101,6 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 /// A machine that is being drained.
 struct Drain {
     machine: MachineRef,
-    cordon: Cordon,
     /// The units of the machine when the drain started.
     units: Vec<String>,
 }
@@ -109,6 +118,8 @@ impl Drain {
             reason: options.reason.or_previous(before.cordon.as_ref()),
             drain: Some(options.max),
             sticky: options.sticky,
+            deadline: before.cordon.as_ref().and_then(|cordon| cordon.deadline),
+            deadline_seconds: options.deadline.map(|deadline| deadline.as_secs()),
             grace: before.cordon.map_or(0, |cordon| cordon.grace),
         };
         client
@@ -117,21 +128,8 @@ impl Drain {
             .with_context(failed)?;
         Ok(Drain {
             machine,
-            cordon,
             units: before.units,
         })
-    }
-
-    /// Lifts the limit on concurrent moves.
-    async fn move_all_now(&self, client: &Client) -> anyhow::Result<()> {
-        let unlimited = Cordon {
-            drain: Some(u32::MAX),
-            ..self.cordon.clone()
-        };
-        client
-            .cordon(&self.machine.id, &unlimited)
-            .await
-            .with_context(|| format!("Unable to drain {}", self.machine))
     }
 }
 
@@ -210,7 +208,7 @@ async fn wait(
         .collect();
     let mut failed = BTreeMap::new();
     let mut watch = UnitWatch::open(client.clone(), waiting.iter().cloned().collect()).await?;
-    let mut deadline = time_limit.map(|limit| Instant::now() + limit);
+    let mut deadline = time_limit.and_then(|limit| Instant::now().checked_add(limit));
     let mut ticks = interval(TICK);
     loop {
         tokio::select! {
@@ -230,8 +228,10 @@ async fn wait(
             _ = ticks.tick() => {
                 if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                     output::eprint("Deadline reached: moving all remaining units now");
-                    for drain in drains {
-                        drain.move_all_now(client).await?;
+                    for Drain { machine, .. } in drains {
+                        if let Some(cordon) = cordon_for_deadline(client, &machine.id).await? {
+                            client.cordon(&machine.id, &cordon).await?;
+                        }
                     }
                     deadline = None;
                 }

@@ -93,9 +93,9 @@ async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyho
 }
 
 /// A move that has not failed.
-pub(super) struct Moved {
+pub(crate) struct Moved {
     /// What has become of the unit.
-    pub(super) message: String,
+    pub(crate) message: String,
     /// Whether the new machine does not meet a condition of the unit.
     is_skipped: bool,
 }
@@ -105,7 +105,7 @@ pub(super) struct Moved {
 ///
 /// # Errors
 /// If the unit fails or does not get to the machine, or a request fails.
-pub(super) async fn move_and_wait(
+pub(crate) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,

@@ -1,4 +1,4 @@
-//! `fleetctl rebalance`: plans moves that even out the load of the machines, and makes them.
+//! `fleetctl rebalance`: plans moves that even out the load of the machines, and has the leader make them.
 
 use std::process::ExitCode;
 
@@ -6,11 +6,13 @@ use anyhow::Context;
 use api_types::v2::Rebalance;
 use clap::Args;
 use client::Client;
+use model::operation::REBALANCE;
 
-use super::move_unit::move_and_wait;
+use super::exit_code;
 use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
-use crate::{output, table};
+use crate::wait::until_operation_ends;
+use crate::{earlier_release, output, table};
 
 /// Plan moves that balance the load of the machines, and make them with --apply
 #[derive(Debug, Args)]
@@ -19,6 +21,9 @@ pub(crate) struct Options {
     /// Make the moves, one at a time
     #[arg(long)]
     apply: bool,
+    /// Make no further moves of the rebalance in progress
+    #[arg(long, conflicts_with_all = ["apply", "max_moves"])]
+    cancel: bool,
     /// Maximum number of moves
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     max_moves: Option<u32>,
@@ -33,32 +38,60 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Also moves units to machines that they prefer (Prefer=, Spread=). Units with Sticky=yes stay.
 
+The leader makes the moves, and stops at the first failure. It continues if the command is
+interrupted; --apply then waits for it again.
+
 Examples:
   fleetctl rebalance
   fleetctl rebalance --max-moves 10 --apply";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let plan = client
-        .rebalance(options.max_moves)
-        .await
-        .context("Unable to plan a rebalance")?;
-    let addresses = MachineAddresses::new(client.machines().await?);
-    match options.output {
-        OutputFormat::Json => output::print_json(&plan)?,
-        OutputFormat::Text => output::print(&format_plan(&plan, &addresses, options)),
+    if options.cancel {
+        let cancelled = client.cancel_operation(REBALANCE).await;
+        let cancelled = cancelled.context("Unable to cancel the rebalance")?;
+        cancelled.context("Unable to cancel the rebalance: the server needs fleetd 1.3.0")?;
+        output::print("Rebalance cancelled");
+        return Ok(ExitCode::SUCCESS);
     }
-    if options.apply {
-        for planned in &plan.moves {
-            let message = move_and_wait(client, &planned.unit, &planned.to)
-                .await?
-                .message;
-            match options.output {
-                OutputFormat::Json => output::eprint(&message),
-                OutputFormat::Text => output::print(&message),
-            }
+    let print: fn(&str) = match options.output {
+        OutputFormat::Json => output::eprint,
+        OutputFormat::Text => output::print,
+    };
+    if options.apply
+        && let Some(begun) = client
+            .begin_rebalance(options.max_moves)
+            .await
+            .context("Unable to rebalance")?
+    {
+        let continues = "The rebalance continues; \"fleetctl rebalance --cancel\" ends it";
+        print_plan(client, &begun.plan, options)
+            .await
+            .context(continues)?;
+        if begun.joined {
+            let author = &begun.operation.author;
+            output::eprint(&format!(
+                "A rebalance by {author} is in progress; waiting for it"
+            ));
         }
+        let outcome = until_operation_ends(client, begun.operation, None, print).await;
+        return Ok(exit_code(outcome.context(continues)? == Some(true)));
+    }
+    let plan = client.rebalance(options.max_moves).await;
+    let plan = plan.context("Unable to plan a rebalance")?;
+    print_plan(client, &plan, options).await?;
+    if options.apply {
+        earlier_release::operations::rebalance(client, &plan.moves, print).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn print_plan(client: &Client, plan: &Rebalance, options: &Options) -> anyhow::Result<()> {
+    let addresses = MachineAddresses::new(client.machines().await?);
+    match options.output {
+        OutputFormat::Json => output::print_json(plan)?,
+        OutputFormat::Text => output::print(&format_plan(plan, &addresses, options)),
+    }
+    Ok(())
 }
 
 fn format_plan(plan: &Rebalance, addresses: &MachineAddresses, options: &Options) -> String {

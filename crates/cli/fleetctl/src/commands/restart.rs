@@ -1,7 +1,5 @@
 //! `fleetctl restart UNIT...`: has the cluster restart units, one after the other.
 
-mod stop_and_start;
-
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
 
@@ -11,6 +9,7 @@ use model::{DesiredState, Verb};
 
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
+use crate::earlier_release::restart::restart_all;
 use crate::orders::give_order;
 use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
@@ -60,7 +59,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let names = existing.iter().map(|unit| unit.name.to_string()).collect();
     let restarted = match give_order(client, Verb::Restart, names, &options.blocking).await? {
         Ok(failed) => failed.is_empty(),
-        Err(_) => stop_and_start::restart_all(client, &options.blocking, &existing).await?,
+        Err(_) => restart_all(client, &options.blocking, &existing).await?,
     };
     Ok(exit_code(restarted && sent.refused.is_empty()))
 }

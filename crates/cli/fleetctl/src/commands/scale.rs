@@ -1,19 +1,24 @@
 //! `fleetctl scale TEMPLATE COUNT`: starts and removes instances of a template.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use api_types::v2::{ScaleRequest, Scaled};
 use clap::Args;
-use client::{Client, unit_file};
-use model::{DesiredState, requirements};
-use unit_directory::{Scaling, scale};
-use unitfile::{UnitFile, UnitName};
+use client::{Client, ClientError};
+use model::operation::{Action, Progress};
+use unitfile::UnitName;
 
 use super::exit_code;
 use crate::args::Blocking;
-use crate::output;
-use crate::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::unit_argument::find_argument;
+use crate::wait::{Goal, request_refused, until_operation_ends, wait_limit};
+use crate::{earlier_release, output};
+
+/// How long a command that does not wait gives the leader to remove instances.
+const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Set the number of instances of a template
 #[derive(Debug, Args)]
@@ -31,7 +36,7 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 Starts the instances 1 to COUNT, and removes those with higher numbers. \"fleetctl apply\" returns to
-the number that the template has in Instances=.
+the number that the template has in Instances=. The cluster continues if the command is interrupted.
 
 Example:
   fleetctl scale web@ 5";
@@ -44,29 +49,74 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     ];
     let service = crate::unit_argument::parse_arguments(&service);
     crate::wait::after_deployments(client, &service, &options.blocking).await;
-    let existing = client
-        .unit_summaries()
-        .await
-        .context("Error retrieving list of units")?;
-    let scaling = scale(&template, options.count, &existing)?;
-    let unit = client.unit(template.as_str()).await?;
-    let file = unit
-        .and_then(|unit| unit_file(&unit).ok())
-        .with_context(|| format!("the cluster has no unit file for {template}"))?;
-    let changes = changes(&scaling, &file);
-    if changes.is_empty() {
+    let Options {
+        count, blocking, ..
+    } = options;
+    let request = ScaleRequest {
+        count: *count,
+        no_wait: blocking.no_block,
+        pending_seconds: wait_limit(blocking.block_attempts).map_or(0, |limit| limit.as_secs()),
+    };
+    let scaled = client.scale(template.as_str(), &request).await;
+    let scaled = scaled.map_err(|error| match error {
+        // the message names the template or its instance
+        ClientError::Api { code: 409, .. } => anyhow::Error::new(error),
+        error => anyhow::Error::new(error).context(format!("Unable to scale {template}")),
+    })?;
+    let (succeeded, instances) = match scaled {
+        Some(scaled) => (follow(client, &scaled, options).await?, scaled.instances),
+        None => earlier_release::operations::scale(client, &template, *count, blocking).await?,
+    };
+    if let Some(instances) = instances.filter(|it| it != count) {
+        output::eprint(&format!(
+            "{template} has Instances={instances}: the next \"fleetctl apply\" returns to this number"
+        ));
+    }
+    Ok(exit_code(succeeded))
+}
+
+/// Prints the lines of `fleetctl start` and `fleetctl destroy`, which scripts read.
+async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::Result<bool> {
+    let (operation, no_block) = (&scaled.operation, options.blocking.no_block);
+    let template = &operation.subject;
+    if operation.steps.is_empty() {
         output::eprint(&format!(
             "{template} has {} instances already",
             options.count
         ));
     }
-    let succeeded = make_changes(client, &scaling.set, &changes, &options.blocking).await?;
-    if let Some(count) = requirements::instances(&file).filter(|count| *count != options.count) {
-        output::eprint(&format!(
-            "{template} has Instances={count}: the next \"fleetctl apply\" returns to this number"
-        ));
+    let mut launched = Vec::new();
+    for step in operation
+        .steps
+        .iter()
+        .filter(|it| it.action != Action::Remove)
+    {
+        let (unit, is_new) = (&step.unit, step.action == Action::Add);
+        if step.progress == Progress::Refused {
+            output::eprint(&request_refused(Goal::Started, unit, is_new, &step.reason));
+            continue;
+        }
+        launched.push(unit);
+        if is_new && !std::io::stdout().is_terminal() {
+            output::print(&format!("Unit {unit} inactive"));
+        }
     }
-    Ok(exit_code(succeeded))
+    let kind = if scaled.global { "global unit" } else { "unit" };
+    for unit in launched.iter().filter(|_| no_block || scaled.global) {
+        output::print(&format!("Triggered {kind} {unit} start"));
+    }
+    if no_block && launched.len() == operation.steps.len() {
+        return Ok(true);
+    }
+    let limit = no_block
+        .then_some(REMOVAL_LIMIT)
+        .or(wait_limit(options.blocking.block_attempts));
+    let continues = || format!("Stopped waiting for {template}; the cluster continues to scale it");
+    let outcome = until_operation_ends(client, operation.clone(), limit, output::print).await;
+    Ok(outcome.with_context(continues)?.unwrap_or_else(|| {
+        output::eprint(&continues());
+        no_block
+    }))
 }
 
 async fn parse_template(client: &Client, argument: &str) -> anyhow::Result<UnitName> {
@@ -78,22 +128,4 @@ async fn parse_template(client: &Client, argument: &str) -> anyhow::Result<UnitN
         "{template} is not a template; name one such as web@"
     );
     Ok(template)
-}
-
-fn changes(scaling: &Scaling, file: &UnitFile) -> Vec<PlannedUnit> {
-    let starts = scaling.start.iter().map(|(name, is_new)| PlannedUnit {
-        name: name.clone(),
-        change: Change::Put(PutChange {
-            file: is_new.then(|| requirements::instance_file(file)),
-            state: DesiredState::Launched,
-            is_retry: false,
-            in_set: !scaling.set.is_empty(),
-            started_by: None,
-        }),
-    });
-    let removals = scaling.remove.iter().map(|name| PlannedUnit {
-        name: name.clone(),
-        change: Change::Remove,
-    });
-    starts.chain(removals).collect()
 }

@@ -11,7 +11,7 @@ use model::{DesiredState, Verb};
 use unitfile::UnitName;
 
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
-use crate::activated::{is_activated, launch};
+use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::unit_argument::{UnitArgument, expand_patterns};
@@ -110,7 +110,7 @@ async fn stop_activated(
         return Ok(failed);
     }
     for unit in units.iter().filter(|unit| is_activated(unit)) {
-        launch(client, unit).await?;
+        crate::earlier_release::restart::launch(client, unit).await?;
     }
     let (units, watch) = client.watch_units(names).await?;
     let changes = Vec::from_iter(units.into_iter().filter_map(|it| change(Goal::Stopped, it)));

@@ -2,32 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
-use std::pin::pin;
 use std::time::Duration;
 
-use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure, UnitStatus};
+use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
 use client::{Client, ClientError};
-use futures_util::{StreamExt, stream};
 use model::DesiredState;
 use model::deployment::{Action, Phase, Progress};
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
+use super::phase::global::machines as machine_count;
+use super::progress::{self, STALL_TIME};
 use super::tracked_unit::FailureCause;
-use super::{Goal, TrackedUnit, progress, success_message, wait_limit};
+use super::{Goal, is_skipped, services, statuses, success_message, wait_limit};
 use crate::connect::read_machine_names;
 use crate::format::{self, MachineAddresses, names};
 use crate::output;
 use crate::unit_argument::{is_template, service_of};
 
-/// The time without a change after which the reasons are looked up.
-const STALL_TIME: Duration = Duration::from_secs(2);
-/// For how many units they are looked up.
-const MAX_EXPLAINED: usize = 100;
 /// How long a command that does not wait gives the leader to begin.
 const BEGIN_LIMIT: Duration = Duration::from_secs(2);
-/// How many statuses one request reads.
-const MAX_STATUSES: usize = 10_000;
 
 /// The progress of units whose turn has come. A line of the stream may skip some of them.
 const BEGUN: [Progress; 5] = [
@@ -69,10 +63,7 @@ pub(crate) async fn until_deployment_ends(
 ) -> Result<Option<Extensible<Phase>>, ClientError> {
     let next_deadline = || wait_limit(attempts).map(|limit| Instant::now() + limit);
     let (mut deadline, mut stage) = (next_deadline(), 1);
-    let watch = client.watch_deployment(&plan.set, plan.number).await?;
-    // a stream continues to reconnect when a time limit interrupts the wait for it
-    let changes = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
-    let mut changes = pin!(changes);
+    let mut changes = client.watch_deployment(&plan.set, plan.number).await?;
     let mut report = Report::new(client, plan);
     loop {
         let remaining = deadline.map(|it| it.saturating_duration_since(Instant::now()));
@@ -81,7 +72,7 @@ pub(crate) async fn until_deployment_ends(
             return Ok(None);
         }
         let limit = remaining.unwrap_or(STALL_TIME).min(STALL_TIME);
-        let Ok(Some(received)) = timeout(limit, changes.next()).await else {
+        let Ok(received) = timeout(limit, changes.next()).await else {
             report.explain_stall().await;
             continue;
         };
@@ -109,6 +100,8 @@ struct Report<'a> {
     printed: BTreeSet<String>,
     failures: Vec<RolloutFailure>,
     stalls: progress::Progress,
+    /// On a terminal, where each unit that is done runs. The lines of services then replace those of units.
+    machines: Option<BTreeMap<&'a str, String>>,
 }
 
 impl<'a> Report<'a> {
@@ -124,11 +117,12 @@ impl<'a> Report<'a> {
             printed: BTreeSet::new(),
             failures: Vec::new(),
             stalls: progress::Progress::new(),
+            machines: output::can_redraw().then(BTreeMap::new),
         }
     }
 
     async fn update(&mut self, change: &Deployment) {
-        let mut changed: Vec<(&DeploymentUnit, Progress)> = Vec::new();
+        let mut changed: Vec<services::Change<'a>> = Vec::new();
         for unit in &change.units {
             if let Some(known) = self.units.get_mut(unit.name.as_str())
                 && let Some(progress) = unit.progress.known().filter(|it| *it != known.1)
@@ -161,11 +155,28 @@ impl<'a> Report<'a> {
             self.once(line, output::eprint);
         }
         for unit in with(&[Progress::Removed]) {
-            self.once(format!("Destroyed {}", unit.name), output::print);
+            self.print_result(format!("Destroyed {}", unit.name));
         }
-        let finished = self.names_with(&[Progress::Done, Progress::Removed]).len();
-        let all = format::unit_count(self.units.len());
-        output::set_status_line(&format!("apply: {finished} of {all} done"));
+        let lines = self.service_lines().unwrap_or_else(|| {
+            let finished = self.names_with(&[Progress::Done, Progress::Removed]).len();
+            let all = format::unit_count(self.units.len());
+            vec![format!("apply: {finished} of {all} done")]
+        });
+        output::set_status_lines(&lines);
+    }
+
+    fn service_lines(&self) -> Option<Vec<String>> {
+        Some(services::lines(
+            self.units.values().copied(),
+            self.machines.as_ref()?,
+        ))
+    }
+
+    /// Prints a line about a unit, unless the line of its service says the same.
+    fn print_result(&mut self, line: String) {
+        if self.machines.is_none() {
+            self.once(line, output::print);
+        }
     }
 
     /// Prints the lines of `fleetctl start`, which scripts read.
@@ -182,26 +193,33 @@ impl<'a> Report<'a> {
         }
         for unit in units.iter().filter(|it| it.global && needs_machine(it)) {
             if !is_update(unit) {
-                self.once(triggered(unit), output::print);
+                self.print_result(triggered(unit));
             }
         }
     }
 
-    async fn report_done(&mut self, mut units: Vec<&DeploymentUnit>) {
+    async fn report_done(&mut self, mut units: Vec<&'a DeploymentUnit>) {
         units.retain(|unit| {
             needs_machine(unit) && (!unit.global || unit.desired_state == DesiredState::Launched)
         });
         if !units.is_empty() {
             self.stalls.record_outcome();
         }
-        let statuses = self.statuses(units.iter().map(|unit| &*unit.name)).await;
+        let statuses = statuses(self.client, units.iter().map(|unit| &*unit.name)).await;
         for unit in units {
             let status = statuses.get(&unit.name).filter(|status| status.exists);
             let without_status = || format!("Unit {} {}", unit.name, unit.desired_state);
-            self.once(
-                status.map_or_else(without_status, success_message),
-                output::print,
-            );
+            let line = status.map_or_else(without_status, success_message);
+            match (&mut self.machines, status) {
+                (Some(machines), Some(status)) if !is_skipped(status) => {
+                    let place = match status.machine_id.as_str() {
+                        "" => machine_count(status.states.len()),
+                        id => format::machine_id(id, false),
+                    };
+                    machines.insert(&unit.name, place);
+                }
+                _ => self.once(line, output::print),
+            }
         }
     }
 
@@ -229,8 +247,7 @@ impl<'a> Report<'a> {
                 output::eprint(&line);
                 continue;
             }
-            let status = self
-                .statuses([unit.as_str()].into_iter())
+            let status = statuses(self.client, [unit.as_str()].into_iter())
                 .await
                 .remove(unit);
             let cause = match status {
@@ -240,21 +257,15 @@ impl<'a> Report<'a> {
                 _ => FailureCause::Failed(reason.clone()),
             };
             let unit = unit.clone();
-            failure::report(goal(planned), &[Failure { unit, cause }]);
+            failure::report(self.client, goal(planned), &[Failure { unit, cause }]);
         }
     }
 
     /// Says what the units in progress are waiting for.
     async fn explain_stall(&mut self) {
-        read_machine_names(self.client).await;
         let active = self.names_with(&[Progress::InProgress, Progress::Withdrawing]);
         let active = active.into_iter().filter(|name| !is_template(name));
-        let statuses = self.statuses(active.take(MAX_EXPLAINED)).await;
-        let tracked = statuses.into_iter().filter_map(|(name, status)| {
-            let goal = Goal::from(status.desired_state.known()?);
-            Some((name, TrackedUnit::new(goal, &status, None)))
-        });
-        self.stalls.report(&tracked.collect());
+        self.stalls.explain(self.client, active).await;
         let removing = self.names_with(&[Progress::Removing]);
         if !removing.is_empty() {
             let line = format!("Waiting for {}: not stopped yet", names(&removing));
@@ -290,18 +301,6 @@ impl<'a> Report<'a> {
         units.map(|(name, _)| *name).collect()
     }
 
-    /// The statuses only add detail to messages: those that cannot be read are left out.
-    async fn statuses(&self, units: impl Iterator<Item = &str>) -> BTreeMap<String, UnitStatus> {
-        let units: Vec<String> = units.map(str::to_owned).collect();
-        let mut found = BTreeMap::new();
-        for batch in units.chunks(MAX_STATUSES) {
-            if let Ok((statuses, _)) = self.client.watch_units(batch.to_vec()).await {
-                found.extend(statuses.into_iter().map(|it| (it.name.clone(), it)));
-            }
-        }
-        found
-    }
-
     fn once(&mut self, line: String, print: fn(&str)) {
         if !self.printed.contains(&line) {
             print(&line);
@@ -313,6 +312,7 @@ impl<'a> Report<'a> {
 impl Drop for Report<'_> {
     fn drop(&mut self) {
         output::set_status_line("");
+        output::print(&self.service_lines().unwrap_or_default().join("\n"));
     }
 }
 

@@ -1,12 +1,13 @@
 //! Error messages for units that did not reach their goal. Most texts are those of fleet 1.0.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
-use client::ClientError;
+use client::Client;
 
 use super::goal::Goal;
 use super::tracked_unit::FailureCause;
-use crate::{format, output, wording};
+use crate::{format, output};
 
 /// A unit that did not reach its goal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,11 +19,11 @@ pub(crate) struct Failure {
 }
 
 /// Prints a line for each failure. Units that are pending for the same reason share a line.
-pub(crate) fn report(goal: Goal, failures: &[Failure]) {
+pub(crate) fn report(client: &Client, goal: Goal, failures: &[Failure]) {
     let mut pending: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for Failure { unit, cause } in failures {
         match cause {
-            FailureCause::Failed(problem) => output::eprint(&failed(goal, unit, problem)),
+            FailureCause::Failed(problem) => output::eprint(&failed(client, goal, unit, problem)),
             FailureCause::Superseded(change) => {
                 output::eprint(&format!("Stopped waiting for {unit}: {change}"))
             }
@@ -40,7 +41,7 @@ pub(crate) fn request_refused(
     goal: Goal,
     unit: &str,
     has_file: bool,
-    error: &ClientError,
+    error: &dyn Display,
 ) -> String {
     if has_file {
         let submit_prefix = Goal::Submitted.error_prefix();
@@ -54,9 +55,9 @@ pub(crate) fn request_refused(
     }
 }
 
-fn failed(goal: Goal, unit: &str, problem: &str) -> String {
+fn failed(client: &Client, goal: Goal, unit: &str, problem: &str) -> String {
     match goal {
-        Goal::Started if wording::keeps_fleet_messages() => {
+        Goal::Started if client.keeps_fleet_messages() => {
             format!("Error waiting for units: Failed to find an active unit {unit}: {problem}")
         }
         _ => format!("Unable to {} unit {unit}: {problem}", goal.command()),

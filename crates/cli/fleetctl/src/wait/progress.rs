@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::Client;
 use tokio::time::Instant;
 
 use super::goal::Goal;
@@ -10,11 +11,13 @@ use super::tracked_unit::TrackedUnit;
 use crate::{format, output};
 
 /// Time without progress after which units are reported.
-const STALL_TIME: Duration = Duration::from_secs(2);
+pub(super) const STALL_TIME: Duration = Duration::from_secs(2);
 /// Time after which a pending unit is reported. Not at once: the leader may be about to place it.
 const PENDING_TIME: Duration = Duration::from_millis(500);
 /// Number of messages per report; the others follow in the next one.
 const MAX_MESSAGES: usize = 5;
+/// For how many units of a deployment or an operation the reasons are looked up.
+const MAX_EXPLAINED: usize = 100;
 
 /// Reports units that take long, each with its reason, and each reason once.
 pub(crate) struct Progress {
@@ -40,6 +43,17 @@ impl Progress {
     /// Whether no unit has reached its goal or failed for a while.
     pub(crate) fn is_stalled(&self) -> bool {
         self.last_outcome.elapsed() >= STALL_TIME
+    }
+
+    /// Looks up and prints what units are waiting for that the cluster judges.
+    pub(super) async fn explain(&mut self, client: &Client, units: impl Iterator<Item = &str>) {
+        crate::connect::read_machine_names(client).await;
+        let statuses = super::statuses(client, units.take(MAX_EXPLAINED)).await;
+        let tracked = statuses.into_iter().filter_map(|(name, status)| {
+            let goal = Goal::from(status.desired_state.known()?);
+            Some((name, TrackedUnit::new(goal, &status, None)))
+        });
+        self.report(&tracked.collect());
     }
 
     /// Prints what `units` are waiting for, unless it has been printed. Units with the same reason

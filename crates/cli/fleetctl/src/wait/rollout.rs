@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use api_types::v2::{PutResult, Rollout, RolloutFailure, RolloutUnit};
-use client::{Client, ClientError};
-use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
+use client::{Client, ClientError, Watch};
 use model::Verb;
 use model::rollout::{RolloutPhase, TargetState};
 use tokio::time::Instant;
@@ -14,8 +13,6 @@ use unitfile::UnitName;
 use super::{Goal, order};
 use crate::format::{MachineAddresses, names, unit_count};
 use crate::output;
-
-type Changes = LocalBoxStream<'static, Result<Vec<Rollout>, ClientError>>;
 
 /// The targets of a rollout by unit. A global unit has one for each machine.
 type Targets<'a> = HashMap<&'a str, Vec<&'a RolloutUnit>>;
@@ -92,19 +89,19 @@ impl FollowedRollouts {
         self.services.is_empty()
     }
 
-    /// Returns the present states of the rollouts, and then every change.
-    pub(super) async fn watch(&mut self, client: &Client) -> Result<Changes, ClientError> {
+    /// Opens a watch on the rollouts, if there are any.
+    pub(super) async fn watch(
+        &mut self,
+        client: &Client,
+    ) -> Result<Option<Watch<Rollout>>, ClientError> {
         if self.have_ended() {
-            return Ok(stream::pending().boxed_local());
+            return Ok(None);
         }
         self.addresses = MachineAddresses::new(client.machines().await?);
         crate::connect::read_machine_names(client).await;
         self.last_change = Some(Instant::now());
         let services: Vec<String> = self.services.keys().cloned().collect();
-        let watch = client.watch_rollouts(&services).await?;
-        // a stream continues to reconnect when other events interrupt the wait for it
-        let changes = stream::unfold(watch, async |mut watch| Some((watch.next().await, watch)));
-        Ok(changes.boxed_local())
+        client.watch_rollouts(&services).await.map(Some)
     }
 
     /// Prints each unit that was updated, and why a rollout failed.

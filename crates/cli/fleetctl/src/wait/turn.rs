@@ -6,7 +6,7 @@ use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use api_types::v2::Deployment;
-use client::{Client, ClientError, DeploymentWatch};
+use client::{Client, ClientError, Watch};
 use model::deployment::{Action, Progress};
 use tokio::time::timeout;
 
@@ -72,7 +72,7 @@ fn limit(blocking: &Blocking) -> Duration {
     super::wait_limit(blocking.block_attempts).unwrap_or(Duration::MAX)
 }
 
-async fn follow(client: &Client, set: &str, number: u64) -> Result<DeploymentWatch, ClientError> {
+async fn follow(client: &Client, set: &str, number: u64) -> Result<Watch<Deployment>, ClientError> {
     output::eprint(&format!("Waiting for deployment {number} of set {set}"));
     client.watch_deployment(set, number).await
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use etcd_access::{Error, Range};
-use etcd_client::{Compare, DeleteOptions, KeyValue, Txn, TxnOp};
+use etcd_client::{Compare, KeyValue, Txn, TxnOp};
 use model::deployment::{CredentialWithdrawal, DeploymentStep, SetRecord, Write};
 use model::limits::batches;
 use model::{Rollout, UnitRecord};
 use unitfile::UnitName;
 
 use super::MAX_TXN_BYTES;
-use crate::records::{self, Destroyed, MoveRequest, Unit};
+use crate::records::{self, MoveRequest, Unit};
 use crate::{EventBatch, Leadership, MAX_TXN_OPS, compare};
 
 const ADVANCING: &str = "advancing a deployment";
@@ -168,12 +168,7 @@ impl Leadership {
         if let Some(record) = record {
             return vec![keyspace.put(name, &Unit::from(record))];
         }
-        let runs = keyspace.runs_of(name);
-        vec![
-            keyspace.delete::<Unit>(name),
-            TxnOp::delete(runs.start, Some(DeleteOptions::new().with_range(runs.end))),
-            keyspace.put(name, &Destroyed {}),
-        ]
+        keyspace.destroy(name).into()
     }
 
     /// Reads the records of the units that are to be written, with their revisions.

@@ -124,6 +124,17 @@ impl Keyspace {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))
     }
 
+    /// Returns the writes that destroy a unit.
+    pub(crate) fn destroy(&self, unit: &UnitName) -> [TxnOp; 3] {
+        let runs = self.runs_of(unit);
+        let options = etcd_client::DeleteOptions::new().with_range(runs.end);
+        [
+            self.delete::<super::Unit>(unit),
+            TxnOp::delete(runs.start, Some(options)),
+            self.put(unit, &super::Destroyed {}),
+        ]
+    }
+
     /// Returns the range of the steps that were written after the record of a rollout.
     pub(crate) fn progress_of(&self, service: &UnitName) -> Range {
         Range::prefix(&format!("{}/", self.key::<Rollout>(service)))

@@ -11,11 +11,12 @@
 //! | `rollout/<service>/<revision>` | targets that a later step of a large rollout has changed | leader |
 //! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
 //! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
-//! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment |
-//! | `move/<unit>` | machine that the unit is wanted on | API; leader, to return it |
+//! | `operation/<subject>` | latest `scale` of a template, or `rebalance`, and its progress | API; leader |
+//! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment or an operation |
+//! | `move/<unit>` | machine that the unit is wanted on | API; leader, to return or rebalance it |
 //! | `machine/<machine>` | registration: address, metadata, version, boot | that machine |
 //! | `metadata/<machine>/<key>` | metadata set through the API | API |
-//! | `cordon/<machine>` | how an operator keeps new units away | API; leader, for a reboot |
+//! | `cordon/<machine>` | how an operator keeps new units away | API; leader, for a reboot and at a deadline |
 //! | `lost/<machine>` | when the lease ended; whether units are retained | leader; that machine |
 //! | `losses/<machine>` | how often the machine was lost lately | leader |
 //! | `displaced/<machine>` | units that the machine had when it went down | leader |
@@ -63,6 +64,7 @@ mod machine;
 mod maintenance;
 mod metadata;
 mod move_request;
+mod operation;
 mod ran_on;
 mod reschedule;
 mod rollout;
@@ -126,6 +128,7 @@ const KINDS: &[Kind] = &[
     Kind::of::<Machine>(),
     Kind::of::<Metadata>(),
     Kind::of::<MoveRequest>(),
+    Kind::of::<model::operation::Operation>(),
     Kind::of::<model::RanOn>(),
     Kind::of::<model::maintenance::Reboot>(),
     Kind::of::<Reschedule>(),

@@ -12,7 +12,7 @@ use model::{Cluster, Losses, MachineId, Resources, format_time_span};
 
 /// Keeps new units off a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Cordon {
     /// The reason that the operator gave; may be empty.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -26,6 +26,12 @@ pub struct Cordon {
     /// How many seconds the units stay assigned to the machine whenever it is lost.
     #[serde(skip_serializing_if = "is_zero")]
     pub grace: u64,
+    /// When the drain moves all remaining units at once, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<u64>,
+    /// In a request, sets the deadline to so many seconds from now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline_seconds: Option<u64>,
 }
 
 impl From<&model::Cordon> for Cordon {
@@ -35,6 +41,8 @@ impl From<&model::Cordon> for Cordon {
             drain: cordon.drain,
             sticky: cordon.drain_sticky,
             grace: cordon.grace.as_secs(),
+            deadline: cordon.deadline.map(|deadline| deadline.as_secs()),
+            deadline_seconds: None,
         }
     }
 }

@@ -7,8 +7,8 @@ use super::{Action, CredentialAction, Phase, Progress};
 
 /// A text that is none of the expected names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown name {0:?} in a deployment")]
-pub struct UnknownName(String);
+#[error("unknown name {0:?}")]
+pub struct UnknownName(pub(crate) String);
 
 macro_rules! names {
     ($type:ident: $($variant:ident $name:literal),+ $(,)?) => {
@@ -44,6 +44,8 @@ macro_rules! names {
         unitfile::serde_as_text!($type);
     };
 }
+
+pub(crate) use names;
 
 names! { Phase:
     Preparing "preparing",

@@ -20,7 +20,7 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long units have been in their present condition. A new leader starts counting again.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(crate) struct Memory {
     monitor: HealthMonitor,
     /// The units that the latest plan has judged.
     judged: BTreeSet<UnitName>,
@@ -37,7 +37,7 @@ enum Wait {
 
 /// The result of a version that a unit got without a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// It is not known yet.
     Unsettled,
     Healthy,
@@ -47,8 +47,8 @@ pub(super) enum Verdict {
 }
 
 /// Looks at units during one plan.
-pub(super) struct Observer<'c> {
-    pub(super) cluster: &'c Cluster,
+pub(crate) struct Observer<'c> {
+    pub(crate) cluster: &'c Cluster,
     context: &'c PlanContext,
     memory: &'c mut Memory,
     earlier_waits: BTreeMap<(UnitName, Wait), Duration>,
@@ -57,7 +57,7 @@ pub(super) struct Observer<'c> {
 }
 
 impl<'c> Observer<'c> {
-    pub(super) fn new(
+    pub(crate) fn new(
         cluster: &'c Cluster,
         context: &'c PlanContext,
         memory: &'c mut Memory,
@@ -75,17 +75,17 @@ impl<'c> Observer<'c> {
     }
 
     /// Returns when an answer changes although no record does.
-    pub(super) fn finish(self) -> Option<Duration> {
+    pub(crate) fn finish(self) -> Option<Duration> {
         let times = [self.replan_at, self.memory.monitor.check_at];
         times.into_iter().flatten().min()
     }
 
-    pub(super) fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.context.now
     }
 
     /// Judges a unit with the version and the desired state of its record.
-    pub(super) fn judge(&mut self, unit: &Unit, settle_time: Duration) -> Verdict {
+    pub(crate) fn judge(&mut self, unit: &Unit, settle_time: Duration) -> Verdict {
         if unit.desired == DesiredState::Inactive {
             return Verdict::Healthy;
         }

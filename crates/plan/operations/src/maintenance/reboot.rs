@@ -309,6 +309,7 @@ impl<'a> Planning<'a> {
             drain,
             drain_sticky: false,
             grace: drain.map_or(Duration::ZERO, |_| self.reboot.timeout),
+            deadline: None,
         };
         self.step.cordons.insert(self.machine.clone(), Some(cordon));
     }

@@ -9,6 +9,7 @@ use testkit::scenario::play;
 
 use crate::support::deployments::TestDeployments;
 use crate::support::maintenance::TestMaintenance;
+use crate::support::operations::TestOperations;
 use crate::support::rollouts::TestRollouts;
 
 #[test]
@@ -24,6 +25,14 @@ fn maintenance_matches_scenarios() {
     play("tests/scenarios/maintenance", || {
         let mut maintenance = TestMaintenance::default();
         move |line: &str| maintenance.line(line)
+    });
+}
+
+#[test]
+fn operations_match_scenarios() {
+    play("tests/scenarios/operations", || {
+        let mut operations = TestOperations::default();
+        move |line: &str| operations.line(line)
     });
 }
 

@@ -11,14 +11,15 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::CORDON_REASON;
+use model::protocol::OPERATIONS;
 use model::{Cordon, MachineId};
 use records::RecordKind;
 
 use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::json;
 use crate::request::read_json;
+use crate::{clock, json};
 
 /// `GET /fleet/v2/cordons`: the cordons by machine id.
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
@@ -38,10 +39,17 @@ pub(crate) async fn put(
     author: Author,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let cordon = validate(read_json(body).await?)?;
+    let mut cordon = validate(read_json(body).await?)?;
     let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
     if !api.knows_machine(&machine).await? {
         return Err(ApiError::no_such_machine());
+    }
+    if cordon.deadline.is_some() {
+        // the cordon then shows the client that no leader keeps the time
+        let cluster = api.read_records(&[RecordKind::Machines]).await?;
+        cordon
+            .deadline
+            .take_if(|_| cluster.machine_without(OPERATIONS).is_some());
     }
     write(&api, &machine, Some(&cordon), &author).await
 }
@@ -65,6 +73,9 @@ fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
         let message = format!("grace: must be {max_grace} s or less");
         return Err(ApiError::bad_request(message));
     }
+    let from_now = |seconds| clock::unix_time().saturating_add(Duration::from_secs(seconds));
+    let deadline = cordon.deadline_seconds.map(from_now);
+    let deadline = deadline.or(cordon.deadline.map(Duration::from_secs));
     // the events of all units that leave the machine repeat the reason
     let mut reason = cordon.reason;
     while reason.len() > CORDON_REASON.max {
@@ -75,6 +86,7 @@ fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
         drain: cordon.drain,
         drain_sticky: cordon.sticky,
         grace: Duration::from_secs(cordon.grace),
+        deadline: deadline.filter(|_| cordon.drain.is_some()),
     })
 }
 

@@ -5,17 +5,17 @@
 use std::io;
 use std::sync::Arc;
 
-use api_types::v2::exec::{Decoder, Frame, MAX_SILENCE, Start};
+use api_types::v2::exec::{Frame, Start};
 use axum::Extension;
-use axum::body::{Body, BodyDataStream};
+use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{Request, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use client::FrameReader;
 use futures_util::{StreamExt, stream};
 use members::Caller;
 use model::{Cluster, Event, MachineId};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::time::timeout;
 use unitfile::UnitName;
 
 use crate::Api;
@@ -37,11 +37,8 @@ pub(crate) async fn post(
     let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let selected = query.first("machine").map(MachineId::parse).transpose();
     let selected = selected.map_err(ApiError::bad_request)?;
-    let mut frames = ClientFrames {
-        body: body.into_data_stream(),
-        decoder: Decoder::default(),
-    };
-    let start = frames.start().await?;
+    let mut frames = FrameReader::new(body);
+    let start = read_start(&mut frames).await?;
     let (this_machine, _) = api.this_machine()?;
     let machine = match (&caller, selected) {
         // a member has checked the request, and has recorded it
@@ -81,7 +78,7 @@ pub(crate) async fn post(
     tokio::spawn(
         api.closing
             .clone()
-            .run_until_cancelled_owned(frames.pass_on(input)),
+            .run_until_cancelled_owned(pass_on(frames, input)),
     );
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }
@@ -120,38 +117,19 @@ fn body_of(mut frames: Receiver<Frame>) -> Body {
     Body::from_stream(frames.map(|frame| io::Result::Ok(frame.encode())))
 }
 
-/// The body of the request.
-struct ClientFrames {
-    body: BodyDataStream,
-    decoder: Decoder,
+async fn read_start(frames: &mut FrameReader<Body>) -> Result<Start, ApiError> {
+    match frames.next().await.map_err(ApiError::undecodable_body)? {
+        Frame::Start(start) if start.command.iter().any(|word| word.contains('\0')) => {
+            Err(ApiError::bad_request("a command cannot contain a NUL byte"))
+        }
+        Frame::Start(start) => Ok(start),
+        _ => Err(ApiError::undecodable_body("the first frame must be \"s\"")),
+    }
 }
 
-impl ClientFrames {
-    async fn start(&mut self) -> Result<Start, ApiError> {
-        match self.next().await.map_err(ApiError::undecodable_body)? {
-            Frame::Start(start) if start.command.iter().any(|word| word.contains('\0')) => {
-                Err(ApiError::bad_request("a command cannot contain a NUL byte"))
-            }
-            Frame::Start(start) => Ok(start),
-            _ => Err(ApiError::undecodable_body("the first frame must be \"s\"")),
-        }
-    }
-
-    async fn next(&mut self) -> io::Result<Frame> {
-        loop {
-            if let Some(frame) = self.decoder.pop()? {
-                return Ok(frame);
-            }
-            let bytes = timeout(MAX_SILENCE, self.body.next()).await?;
-            let bytes = bytes.ok_or(io::ErrorKind::UnexpectedEof)?;
-            self.decoder.push(&bytes.map_err(io::Error::other)?);
-        }
-    }
-
-    /// Returns when the client has left or is silent. Closing `input` then ends the command.
-    async fn pass_on(mut self, input: Sender<Frame>) {
-        while let Ok(frame) = self.next().await
-            && input.send(frame).await.is_ok()
-        {}
-    }
+/// Returns when the client has left or is silent. Closing `input` then ends the command.
+async fn pass_on(mut frames: FrameReader<Body>, input: Sender<Frame>) {
+    while let Ok(frame) = frames.next().await
+        && input.send(frame).await.is_ok()
+    {}
 }

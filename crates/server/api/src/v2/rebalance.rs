@@ -1,12 +1,20 @@
-//! `GET /fleet/v2/rebalance?max=N`: the moves that would spread the load evenly. Nothing is moved.
+//! `/fleet/v2/rebalance?max=N`: the moves that spread the load evenly. `GET` only plans them, and `POST`
+//! has the leader make them.
 
 use std::sync::Arc;
 
 use api_types::v2::{self, PlannedMove};
 use axum::extract::State;
 use axum::response::Response;
+use model::MachineId;
+use model::operation::{Action, Operation, Progress, REBALANCE, Step};
+use records::RecordKind;
+use scheduler::Rebalance;
+use unitfile::UnitName;
 
+use super::operations;
 use crate::Api;
+use crate::author::Author;
 use crate::error::ApiError;
 use crate::json;
 use crate::request::QueryParameters;
@@ -16,21 +24,75 @@ pub(crate) async fn get(
     State(api): State<Arc<Api>>,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
+    Ok(json::response(&describe(&plan(&api, &query).await?)))
+}
+
+/// A request during a rebalance joins it: two would move more than one unit at a time.
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+    author: Author,
+) -> Result<Response, ApiError> {
+    let kinds = [
+        RecordKind::Machines,
+        RecordKind::Operations,
+        RecordKind::Targets,
+    ];
+    loop {
+        let mut cluster = api.read_records(&kinds).await?;
+        operations::check_releases(&cluster)?;
+        let mut plan = plan(&api, &query).await?;
+        let latest = cluster.operations.remove(REBALANCE);
+        let expected = Some(latest.as_ref().map_or(0, |it| it.revision));
+        let running = latest.filter(Operation::is_running);
+        let joined = running.is_some();
+        let operation = running.unwrap_or_else(|| {
+            let step = |(unit, _, to): &(UnitName, MachineId, MachineId)| Step {
+                machine: Some(to.clone()),
+                ..Step::new(unit.clone(), Action::Move)
+            };
+            operations::new(&author, plan.moves.iter().map(step).collect())
+        });
+        if joined {
+            let waiting = operation
+                .steps
+                .iter()
+                .filter(|it| it.progress == Progress::Waiting);
+            let moves = waiting.filter_map(|step| {
+                let from = cluster.targets.get(&step.unit)?.clone();
+                Some((step.unit.clone(), from, step.machine.clone()?))
+            });
+            plan.moves = moves.collect();
+        }
+        if joined || api.put_operation(REBALANCE, &operation, expected).await? {
+            return Ok(json::response(&v2::Rebalancing {
+                plan: describe(&plan),
+                operation: v2::Operation::new(REBALANCE, &operation),
+                joined,
+            }));
+        }
+    }
+}
+
+async fn plan(api: &Api, query: &QueryParameters) -> Result<Rebalance, ApiError> {
     let max_moves = query.first("max").map_or(Ok(usize::MAX), |max| {
         max.parse()
             .map_err(|_| ApiError::bad_request(format!("max must be a number, not {max:?}")))
     })?;
     let (cluster, context) = api.planner_input().await?;
-    let plan = worker::plan(move || scheduler::rebalance(&cluster, max_moves, &context)).await?;
-    let moves = plan.moves.into_iter().map(|(unit, from, to)| PlannedMove {
+    worker::plan(move || scheduler::rebalance(&cluster, max_moves, &context)).await
+}
+
+fn describe(plan: &Rebalance) -> v2::Rebalance {
+    let moves = plan.moves.iter().map(|(unit, from, to)| PlannedMove {
         unit: unit.to_string(),
         from: from.to_string(),
         to: to.to_string(),
         reason: String::new(),
     });
-    Ok(json::response(&v2::Rebalance {
+    v2::Rebalance {
         moves: moves.collect(),
         load_before: plan.before,
         load_after: plan.after,
-    }))
+    }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
     Ok(json::response(&api.list(&kinds, summaries).await?))
 }
 
-fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
+pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
     let is_down = |state: &UnitState| {
         let is_stuck = state.rejected_hash.is_some() && !state.starting;
         is_stuck || state.is_down_unexpectedly() || state.activity() == Activity::Restarting

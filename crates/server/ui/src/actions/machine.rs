@@ -81,6 +81,7 @@ pub(crate) async fn perform(
                     .cordon
                     .as_ref()
                     .map_or(0, |cordon| cordon.grace),
+                ..Cordon::default()
             };
             visit.client.cordon(machine.id(), &cordon).await?;
         }

@@ -54,7 +54,7 @@ pub(super) fn success_message(status: &UnitStatus) -> String {
     }
 }
 
-fn machines(count: usize) -> String {
+pub(crate) fn machines(count: usize) -> String {
     match count {
         1 => "1 machine".to_owned(),
         _ => format!("{count} machines"),

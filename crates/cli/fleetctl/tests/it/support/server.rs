@@ -44,6 +44,8 @@ pub(crate) enum Behavior {
     ShortStreams,
     /// The server has no routes for sets, as fleetd 1.1.0.
     NoDeployments,
+    /// The server has no routes for operations, as fleetd 1.2.0.
+    NoOperations,
     /// The server accepts requests and does not respond.
     Silent,
     /// The server responds with this status code and message.
@@ -112,7 +114,16 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     let behavior = state.behavior.lock().unwrap().clone();
     match &behavior {
         Behavior::NoDeployments if uri.starts_with("/fleet/v2/sets") => return error(404, ""),
-        Behavior::Normal | Behavior::ShortStreams | Behavior::NoDeployments => {}
+        Behavior::NoOperations if uri.ends_with("/scale") || uri.contains("/operations") => {
+            return error(404, "");
+        }
+        Behavior::NoOperations if uri.contains("/rebalance") && head.method == "POST" => {
+            return error(405, "only GET supported against this resource");
+        }
+        Behavior::Normal
+        | Behavior::ShortStreams
+        | Behavior::NoDeployments
+        | Behavior::NoOperations => {}
         Behavior::Silent => std::future::pending().await,
         Behavior::Error(code, message) => return error(*code, message),
     }

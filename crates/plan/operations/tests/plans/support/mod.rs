@@ -2,4 +2,5 @@
 
 pub(crate) mod deployments;
 pub(crate) mod maintenance;
+pub(crate) mod operations;
 pub(crate) mod rollouts;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use client::{Client, UnitWatch, unit_file};
 use unitfile::UnitFile;
 
-use super::{Put, prepare};
+use super::planned_changes::{Put, prepare};
 use crate::args::Blocking;
 use crate::unit_changes::{Sent, UnitChange, replace_files, send_changes, wait_for_changes};
 use crate::wait::Goal;

@@ -1,7 +1,4 @@
-//! Makes the changes that fleetctl has planned itself, and waits for the units: those of `scale`, and
-//! those of `apply` in a cluster that takes no deployments.
-
-mod followers;
+//! Makes the changes that fleetctl has planned itself, and waits for the units.
 
 use std::iter::zip;
 
@@ -11,20 +8,20 @@ use model::rollout::DEFAULT_SETTLE_TIME;
 use model::{DesiredState, Requirements};
 use unitfile::{UnitFile, UnitName};
 
+use super::followers::Followers;
 use crate::args::Blocking;
 use crate::output;
 use crate::unit_changes::{UnitChange, apply_changes, destroy_units, send_changes, settle_time};
 use crate::wait::Goal;
-use followers::Followers;
 
 /// A unit with what happens to it.
-pub(crate) struct PlannedUnit {
-    pub(crate) name: UnitName,
-    pub(crate) change: Change,
+pub(super) struct PlannedUnit {
+    pub(super) name: UnitName,
+    pub(super) change: Change,
 }
 
 /// What happens to a unit.
-pub(crate) enum Change {
+pub(super) enum Change {
     /// It is created or changed.
     Put(PutChange),
     /// It is destroyed.
@@ -32,17 +29,17 @@ pub(crate) enum Change {
 }
 
 /// A unit to create or to change.
-pub(crate) struct PutChange {
+pub(super) struct PutChange {
     /// The unit file, unless the cluster has it.
-    pub(crate) file: Option<UnitFile>,
+    pub(super) file: Option<UnitFile>,
     /// The desired state.
-    pub(crate) state: DesiredState,
+    pub(super) state: DesiredState,
     /// Whether the unit is down although it should run, and is started again.
-    pub(crate) is_retry: bool,
+    pub(super) is_retry: bool,
     /// Whether the unit is to belong to the set.
-    pub(crate) in_set: bool,
+    pub(super) in_set: bool,
     /// The timer, socket or path unit that starts it.
-    pub(crate) started_by: Option<UnitName>,
+    pub(super) started_by: Option<UnitName>,
 }
 
 /// Creates and changes units, waits for them, and then removes others. If a unit fails, none is
@@ -50,7 +47,7 @@ pub(crate) struct PutChange {
 ///
 /// # Errors
 /// If the server cannot be reached.
-pub(crate) async fn make_changes(
+pub(super) async fn make_changes(
     client: &Client,
     set: &str,
     units: &[PlannedUnit],
@@ -122,7 +119,7 @@ async fn bring_to(
 }
 
 /// Returns the changes, with the present status of each unit, and a watch on the units.
-async fn prepare(
+pub(super) async fn prepare(
     client: &Client,
     puts: &[&Put<'_>],
 ) -> anyhow::Result<(Vec<UnitChange>, UnitWatch)> {
@@ -133,10 +130,10 @@ async fn prepare(
 }
 
 /// A unit to create or to change.
-struct Put<'a> {
-    name: &'a str,
+pub(super) struct Put<'a> {
+    pub(super) name: &'a str,
     is_template: bool,
-    change: &'a PutChange,
+    pub(super) change: &'a PutChange,
     /// The set that the unit is to belong to. If empty, it keeps its set.
     set: &'a str,
 }

@@ -10,7 +10,7 @@ use client::{Client, ClientError, UnitWatch};
 use model::DesiredState;
 use tokio::time::timeout;
 
-use crate::activated::{is_activated, launch};
+use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::output;
 use crate::resolve::ResolvedUnit;
@@ -20,8 +20,11 @@ use crate::wait::Goal;
 /// How long a global unit may take to stop on all machines. systemd kills units after 90 s.
 const GLOBAL_STOP_LIMIT: Duration = Duration::from_secs(120);
 
+/// How long a machine may take to report a running unit as launched.
+const LAUNCH_LIMIT: Duration = Duration::from_secs(60);
+
 /// Restarts loaded and launched units. Returns `false` at the first failure, which has been reported.
-pub(super) async fn restart_all(
+pub(crate) async fn restart_all(
     client: &Client,
     blocking: &Blocking,
     units: &[ResolvedUnit],
@@ -130,4 +133,25 @@ async fn wait_until_down(first: UnitStatus, watch: &mut UnitWatch) -> Result<(),
         status = watch.next().await?;
     }
     Ok(())
+}
+
+/// Makes an activated unit a launched one, which can be stopped in a cluster that takes no orders yet.
+/// The unit keeps running.
+///
+/// # Errors
+/// If the server cannot be reached, or the machine does not report the change.
+pub(crate) async fn launch(client: &Client, status: &UnitStatus) -> anyhow::Result<()> {
+    let name = &status.name;
+    let (_, mut watch) = client.watch_units(vec![name.clone()]).await?;
+    let change = UnitChange::set_state(status.clone(), false);
+    let sent = send_changes(client, Goal::Started, &[change]).await?;
+    let launched = async {
+        while sent.refused.is_empty() && watch.next().await?.current_state != DesiredState::Launched
+        {
+        }
+        anyhow::Ok(())
+    };
+    timeout(LAUNCH_LIMIT, launched)
+        .await
+        .with_context(|| format!("The machine of {name} does not respond"))?
 }

@@ -14,10 +14,10 @@ use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
 use unitfile::{Hash, UnitName};
 
-use super::{credentials, print_plan, warn_of_overrides};
+use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::args::Blocking;
+use crate::deployment::{credentials, print_plan, warn_of_overrides};
 use crate::output;
-use crate::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 
 /// A directory with what the API tells about the cluster.
 struct Comparison<'a> {
@@ -29,26 +29,26 @@ struct Comparison<'a> {
 }
 
 /// Returns what a directory would change. `cause` is why the cluster does not plan it.
-pub(super) async fn preview(
+pub(crate) async fn preview(
     client: &Client,
     set: &str,
     request: &ApplyRequest,
     cause: &ClientError,
 ) -> anyhow::Result<v2::Plan> {
-    let mut comparison = Comparison::new(client, set, request).await?;
+    let mut comparison = Comparison::new(client, set, request, cause).await?;
     let plan = comparison.plan()?;
     Ok(comparison.describe(&plan, cause))
 }
 
 /// Makes the changes. Returns whether all have succeeded; failures of units have been reported.
-pub(super) async fn apply(
+pub(crate) async fn apply(
     client: &Client,
     set: &str,
     request: &ApplyRequest,
     blocking: &Blocking,
     cause: &ClientError,
 ) -> anyhow::Result<bool> {
-    let mut comparison = Comparison::new(client, set, request).await?;
+    let mut comparison = Comparison::new(client, set, request, cause).await?;
     let mut plan = comparison.plan()?;
     let described = comparison.describe(&plan, cause);
     print_plan(client, &described).await?;
@@ -76,7 +76,18 @@ pub(super) async fn apply(
 }
 
 impl<'a> Comparison<'a> {
-    async fn new(client: &Client, set: &'a str, request: &'a ApplyRequest) -> anyhow::Result<Self> {
+    async fn new(
+        client: &Client,
+        set: &'a str,
+        request: &'a ApplyRequest,
+        cause: &ClientError,
+    ) -> anyhow::Result<Self> {
+        if request.atomic {
+            let reason = format!(
+                "--atomic needs a deployment, but {cause}; without --atomic, fleetctl makes the changes itself"
+            );
+            return Err(Refusal(vec![reason]).into());
+        }
         let directory = UnitDirectory::from_request(&request.files)?;
         let cluster = read_cluster(client).await;
         let cluster = cluster.context("Error retrieving list of units")?;

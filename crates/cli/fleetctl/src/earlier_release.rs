@@ -1,0 +1,18 @@
+//! What fleetctl does itself because the server, or another machine, runs an earlier release.
+//!
+//! Each command sends its request first, and comes here if the cluster does not take it. An interruption
+//! then leaves the work unfinished.
+//!
+//! | file | the cluster takes no | before |
+//! |---|---|---|
+//! | `apply` | deployments | 1.2.0 |
+//! | `restart` | orders | 1.2.0 |
+//! | `operations` | `scale`, `rebalance`, and deadlines of drains | 1.3.0 |
+//!
+//! `planned_changes` and `followers` create, change and remove the units of `apply` and `scale`.
+
+pub(crate) mod apply;
+mod followers;
+pub(crate) mod operations;
+mod planned_changes;
+pub(crate) mod restart;

@@ -1,0 +1,77 @@
+//! `scale`, `rebalance` and the deadline of a drain, in a cluster whose leader may not carry them out.
+
+use anyhow::Context;
+use api_types::v2::{Cordon, PlannedMove};
+use client::{Client, ClientError, unit_file};
+use model::{DesiredState, requirements};
+use unitfile::UnitName;
+
+use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
+use crate::args::Blocking;
+use crate::commands::move_unit::move_and_wait;
+use crate::output;
+
+/// Starts and removes instances. Returns whether that has succeeded, and `Instances=` of the template.
+pub(crate) async fn scale(
+    client: &Client,
+    template: &UnitName,
+    count: u32,
+    blocking: &Blocking,
+) -> anyhow::Result<(bool, Option<u32>)> {
+    let existing = client.unit_summaries().await;
+    let existing = existing.context("Error retrieving list of units")?;
+    let scaling = unit_directory::scale(template, count, &existing)?;
+    let unit = client.unit(template.as_str()).await?;
+    let file = unit
+        .and_then(|unit| unit_file(&unit).ok())
+        .with_context(|| format!("the cluster has no unit file for {template}"))?;
+    let starts = scaling.start.into_iter().map(|(name, is_new)| PlannedUnit {
+        name,
+        change: Change::Put(PutChange {
+            file: is_new.then(|| requirements::instance_file(&file)),
+            state: DesiredState::Launched,
+            is_retry: false,
+            in_set: !scaling.set.is_empty(),
+            started_by: None,
+        }),
+    });
+    let removals = scaling.remove.into_iter().map(|name| PlannedUnit {
+        name,
+        change: Change::Remove,
+    });
+    let changes = Vec::from_iter(starts.chain(removals));
+    if changes.is_empty() {
+        output::eprint(&format!("{template} has {count} instances already"));
+    }
+    let succeeded = make_changes(client, &scaling.set, &changes, blocking).await?;
+    Ok((succeeded, requirements::instances(&file)))
+}
+
+/// Makes moves one after the other, until the first failure.
+pub(crate) async fn rebalance(
+    client: &Client,
+    moves: &[PlannedMove],
+    print: fn(&str),
+) -> anyhow::Result<()> {
+    for planned in moves {
+        print(
+            &move_and_wait(client, &planned.unit, &planned.to)
+                .await?
+                .message,
+        );
+    }
+    Ok(())
+}
+
+/// Whether the cluster has dropped the deadline of a machine's drain, and still paces it. Returns the
+/// cordon that moves all remaining units at once.
+pub(crate) async fn cordon_for_deadline(
+    client: &Client,
+    machine_id: &str,
+) -> Result<Option<Cordon>, ClientError> {
+    let drain = Some(u32::MAX);
+    let cordon = client.cordons().await?.remove(machine_id);
+    let paced =
+        cordon.filter(|it| it.deadline.is_none() && it.drain.is_some() && it.drain != drain);
+    Ok(paced.map(|cordon| Cordon { drain, ..cordon }))
+}

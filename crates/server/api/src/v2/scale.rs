@@ -1,0 +1,154 @@
+//! `POST /fleet/v2/units/TEMPLATE/scale`: launches the missing instances, and records an operation in
+//! which the leader waits for them and then removes the surplus ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::v1;
+use api_types::v2::{self, ScaleRequest, Scaled};
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use model::operation::{Action, Operation, Progress, Step};
+use model::requirements::{self, MAX_INSTANCES, instance_file};
+use model::{Cluster, DesiredState, Requirements};
+use records::RecordKind;
+use unit_directory::Scaling;
+use unitfile::{UnitFile, UnitName};
+
+use super::operations;
+use super::units::{parse_set, summaries};
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::read_json;
+use crate::rules::{UnitRequest, WriteMode};
+use crate::v1::convert;
+use crate::{Api, json};
+
+const KINDS: [RecordKind; 3] = [RecordKind::Machines, RecordKind::Sets, RecordKind::Units];
+
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    author: Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: ScaleRequest = read_json(body).await?;
+    if request.count > MAX_INSTANCES {
+        let message = format!("count: must be {MAX_INSTANCES} or less");
+        return Err(ApiError::bad_request(message));
+    }
+    let template = UnitName::parse(&name).map_err(ApiError::bad_request)?;
+    if !template.is_template() {
+        return Err(ApiError::bad_request(format!(
+            "{template} is not a template"
+        )));
+    }
+    // a client that leaves must not end the request between the units and the record
+    let scaled = tokio::spawn(async move { scale(&api, &template, &request, &author).await });
+    Ok(json::response(
+        &scaled.await.map_err(|_| ApiError::internal())??,
+    ))
+}
+
+async fn scale(
+    api: &Api,
+    template: &UnitName,
+    request: &ScaleRequest,
+    author: &Author,
+) -> Result<Scaled, ApiError> {
+    let subject = template.as_str();
+    // the leader must not remove an instance that this request counts on
+    while let Some(mut earlier) = api.operation(subject).await?.filter(Operation::is_running) {
+        earlier.cancel(
+            "a later request has replaced it".to_owned(),
+            crate::clock::unix_time(),
+        );
+        api.put_operation(subject, &earlier, Some(earlier.revision))
+            .await?;
+    }
+    let cluster = api.read_records(&KINDS).await?;
+    operations::check_releases(&cluster)?;
+    let scaling = unit_directory::scale(template, request.count, &summaries(&cluster));
+    let scaling = scaling.map_err(ApiError::conflict)?;
+    let file = template_file(api, &cluster, template).await?;
+    let mut steps = launch(api, &scaling, &file, author).await?;
+    if request.no_wait {
+        let started = steps
+            .iter_mut()
+            .filter(|it| it.progress == Progress::InProgress);
+        started.for_each(|step| step.progress = Progress::Done);
+    }
+    steps.extend(
+        scaling
+            .remove
+            .into_iter()
+            .map(|it| Step::new(it, Action::Remove)),
+    );
+    let mut operation = Operation {
+        pending_timeout: Duration::from_secs(request.pending_seconds),
+        deployment: cluster.latest_deployment_of(subject),
+        ..operations::new(author, steps)
+    };
+    operation.limit_reasons();
+    api.put_operation(subject, &operation, None).await?;
+    Ok(Scaled {
+        operation: v2::Operation::new(subject, &operation),
+        global: Requirements::from_unit_file(template, &file).global,
+        instances: requirements::instances(&file),
+    })
+}
+
+async fn template_file(
+    api: &Api,
+    cluster: &Cluster,
+    template: &UnitName,
+) -> Result<Arc<UnitFile>, ApiError> {
+    let hashes = Vec::from_iter(cluster.units.get(template).map(|unit| unit.hash));
+    let files = api.registry.files(&hashes).await;
+    let files = files.map_err(|error| ApiError::registry("reading unit files", &error))?;
+    let missing = || ApiError::conflict(format!("the cluster has no unit file for {template}"));
+    files.into_values().next().ok_or_else(missing)
+}
+
+/// Launches instances under the rules of all requests for units. Returns a step for each.
+async fn launch(
+    api: &Api,
+    scaling: &Scaling,
+    template: &UnitFile,
+    author: &Author,
+) -> Result<Vec<Step>, ApiError> {
+    let (set, options) = (
+        parse_set(&scaling.set)?,
+        convert::options(&instance_file(template)),
+    );
+    let mode = WriteMode {
+        author: Arc::clone(&author.0),
+        rollout: false,
+        start: false,
+    };
+    let mut steps = Vec::new();
+    // each request has its own copy of the file
+    for batch in scaling.start.chunks(client::BATCH_SIZE) {
+        let requests = batch.iter().map(|(name, is_new)| {
+            let unit = v1::Unit {
+                name: name.to_string(),
+                desired_state: DesiredState::Launched.to_string(),
+                options: if *is_new { options.clone() } else { Vec::new() },
+                ..v1::Unit::default()
+            };
+            UnitRequest::new_v2(unit, set.clone())
+        });
+        let requests = requests.collect::<Result<_, _>>()?;
+        for ((name, is_new), result) in batch.iter().zip(api.write_units(requests, &mode).await?) {
+            let action = if *is_new { Action::Add } else { Action::Start };
+            let mut step = Step::new(name.clone(), action);
+            (step.progress, step.reason) = match result {
+                Ok(_) => (Progress::InProgress, String::new()),
+                Err(error) => (Progress::Refused, error.message),
+            };
+            steps.push(step);
+        }
+    }
+    Ok(steps)
+}

@@ -2,11 +2,6 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `goal` | what a command wants a unit to become |
-//! | `phase` | how far a unit is, judged from one status |
-//! | `tracked_unit` | one unit from the request to the outcome |
-//! | `order` | a unit with an order to restart, reload or stop it |
-//! | `moves` | what has become of a unit that `move`, `rebalance` or `drain` sends away |
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `deployment` | the units of a deployment, which the server judges as well |
 //! | `services` | a deployment on a terminal: one line for each service |
@@ -14,48 +9,40 @@
 //! | `turn` | holds a command back while a deployment has yet to change its units |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
-//! A watch delivers the latest status, and leaves out those that did not last. An outcome therefore
-//! follows from the status before the request and the latest one.
+//! The crate `outcome` judges the units for which the cluster records no outcome.
 //!
 //! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
 //! a time limit. Its desired state remains, so it starts as soon as a machine becomes eligible.
 
 mod deployment;
 mod failure;
-mod goal;
-mod moves;
 mod operation;
-mod order;
-mod phase;
 mod progress;
 mod restored;
 mod rollout;
 mod services;
-mod tracked_unit;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use api_types::v2::{PutResult, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
-use model::Order;
+use model::{Order, Verb};
+use outcome::{FailureCause, Machine, Reason, Success, TrackedUnit};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::output;
+use crate::{format, output};
 
 pub(crate) use deployment::{until_deployment_begins, until_deployment_ends};
 use failure::Failure;
 pub(crate) use failure::request_refused;
-pub(crate) use goal::Goal;
-pub(crate) use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
 pub(crate) use operation::until_operation_ends;
-pub(crate) use phase::{describe, on_previous_machine, success_message};
+pub(crate) use outcome::Goal;
 pub(crate) use progress::Progress;
 use progress::StatusLine;
 use rollout::FollowedRollouts;
-use tracked_unit::FailureCause;
-pub(crate) use tracked_unit::TrackedUnit;
 pub(crate) use turn::{after_deployments, after_deployments_of_credential};
 
 /// How often time limits are checked. Statuses are handled as they arrive.
@@ -89,9 +76,36 @@ async fn statuses(
     found
 }
 
-fn is_skipped(status: &UnitStatus) -> bool {
-    let mut activities = status.states.iter().map(|state| state.activity());
-    status.skipped || activities.any(|it| it == model::Activity::Skipped)
+/// The time for the rules of `outcome`.
+pub(crate) fn now() -> Duration {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
+}
+
+/// Writes a machine in a result or a reason.
+pub(crate) fn name(machine: &Machine) -> String {
+    format::machine(&machine.id, &machine.address, false)
+}
+
+/// The line for a unit that has reached its goal, or that was skipped.
+pub(crate) fn success_message(status: &UnitStatus) -> String {
+    Success::of(status).describe(&status.name, name)
+}
+
+/// Prints that a unit has reached its goal, or has carried out an order on `place`. `message` says how it
+/// runs now. Scripts may read the lines of a restart, which are those of fleet 1.0.
+fn print_success(verb: Option<Verb>, unit: &str, place: Option<String>, message: &str) {
+    match (verb, place) {
+        (Some(Verb::Reload), Some(place)) => {
+            output::print(&format!("Unit {unit} reloaded on {place}"))
+        }
+        (Some(Verb::Reload), None) => output::print(&format!("Unit {unit} reloaded")),
+        (Some(Verb::Restart), Some(place)) => {
+            output::print(&format!("Unit {unit} loaded on {place}\n{message}"));
+            output::eprint(&format!("INFO: Unit({unit}) was restarted."));
+        }
+        _ => output::print(message),
+    }
 }
 
 /// A wait for some units to reach the same goal.
@@ -140,7 +154,7 @@ impl Wait {
         settle_time: Option<Duration>,
         start_again: bool,
     ) {
-        let mut unit = TrackedUnit::new(self.goal, before, hash);
+        let mut unit = TrackedUnit::new(self.goal, before, hash, now());
         if start_again {
             unit = unit.starting_again();
         }
@@ -153,7 +167,7 @@ impl Wait {
 
     /// Adds a unit that has got an order. `before` is its status before the request.
     pub(crate) fn add_ordered(&mut self, before: &UnitStatus, order: Order) {
-        let unit = TrackedUnit::new(self.goal, before, None).with_order(order);
+        let unit = TrackedUnit::new(self.goal, before, None, now()).with_order(order);
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
     }
@@ -209,12 +223,13 @@ impl Wait {
     fn update(&mut self, status: UnitStatus, is_polled: bool) {
         let name = status.name.clone();
         if let Some(unit) = self.units.get_mut(&name) {
-            unit.update(status);
+            unit.update(status, now());
             self.check_outcome(&name, is_polled);
         }
     }
 
     fn check_time(&mut self, client: &Client, is_polled: bool) {
+        self.units.values_mut().for_each(|unit| unit.advance(now()));
         let names: Vec<String> = self.units.keys().cloned().collect();
         for name in &names {
             self.check_outcome(name, is_polled);
@@ -231,7 +246,7 @@ impl Wait {
         if self.progress.is_stalled() {
             self.report_failures(client);
         }
-        self.progress.report(&self.units);
+        self.progress.report(&mut self.units);
     }
 
     fn check_outcome(&mut self, name: &str, is_polled: bool) {
@@ -240,11 +255,10 @@ impl Wait {
         };
         match unit.outcome(is_polled) {
             Some(Ok(())) => {
-                let message = success_message(&unit.status);
-                match unit.order {
-                    Some(order) => order::print_success(order.verb, &unit.status, &message),
-                    None if self.omits_skipped && is_skipped(&unit.status) => {}
-                    None => output::print(&message),
+                if !(self.omits_skipped && Success::of(&unit.status).is_skipped()) {
+                    let (verb, place) = (unit.order.map(|it| it.verb), Machine::of(&unit.status));
+                    let message = success_message(&unit.status);
+                    print_success(verb, name, place.as_ref().map(self::name), &message);
                 }
                 self.progress.record_outcome();
                 self.units.remove(name);
@@ -257,12 +271,12 @@ impl Wait {
     }
 
     /// Whether a problem is about another unit of the command, which may not have been started yet.
-    fn names_other_unit(&self, name: &str, problem: &str) -> bool {
+    fn names_other_unit(&self, name: &str, problem: &Reason) -> bool {
         let has_failed = |other: &String| {
             self.failed.contains(other) || self.unreported.iter().any(|it| it.unit == *other)
         };
         let mut others = self.names.iter().filter(|other| *other != name);
-        others.any(|other| problem.contains(other.as_str()) && !has_failed(other))
+        others.any(|other| problem.mentions(other) && !has_failed(other))
     }
 
     fn fail(&mut self, name: &str, cause: FailureCause) {
@@ -276,7 +290,7 @@ impl Wait {
 
     fn fail_all_as_timed_out(&mut self) {
         for (name, unit) in std::mem::take(&mut self.units) {
-            let cause = FailureCause::TimedOut(unit.describe().to_owned());
+            let cause = FailureCause::TimedOut(unit.reason().clone());
             self.unreported.push(Failure { unit: name, cause });
         }
     }
@@ -288,7 +302,7 @@ impl Wait {
                 .pending_time()
                 .is_some_and(|time| time >= PENDING_LIMIT)
             {
-                expired.push((name.clone(), unit.describe().to_owned()));
+                expired.push((name.clone(), unit.reason().clone()));
             }
         }
         for (name, reason) in expired {

@@ -8,6 +8,7 @@ use anyhow::Context;
 use api_types::v2::Cordon;
 use clap::Args;
 use client::{Client, UnitWatch};
+use outcome::drain_outcome;
 use tokio::time::{Instant, interval};
 
 use super::cordon::Reason;
@@ -18,7 +19,7 @@ use crate::handover::still_running_note;
 use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::machines::{self, MachineRef};
 use crate::output;
-use crate::wait::{MoveOutcome, drain_outcome};
+use crate::wait::name;
 
 /// Cordon machines and move their units to other machines
 #[derive(Debug, Args)]
@@ -215,13 +216,11 @@ async fn wait(
             received = watch.next() => {
                 let status = received?;
                 match drain_outcome(&status, &drained).filter(|_| waiting.remove(&status.name)) {
-                    Some(MoveOutcome::Failed(problem)) => {
-                        let error = problem + &still_running_note(&status);
+                    Some(Err(problem)) => {
+                        let error = problem.describe(name) + &still_running_note(&status);
                         failed.insert(status.name, error);
                     }
-                    Some(MoveOutcome::Arrived(message) | MoveOutcome::Skipped(message)) => {
-                        output::print(&message);
-                    }
+                    Some(Ok(success)) => output::print(&success.describe(&status.name, name)),
                     None => {}
                 }
             }

@@ -15,7 +15,7 @@ use crate::quadlets::{with_members, with_needed};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
 use crate::unit_changes::{UnitChange, apply_changes};
-use crate::wait::{Goal, describe};
+use crate::wait::{self, Goal};
 
 /// Schedule units without starting them
 #[derive(Debug, Args)]
@@ -134,7 +134,10 @@ fn mention_finished(status: &UnitStatus) {
     let mut states = status.states.iter();
     let is_finished = |state: &MachineUnitState| state.activity() == Activity::Finished;
     if states.any(is_finished) {
-        let (name, details) = (&status.name, describe(status));
+        let (name, details) = (
+            &status.name,
+            outcome::Reason::state(status).describe(wait::name),
+        );
         output::eprint(&format!(
             "Unit {name} has finished: {details}; start it again with \"fleetctl restart {name}\""
         ));

@@ -5,16 +5,17 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use api_types::v2::{StickyUnit, UnitStatus};
 use clap::Args;
 use client::{Client, UnitWatch};
+use outcome::{Success, TrackedUnit, goal_after_move, move_outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::handover::still_running_note;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::wait::{MoveOutcome, Progress, TrackedUnit, goal_after_move, move_outcome};
+use crate::wait::{Progress, name, now};
 use crate::{format, machines, output};
 
 /// Move a unit to another machine, together with the units tied to it
@@ -67,10 +68,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&format!("Triggered unit {unit} move"));
     } else {
         let moved = move_and_wait(client, &unit, &machine.id).await?;
-        if moved.is_skipped {
-            bail!("{}; see \"fleetctl why {unit}\"", moved.message);
+        let message = moved.describe(&unit, name);
+        if moved.is_skipped() {
+            bail!("{message}; see \"fleetctl why {unit}\"");
         }
-        output::print(&moved.message);
+        output::print(&message);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -92,14 +94,6 @@ async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyho
     Ok(data.is_some())
 }
 
-/// A move that has not failed.
-pub(crate) struct Moved {
-    /// What has become of the unit.
-    pub(crate) message: String,
-    /// Whether the new machine does not meet a condition of the unit.
-    is_skipped: bool,
-}
-
 /// Moves a unit, and waits until it has reached its desired state on the new machine. Only waits if
 /// the unit is there already: it may have followed another unit.
 ///
@@ -109,7 +103,7 @@ pub(crate) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,
-) -> anyhow::Result<Moved> {
+) -> anyhow::Result<Success> {
     let mut moving = MovingUnit::watch(client, unit).await?;
     let before = moving.status.clone();
     if before.exists && move_outcome(&before, &before, machine_id).is_none() {
@@ -122,17 +116,10 @@ pub(crate) async fn move_and_wait(
             return Err(unit_not_found(client, unit).await);
         }
         if let Some(outcome) = move_outcome(&before, status, machine_id) {
-            let is_skipped = matches!(outcome, MoveOutcome::Skipped(_));
-            return match outcome {
-                MoveOutcome::Arrived(message) | MoveOutcome::Skipped(message) => Ok(Moved {
-                    message,
-                    is_skipped,
-                }),
-                MoveOutcome::Failed(problem) => bail!(
-                    "Unit {unit} failed after the move: {problem}{}",
-                    still_running_note(status)
-                ),
-            };
+            return outcome.map_err(|problem| {
+                let (problem, note) = (problem.describe(name), still_running_note(status));
+                anyhow!("Unit {unit} failed after the move: {problem}{note}")
+            });
         }
         if status.machine_id == machine_id {
             moving.next_status().await?;
@@ -180,7 +167,7 @@ impl MovingUnit {
     async fn watch(client: &Client, unit: &str) -> anyhow::Result<Self> {
         let mut watch = UnitWatch::open(client.clone(), vec![unit.to_owned()]).await?;
         let status = watch.next().await?;
-        let tracked = TrackedUnit::new(goal_after_move(&status), &status, None);
+        let tracked = TrackedUnit::new(goal_after_move(&status), &status, None, now());
         Ok(MovingUnit {
             watch,
             status,
@@ -196,12 +183,12 @@ impl MovingUnit {
                 received = self.watch.next() => {
                     let status = received?;
                     for tracked in self.tracked.values_mut() {
-                        tracked.update_with_goal(goal_after_move(&status), status.clone());
+                        tracked.update_with_goal(goal_after_move(&status), status.clone(), now());
                     }
                     self.status = status;
                     return Ok(());
                 }
-                () = sleep(TICK) => self.progress.report(&self.tracked),
+                () = sleep(TICK) => self.progress.report(&mut self.tracked),
             }
         }
     }

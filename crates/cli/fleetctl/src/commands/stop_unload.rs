@@ -16,7 +16,7 @@ use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::unit_argument::{UnitArgument, expand_patterns};
 use crate::unit_changes::{UnitChange, apply_changes};
-use crate::wait::{Goal, on_previous_machine};
+use crate::wait::Goal;
 use crate::{orphans, output};
 
 /// Stop units; they stay scheduled
@@ -159,9 +159,10 @@ fn report_unstoppable(units: &[UnitStatus]) -> bool {
     let mut any = false;
     for unit in units {
         let name = &unit.name;
-        if let Some(state) =
-            on_previous_machine(unit).filter(|_| unit.desired_state == DesiredState::Loaded)
+        if let Some(state) = outcome::on_previous_machine(unit)
+            .filter(|_| unit.desired_state == DesiredState::Loaded)
         {
+            let state = state.describe(crate::wait::name);
             output::eprint(&format!(
                 "Unable to stop unit {name}: {state}; \"fleetctl unload {name}\" stops it there"
             ));

@@ -53,11 +53,11 @@ pub(crate) async fn rebalance(
     moves: &[PlannedMove],
     print: fn(&str),
 ) -> anyhow::Result<()> {
-    for planned in moves {
+    for PlannedMove { unit, to, .. } in moves {
         print(
-            &move_and_wait(client, &planned.unit, &planned.to)
+            &move_and_wait(client, unit, to)
                 .await?
-                .message,
+                .describe(unit, crate::wait::name),
         );
     }
     Ok(())

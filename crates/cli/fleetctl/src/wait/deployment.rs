@@ -8,13 +8,12 @@ use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
 use client::{Client, ClientError};
 use model::DesiredState;
 use model::deployment::{Action, Phase, Progress};
+use outcome::{FailureCause, Reason, Success, machine_count};
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
-use super::phase::global::machines as machine_count;
 use super::progress::{self, STALL_TIME};
-use super::tracked_unit::FailureCause;
-use super::{Goal, is_skipped, services, statuses, success_message, wait_limit};
+use super::{Goal, services, statuses, success_message, wait_limit};
 use crate::connect::read_machine_names;
 use crate::format::{self, MachineAddresses, names};
 use crate::output;
@@ -211,7 +210,7 @@ impl<'a> Report<'a> {
             let without_status = || format!("Unit {} {}", unit.name, unit.desired_state);
             let line = status.map_or_else(without_status, success_message);
             match (&mut self.machines, status) {
-                (Some(machines), Some(status)) if !is_skipped(status) => {
+                (Some(machines), Some(status)) if !Success::of(status).is_skipped() => {
                     let place = match status.machine_id.as_str() {
                         "" => machine_count(status.states.len()),
                         id => format::machine_id(id, false),
@@ -252,9 +251,9 @@ impl<'a> Report<'a> {
                 .remove(unit);
             let cause = match status {
                 Some(status) if status.waits_for_machine() => {
-                    FailureCause::Pending(status.pending_reason)
+                    FailureCause::Pending(Reason::Reported(status.pending_reason))
                 }
-                _ => FailureCause::Failed(reason.clone()),
+                _ => FailureCause::Failed(Reason::Reported(reason.clone())),
             };
             let unit = unit.clone();
             failure::report(self.client, goal(planned), &[Failure { unit, cause }]);

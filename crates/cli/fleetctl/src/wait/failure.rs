@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use client::Client;
+use outcome::{FailureCause, Goal};
 
-use super::goal::Goal;
-use super::tracked_unit::FailureCause;
+use super::name;
 use crate::{format, output};
 
 /// A unit that did not reach its goal.
@@ -20,19 +20,26 @@ pub(crate) struct Failure {
 
 /// Prints a line for each failure. Units that are pending for the same reason share a line.
 pub(crate) fn report(client: &Client, goal: Goal, failures: &[Failure]) {
-    let mut pending: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut pending: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for Failure { unit, cause } in failures {
         match cause {
-            FailureCause::Failed(problem) => output::eprint(&failed(client, goal, unit, problem)),
-            FailureCause::Superseded(change) => {
-                output::eprint(&format!("Stopped waiting for {unit}: {change}"))
+            FailureCause::Failed(problem) => {
+                output::eprint(&failed(client, goal, unit, &problem.describe(name)))
             }
-            FailureCause::TimedOut(state) => output::eprint(&timed_out(goal, unit, state)),
-            FailureCause::Pending(reason) => pending.entry(reason).or_default().push(unit),
+            FailureCause::Superseded(change) => output::eprint(&format!(
+                "Stopped waiting for {unit}: {}",
+                change.describe(name)
+            )),
+            FailureCause::TimedOut(state) => {
+                output::eprint(&timed_out(goal, unit, &state.describe(name)))
+            }
+            FailureCause::Pending(reason) => {
+                pending.entry(reason.describe(name)).or_default().push(unit)
+            }
         }
     }
     for (reason, units) in pending {
-        output::eprint(&still_pending(goal, &units, reason));
+        output::eprint(&still_pending(goal, &units, &reason));
     }
 }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 use api_types::v2::{Operation, OperationStep, UnitStatus};
 use client::{Client, ClientError};
 use model::operation::{Action, Progress, State};
+use outcome::{FailureCause, Reason};
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
 use super::progress::{self, STALL_TIME};
-use super::tracked_unit::FailureCause;
 use super::{Goal, statuses, success_message};
 use crate::format::{MachineAddresses, names};
 use crate::handover::still_running_note;
@@ -74,8 +74,8 @@ async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
             let machines = client.machines().await.unwrap_or_default();
             MachineAddresses::new(machines).machine(&step.machine_id, false)
         };
-        let mut fail = |cause| {
-            let unit = unit.clone();
+        let mut fail = |cause: fn(Reason) -> FailureCause| {
+            let (unit, cause) = (unit.clone(), cause(Reason::Reported(reason.clone())));
             failures.push(Failure { unit, cause });
         };
         match (step.progress.known(), step.action.known()) {
@@ -89,7 +89,7 @@ async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
                     machine().await
                 ));
             }
-            (Some(Progress::Superseded), _) => fail(FailureCause::Superseded(reason)),
+            (Some(Progress::Superseded), _) => fail(FailureCause::Superseded),
             (Some(Progress::Refused), Some(Action::Move)) => {
                 output::eprint(&format!("Unit {unit} was not moved: {reason}"));
             }
@@ -98,8 +98,8 @@ async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
                 machine().await,
                 still_running_note(status)
             )),
-            (Some(Progress::Pending), _) => fail(FailureCause::Pending(reason)),
-            _ => fail(FailureCause::Failed(reason)),
+            (Some(Progress::Pending), _) => fail(FailureCause::Pending),
+            _ => fail(FailureCause::Failed),
         }
     }
     failure::report(client, Goal::Started, &failures);

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::Client;
+use outcome::{Goal, TrackedUnit};
 use tokio::time::Instant;
 
-use super::goal::Goal;
-use super::tracked_unit::TrackedUnit;
+use super::now;
 use crate::{format, output};
 
 /// Time without progress after which units are reported.
@@ -51,27 +51,31 @@ impl Progress {
         let statuses = super::statuses(client, units.take(MAX_EXPLAINED)).await;
         let tracked = statuses.into_iter().filter_map(|(name, status)| {
             let goal = Goal::from(status.desired_state.known()?);
-            Some((name, TrackedUnit::new(goal, &status, None)))
+            Some((name, TrackedUnit::new(goal, &status, None, now())))
         });
-        self.report(&tracked.collect());
+        self.report(&mut tracked.collect());
     }
 
     /// Prints what `units` are waiting for, unless it has been printed. Units with the same reason
     /// share a line.
-    pub(crate) fn report(&mut self, units: &BTreeMap<String, TrackedUnit>) {
+    pub(crate) fn report(&mut self, units: &mut BTreeMap<String, TrackedUnit>) {
         let is_stalled = self.is_stalled();
-        let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        let mut by_reason: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (name, unit) in units {
+            unit.advance(now());
             let is_late = is_stalled && !unit.is_settling();
             let is_pending = unit.pending_time().is_some_and(|time| time >= PENDING_TIME);
             if is_late || is_pending {
-                by_reason.entry(unit.describe()).or_default().push(name);
+                by_reason
+                    .entry(unit.reason().describe(super::name))
+                    .or_default()
+                    .push(name);
             }
         }
         for (reason, names) in by_reason.into_iter().take(MAX_MESSAGES) {
             let mut has_new = false;
             for name in &names {
-                let pair = ((*name).to_owned(), reason.to_owned());
+                let pair = ((*name).to_owned(), reason.clone());
                 has_new |= self.reported.insert(pair);
             }
             if has_new {

@@ -3,11 +3,11 @@
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::Activity;
 
-use super::Phase;
-use crate::format;
+use crate::phase::Phase;
+use crate::{Machine, Reason};
 
 /// How far the start of a global unit is. Machines that skip it because of a condition do not count.
-pub(super) fn start_phase(status: &UnitStatus) -> Phase {
+pub(crate) fn start_phase(status: &UnitStatus) -> Phase {
     let has_current_file = |state: &&MachineUnitState| state.hash == status.hash;
     let states = || status.states.iter().filter(has_current_file);
     if let Some(failure) = states().find_map(failure) {
@@ -23,13 +23,12 @@ pub(super) fn start_phase(status: &UnitStatus) -> Phase {
     if done >= status.scheduled_machines {
         Phase::Reached
     } else {
-        let all = machines(status.scheduled_machines);
-        Phase::InProgress(format!("started on {done} of {all}"))
+        Phase::InProgress(Reason::StartedOn(done, status.scheduled_machines))
     }
 }
 
 /// Why a global unit has failed on a machine; none if it has not.
-pub(crate) fn failure(state: &MachineUnitState) -> Option<String> {
+pub(crate) fn failure(state: &MachineUnitState) -> Option<Reason> {
     let is_down = matches!(
         state.activity(),
         Activity::Failed | Activity::Exited | Activity::Unhealthy
@@ -38,27 +37,8 @@ pub(crate) fn failure(state: &MachineUnitState) -> Option<String> {
         "" if is_down => state.reason(),
         crash => crash,
     };
-    let machine = format::machine_id(&state.machine_id, false);
-    (!reason.is_empty()).then(|| format!("on {machine}: {reason}"))
-}
-
-/// The message for a global unit that runs on its machines.
-pub(super) fn success_message(status: &UnitStatus) -> String {
-    let skips = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
-    let skipped = status.states.iter().filter(skips).count();
-    let running = status.states.len() - skipped;
-    let text = format!("Unit {} launched on {}", status.name, machines(running));
-    match skipped {
-        0 => text,
-        _ => format!("{text}, skipped on {}", machines(skipped)),
-    }
-}
-
-pub(crate) fn machines(count: usize) -> String {
-    match count {
-        1 => "1 machine".to_owned(),
-        _ => format!("{count} machines"),
-    }
+    let machine = Machine::new(&state.machine_id, "");
+    (!reason.is_empty()).then(|| Reason::OnMachine(machine, reason.to_owned()))
 }
 
 #[cfg(test)]
@@ -86,13 +66,14 @@ mod tests {
     #[test]
     fn unit_has_started_when_all_its_machines_run_it() {
         let running = ("active", "");
-        let in_progress = Phase::InProgress("started on 1 of 2 machines".to_owned());
+        let in_progress = Phase::InProgress(Reason::StartedOn(1, 2));
         assert_eq!(start_phase(&status(&[running])), in_progress);
         let starting = status(&[running, ("activating", "")]);
         assert_eq!(start_phase(&starting), in_progress);
         assert_eq!(start_phase(&status(&[running, running])), Phase::Reached);
         let failed = status(&[running, ("failed", "no such file")]);
-        let problem = "on 1f8dd964...: no such file".to_owned();
+        let problem =
+            Reason::OnMachine(Machine::new("1f8dd9642222", ""), "no such file".to_owned());
         assert_eq!(start_phase(&failed), Phase::Failed(problem));
     }
 }

@@ -8,23 +8,15 @@ use std::collections::BTreeSet;
 use api_types::v2::{FailedAttempt, UnitStatus};
 use model::{Activity, DesiredState, Ending};
 
-use super::goal::Goal;
-use super::phase::{Phase, current_state, describe, phase, success_message};
-use crate::format;
+use crate::phase::{Phase, current_state, phase};
+use crate::{Goal, Machine, Reason, Success};
 
-/// How a move has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum MoveOutcome {
-    /// The unit has its desired state on the new machine. Has the message.
-    Arrived(String),
-    /// The new machine does not meet a condition of the unit. Has the message.
-    Skipped(String),
-    /// The unit has failed on the new machine. Has a description.
-    Failed(String),
-}
+/// How a move has ended: the unit has its desired state on the new machine, is skipped there, or has
+/// failed there.
+pub type MoveOutcome = Result<Success, Reason>;
 
 /// The goal of a unit that is moved to another machine.
-pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
+pub fn goal_after_move(status: &UnitStatus) -> Goal {
     match status.desired_state.known() {
         Some(DesiredState::Launched) => Goal::Started,
         _ => Goal::Loaded,
@@ -33,7 +25,7 @@ pub(crate) fn goal_after_move(status: &UnitStatus) -> Goal {
 
 /// The outcome of a move to `machine_id`. `before` is the status before the request. `None` while the
 /// unit is on its way, and if it has not been on the machine.
-pub(crate) fn move_outcome(
+pub fn move_outcome(
     before: &UnitStatus,
     status: &UnitStatus,
     machine_id: &str,
@@ -51,23 +43,23 @@ pub(crate) fn move_outcome(
 
 /// The outcome for a unit that leaves one of the `drained` machines for whichever the leader chooses.
 /// `None` while it is on its way, or still runs on a drained machine.
-pub(crate) fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<MoveOutcome> {
+pub fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<MoveOutcome> {
     if status.desired_state.known() < Some(DesiredState::Loaded) {
         // another client has unloaded the unit
-        return Some(MoveOutcome::Arrived(success_message(status)));
+        return Some(Ok(Success::of(status)));
     }
     if status.rescheduling || drained.contains(status.machine_id.as_str()) {
         return None;
     }
     let outcome = match status.machine_id.as_str() {
-        "" if status.skipped => MoveOutcome::Skipped(success_message(status)),
+        "" if status.skipped => Ok(Success::of(status)),
         "" if status.pending_reason.is_empty() || status.failed_attempts.is_empty() => return None,
-        "" => MoveOutcome::Failed(status.pending_reason.clone()),
+        "" => Err(Reason::Reported(status.pending_reason.clone())),
         _ => outcome_on_new_machine(status)?,
     };
     let mut states = status.states.iter();
     let has_left = states.all(|state| !drained.contains(state.machine_id.as_str()));
-    (has_left || matches!(outcome, MoveOutcome::Failed(_))).then_some(outcome)
+    (has_left || outcome.is_err()).then_some(outcome)
 }
 
 fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a FailedAttempt> {
@@ -76,16 +68,12 @@ fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a Failed
 }
 
 fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
-    let machine = format::machine(&attempt.machine_id, &attempt.primary_ip, false);
+    let machine = Machine::new(&attempt.machine_id, &attempt.primary_ip);
     let unmet = Ending::Skipped(attempt.condition.clone()).explanation();
     match attempt.condition.as_str() {
-        "" => MoveOutcome::Failed(format!(
-            "{machine} could not run it, and the leader has rescheduled it; see \"fleetctl events {unit}\""
-        )),
-        assertion if assertion.starts_with("Assert") => {
-            MoveOutcome::Failed(format!("on {machine}: {unmet}"))
-        }
-        _ => MoveOutcome::Skipped(format!("Unit {unit} skipped on {machine}: {unmet}")),
+        "" => Err(Reason::Rescheduled(unit.to_owned(), machine)),
+        assertion if assertion.starts_with("Assert") => Err(Reason::OnMachine(machine, unmet)),
+        _ => Ok(Success::Skipped(unmet, Some(machine))),
     }
 }
 
@@ -93,11 +81,9 @@ fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
 fn outcome_on_new_machine(status: &UnitStatus) -> Option<MoveOutcome> {
     let failed_start = current_state(status).filter(|it| it.start_failed && !it.crash.is_empty());
     match (outcome_on_its_machine(status), failed_start) {
-        (None | Some(MoveOutcome::Arrived(_)), Some(state)) => Some(MoveOutcome::Failed(format!(
-            "{}: {}",
-            describe(status),
-            state.crash
-        ))),
+        (None | Some(Ok(Success::Reached(..))), Some(state)) => {
+            Some(Err(Reason::problem(status, &state.crash)))
+        }
         (outcome, _) => outcome,
     }
 }
@@ -105,13 +91,12 @@ fn outcome_on_new_machine(status: &UnitStatus) -> Option<MoveOutcome> {
 fn outcome_on_its_machine(status: &UnitStatus) -> Option<MoveOutcome> {
     let has_failed = current_state(status).is_some_and(|it| it.activity() == Activity::Failed);
     match phase(goal_after_move(status), None, status) {
-        Phase::Reached | Phase::ProbablyReached => {
-            Some(MoveOutcome::Arrived(success_message(status)))
+        Phase::Reached | Phase::ProbablyReached | Phase::Skipped(_) => {
+            Some(Ok(Success::of(status)))
         }
-        Phase::Skipped(_) => Some(MoveOutcome::Skipped(success_message(status))),
-        Phase::Failed(problem) => Some(MoveOutcome::Failed(problem)),
+        Phase::Failed(problem) => Some(Err(problem)),
         // the machine does not meet an assertion
-        Phase::Interrupted(problem) if has_failed => Some(MoveOutcome::Failed(problem)),
+        Phase::Interrupted(problem) if has_failed => Some(Err(problem)),
         _ => None,
     }
 }
@@ -165,20 +150,20 @@ mod tests {
         assert_eq!(after(on("m1", Activity::Running)), None);
         assert_eq!(after(on("m2", Activity::Starting)), None);
         let seen = after(on("m2", Activity::Skipped));
-        assert!(matches!(seen, Some(MoveOutcome::Skipped(_))), "{seen:?}");
+        assert!(matches!(seen, Some(Ok(Success::Skipped(..)))), "{seen:?}");
         assert_eq!(after(returned(1, CONDITION)), seen);
         for cause in ["", "AssertPathExists=/srv"] {
             let outcome = after(returned(1, cause));
-            assert!(matches!(outcome, Some(MoveOutcome::Failed(_))), "{cause}");
+            assert!(matches!(outcome, Some(Err(_))), "{cause}");
         }
         let mut restarted = on("m2", Activity::Running);
         assert!(matches!(
             after(restarted.clone()),
-            Some(MoveOutcome::Arrived(_))
+            Some(Ok(Success::Reached(..)))
         ));
         restarted.states[0].start_failed = true;
         restarted.states[0].crash = "start failed".to_owned();
-        assert!(matches!(after(restarted), Some(MoveOutcome::Failed(_))));
+        assert!(matches!(after(restarted), Some(Err(_))));
     }
 
     #[test]
@@ -187,7 +172,7 @@ mod tests {
         assert_eq!(after(returned(1, CONDITION)), None);
         assert!(matches!(
             after(returned(2, CONDITION)),
-            Some(MoveOutcome::Skipped(_))
+            Some(Ok(Success::Skipped(..)))
         ));
     }
 
@@ -201,7 +186,7 @@ mod tests {
         assert_eq!(after(rescheduling), None);
         assert!(matches!(
             after(on("m3", Activity::Running)),
-            Some(MoveOutcome::Arrived(_))
+            Some(Ok(Success::Reached(..)))
         ));
         let reason = "no machine fits: 1 machine is cordoned; 1 does not meet a condition";
         let pending = UnitStatus {
@@ -210,6 +195,9 @@ mod tests {
             pending_reason: reason.to_owned(),
             ..returned(1, CONDITION)
         };
-        assert_eq!(after(pending), Some(MoveOutcome::Failed(reason.to_owned())));
+        assert_eq!(
+            after(pending),
+            Some(Err(Reason::Reported(reason.to_owned())))
+        );
     }
 }

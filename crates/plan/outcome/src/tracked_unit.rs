@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState, Order};
-use tokio::time::Instant;
 
-use super::goal::Goal;
-use super::order;
-use super::phase::{Phase, current_state, global, phase};
+use crate::phase::{Phase, current_state, phase};
+use crate::{Goal, Reason, global, order};
 
 /// Time after which a phase that may be older than the request counts.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -22,18 +20,18 @@ const CONFIRMATION_LIMIT: Duration = Duration::from_secs(15);
 
 /// One unit that a command waits for.
 #[derive(Debug)]
-pub(crate) struct TrackedUnit {
+pub struct TrackedUnit {
     goal: Goal,
     /// Hash of the submitted unit file, if there was one.
     hash: Option<String>,
     /// How long the unit must be active without a crash; zero if the end of its start counts.
-    pub(crate) settle_time: Duration,
+    pub settle_time: Duration,
     /// Whether the request changes the unit file or the desired state, or starts the unit again.
     is_change: bool,
     /// Whether it starts the unit again. The new attempt may end as the previous one did.
     starts_again: bool,
     /// The order that the request has given to the unit.
-    pub(super) order: Option<Order>,
+    pub order: Option<Order>,
     /// What machines reported before the request; for a global unit, as long as they report it.
     states_before: Vec<MachineUnitState>,
     /// Whether the cluster's records have shown the request.
@@ -41,29 +39,31 @@ pub(crate) struct TrackedUnit {
     /// Whether systemd has been seen starting or stopping the unit since.
     acted: bool,
     /// The latest status.
-    pub(crate) status: UnitStatus,
+    pub status: UnitStatus,
     phase: Phase,
     /// When the unit entered its phase.
-    phase_since: Instant,
+    phase_since: Duration,
+    /// The latest time that it was given.
+    now: Duration,
 }
 
 /// Why a unit did not reach its goal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FailureCause {
-    /// The unit failed. Has a description.
-    Failed(String),
-    /// No machine can run the unit. Has the pending reason.
-    Pending(String),
-    /// Another client changed the unit. Has a description of the change.
-    Superseded(String),
-    /// The time limit of the command has passed. Has a description of the unit's state.
-    TimedOut(String),
+pub enum FailureCause {
+    /// The unit failed.
+    Failed(Reason),
+    /// No machine can run the unit.
+    Pending(Reason),
+    /// Another client changed the unit.
+    Superseded(Reason),
+    /// The time limit of the command has passed.
+    TimedOut(Reason),
 }
 
 impl TrackedUnit {
     /// The request starts a unit again that is down although it is launched.
     #[must_use]
-    pub(crate) fn starting_again(mut self) -> Self {
+    pub fn starting_again(mut self) -> Self {
         self.is_change = true;
         self.starts_again = true;
         self
@@ -71,7 +71,7 @@ impl TrackedUnit {
 
     /// The request has given an order to the unit.
     #[must_use]
-    pub(super) fn with_order(mut self, order: Order) -> Self {
+    pub fn with_order(mut self, order: Order) -> Self {
         self.phase = order::phase(order, self.phase, &self.status);
         self.order = Some(order);
         self
@@ -79,7 +79,7 @@ impl TrackedUnit {
 
     /// Starts tracking a unit. `before` is its status before the request, `hash` that of the
     /// submitted unit file, if there was one.
-    pub(crate) fn new(goal: Goal, before: &UnitStatus, hash: Option<String>) -> Self {
+    pub fn new(goal: Goal, before: &UnitStatus, hash: Option<String>, now: Duration) -> Self {
         let phase = phase(goal, hash.as_deref(), before);
         TrackedUnit {
             goal,
@@ -93,12 +93,24 @@ impl TrackedUnit {
             acted: false,
             status: before.clone(),
             phase,
-            phase_since: Instant::now(),
+            phase_since: now,
+            now,
         }
     }
 
+    /// Records that time has passed.
+    pub fn advance(&mut self, now: Duration) {
+        self.now = now;
+    }
+
+    /// How long the unit has been in its phase.
+    fn age(&self) -> Duration {
+        self.now.saturating_sub(self.phase_since)
+    }
+
     /// Records a new status.
-    pub(crate) fn update(&mut self, mut status: UnitStatus) {
+    pub fn update(&mut self, mut status: UnitStatus, now: Duration) {
+        self.now = now;
         self.note_late_explanations(&status);
         if status.global {
             // a machine that has reported a change has made another attempt
@@ -119,7 +131,7 @@ impl TrackedUnit {
             |state: &MachineUnitState| state.starting || state.activity().is_transitional();
         self.acted |= self.confirmed && status.states.iter().any(is_acting);
         if std::mem::discriminant(&phase) != std::mem::discriminant(&self.phase) {
-            self.phase_since = Instant::now();
+            self.phase_since = now;
         }
         self.phase = phase;
         self.status = status;
@@ -142,14 +154,14 @@ impl TrackedUnit {
     }
 
     /// Records a new status and the goal that follows from it: that of a unit on the move.
-    pub(crate) fn update_with_goal(&mut self, goal: Goal, status: UnitStatus) {
+    pub fn update_with_goal(&mut self, goal: Goal, status: UnitStatus, now: Duration) {
         self.goal = goal;
-        self.update(status);
+        self.update(status, now);
     }
 
     /// The outcome, or `None` while the unit is on its way. `is_polled`: the status comes from API
     /// v1, which does not report start jobs.
-    pub(crate) fn outcome(&self, is_polled: bool) -> Option<Result<(), FailureCause>> {
+    pub fn outcome(&self, is_polled: bool) -> Option<Result<(), FailureCause>> {
         if self.status.rescheduling && self.confirmed && !self.goal.is_shutdown() {
             // the outcome is that on the next machine
             return None;
@@ -160,38 +172,36 @@ impl TrackedUnit {
             SETTLE_TIME
         };
         let job_ended = !is_polled && self.goal == Goal::Started && self.start_job_ended();
-        let is_certain = self.acted || job_ended || self.phase_since.elapsed() >= settle_time;
+        let is_certain = self.acted || job_ended || self.age() >= settle_time;
         if let Some(crash) = self.crash() {
             let problem = match &self.phase {
                 // also names the machine
-                Phase::Failed(problem) if self.settle_time.is_zero() => problem,
-                _ => crash,
+                Phase::Failed(problem) if self.settle_time.is_zero() => problem.clone(),
+                _ => Reason::Reported(crash.to_owned()),
             };
-            return Some(Err(FailureCause::Failed(problem.to_owned())));
+            return Some(Err(FailureCause::Failed(problem)));
         }
         match &self.phase {
-            Phase::Reached => (self.phase_since.elapsed() >= self.settle_time).then_some(Ok(())),
+            Phase::Reached => (self.age() >= self.settle_time).then_some(Ok(())),
             Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
             Phase::ProbablyReached if is_certain => Some(self.check_exit()),
             // a server of an earlier release does not say whether the leader tries another machine
-            Phase::Skipped(_) if self.phase_since.elapsed() >= settle_time => Some(Ok(())),
-            Phase::Interrupted(problem) if self.phase_since.elapsed() >= CONFIRMATION_LIMIT => {
+            Phase::Skipped(_) if self.age() >= settle_time => Some(Ok(())),
+            Phase::Interrupted(problem) if self.age() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
             // a unit that could not be started can still be stopped
             Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => {
                 let mut states = self.status.states.iter();
                 let stays_up = states.any(|state| state.active_state() == ActiveState::Active);
-                (stays_up && self.phase_since.elapsed() >= CONFIRMATION_LIMIT)
+                (stays_up && self.age() >= CONFIRMATION_LIMIT)
                     .then(|| Err(FailureCause::Failed(problem.clone())))
             }
             Phase::Failed(_) if self.is_unexplained() || self.is_outdated() => None,
             Phase::Failed(problem) if is_certain => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
-            Phase::Superseded(change)
-                if self.confirmed || self.phase_since.elapsed() >= CONFIRMATION_LIMIT =>
-            {
+            Phase::Superseded(change) if self.confirmed || self.age() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Superseded(change.clone())))
             }
             _ => None,
@@ -200,8 +210,8 @@ impl TrackedUnit {
 
     /// Whether a failure because of another unit may still pass: its machine tries again as soon as that
     /// unit is there.
-    pub(crate) fn may_recover(&self) -> bool {
-        self.phase_since.elapsed() < CONFIRMATION_LIMIT
+    pub fn may_recover(&self) -> bool {
+        self.age() < CONFIRMATION_LIMIT
     }
 
     /// Whether the machine has not reported yet what has become of the requested start.
@@ -214,7 +224,7 @@ impl TrackedUnit {
             !self.acted && self.status.states == self.states_before
         };
         let is_start = self.is_change && self.goal == Goal::Started;
-        is_start && is_unchanged && self.phase_since.elapsed() < CONFIRMATION_LIMIT
+        is_start && is_unchanged && self.age() < CONFIRMATION_LIMIT
     }
 
     /// Whether the machine still reports how the unit had ended before it was asked to start again.
@@ -227,7 +237,7 @@ impl TrackedUnit {
         let must_settle = !self.settle_time.is_zero();
         let state = current_state(&self.status).filter(|_| must_settle);
         match state.filter(|state| state.activity() == Activity::Exited) {
-            Some(state) => Err(FailureCause::Failed(state.ending.clone())),
+            Some(state) => Err(FailureCause::Failed(Reason::Reported(state.ending.clone()))),
             None => Ok(()),
         }
     }
@@ -258,10 +268,7 @@ impl TrackedUnit {
     fn is_unexplained(&self) -> bool {
         let has_reason = current_state(&self.status).is_none_or(|state| !state.problem.is_empty());
         let must_settle = !self.settle_time.is_zero();
-        must_settle
-            && !self.status.global
-            && !has_reason
-            && self.phase_since.elapsed() < EXPLANATION_LIMIT
+        must_settle && !self.status.global && !has_reason && self.age() < EXPLANATION_LIMIT
     }
 
     /// Whether the machine reports that the start job has ended, and did not report the same before
@@ -274,17 +281,18 @@ impl TrackedUnit {
     }
 
     /// Whether a machine reported this problem before the request.
-    fn is_known(&self, problem: &str) -> bool {
-        self.states_before
-            .iter()
-            .any(|state| !state.problem.is_empty() && problem.ends_with(&state.problem))
+    fn is_known(&self, reason: &Reason) -> bool {
+        let Reason::State { problem, .. } = reason else {
+            return false;
+        };
+        !problem.is_empty() && self.states_before.iter().any(|it| it.problem == *problem)
     }
 
     /// Whether the outcome is due within moments.
-    pub(crate) fn is_settling(&self) -> bool {
+    pub fn is_settling(&self) -> bool {
         match self.phase {
             Phase::Reached | Phase::ProbablyReached => true,
-            Phase::Failed(_) => self.phase_since.elapsed() < POLLED_SETTLE_TIME,
+            Phase::Failed(_) => self.age() < POLLED_SETTLE_TIME,
             // the machine checks that the service does not fail at once
             Phase::InProgress(_) => current_state(&self.status).is_some_and(|state| {
                 state.starting
@@ -295,25 +303,23 @@ impl TrackedUnit {
         }
     }
 
-    /// Describes what the unit is waiting for, or its state.
-    pub(crate) fn describe(&self) -> &str {
+    /// What the unit is waiting for, or its state.
+    pub fn reason(&self) -> &Reason {
         match &self.phase {
-            Phase::Reached if !self.settle_time.is_zero() => {
-                "active, but not for as long as UpdateSettleSec= says"
-            }
-            Phase::Reached | Phase::ProbablyReached => "systemd has not reported the result yet",
-            Phase::Superseded(_) => "the cluster has not confirmed the request yet",
-            Phase::Failed(text)
-            | Phase::InProgress(text)
-            | Phase::Interrupted(text)
-            | Phase::Pending(text)
-            | Phase::Skipped(text) => text,
+            Phase::Reached if !self.settle_time.is_zero() => &Reason::Unsettled,
+            Phase::Reached | Phase::ProbablyReached => &Reason::NoResult,
+            Phase::Superseded(_) => &Reason::Unconfirmed,
+            Phase::Failed(reason)
+            | Phase::InProgress(reason)
+            | Phase::Interrupted(reason)
+            | Phase::Pending(reason)
+            | Phase::Skipped(reason) => reason,
         }
     }
 
     /// How long the unit has been pending. `None` if it is not.
-    pub(crate) fn pending_time(&self) -> Option<Duration> {
-        matches!(self.phase, Phase::Pending(_)).then(|| self.phase_since.elapsed())
+    pub fn pending_time(&self) -> Option<Duration> {
+        matches!(self.phase, Phase::Pending(_)).then(|| self.age())
     }
 }
 
@@ -351,11 +357,11 @@ mod tests {
 
     /// Starts a unit with the status `before`.
     fn start(before: &UnitStatus) -> TrackedUnit {
-        TrackedUnit::new(Goal::Started, before, None)
+        TrackedUnit::new(Goal::Started, before, None, Duration::ZERO)
     }
 
     fn outcome_of(unit: &mut TrackedUnit, state: Option<MachineUnitState>) -> Option<bool> {
-        unit.update(status("launched", state));
+        unit.update(status("launched", state), unit.now);
         unit.outcome(false).map(|outcome| outcome.is_ok())
     }
 
@@ -389,10 +395,10 @@ mod tests {
     fn an_earlier_failure_does_not_count_while_the_leader_is_slow() {
         let failed = || state("launched", "failed", false);
         let mut unit = start(&status("loaded", failed()));
-        unit.update(status("launched", failed()));
-        unit.phase_since -= 2 * SETTLE_TIME;
+        unit.update(status("launched", failed()), unit.now);
+        unit.advance(unit.now + 2 * SETTLE_TIME);
         assert_eq!(unit.outcome(false), None);
-        unit.phase_since -= CONFIRMATION_LIMIT;
+        unit.advance(unit.now + CONFIRMATION_LIMIT);
         assert!(matches!(unit.outcome(false), Some(Err(_))));
     }
 
@@ -419,9 +425,9 @@ mod tests {
     #[test]
     fn a_new_attempt_counts_when_the_machine_has_recorded_it() {
         let mut unit = start(&skipped(0)).starting_again();
-        unit.phase_since -= 2 * SETTLE_TIME;
+        unit.advance(unit.now + 2 * SETTLE_TIME);
         assert_eq!(unit.outcome(false), None);
-        unit.update(skipped(1_795_824_004_000));
+        unit.update(skipped(1_795_824_004_000), unit.now);
         assert_eq!(unit.outcome(false), Some(Ok(())));
     }
 
@@ -431,8 +437,8 @@ mod tests {
         for mut down in [skipped(0), failed] {
             let mut unit = start(&status("inactive", None));
             down.rescheduling = true;
-            unit.update(down);
-            unit.phase_since -= 2 * CONFIRMATION_LIMIT;
+            unit.update(down, unit.now);
+            unit.advance(unit.now + 2 * CONFIRMATION_LIMIT);
             assert_eq!(unit.outcome(false), None);
             let running = state("launched", "active", false);
             assert_eq!(outcome_of(&mut unit, running), Some(true));
@@ -442,9 +448,12 @@ mod tests {
     #[test]
     fn with_api_v1_a_state_must_last_to_count() {
         let mut unit = start(&status("loaded", state("loaded", "inactive", false)));
-        unit.update(status("launched", state("launched", "inactive", false)));
+        unit.update(
+            status("launched", state("launched", "inactive", false)),
+            unit.now,
+        );
         assert_eq!(unit.outcome(true), None);
-        unit.phase_since -= POLLED_SETTLE_TIME;
+        unit.advance(unit.now + POLLED_SETTLE_TIME);
         assert_eq!(unit.outcome(true), Some(Ok(())));
     }
 }

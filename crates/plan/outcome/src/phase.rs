@@ -3,10 +3,7 @@
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState};
 
-use super::goal::Goal;
-use crate::format;
-
-pub(super) mod global;
+use crate::{Goal, Machine, Reason, global};
 
 /// How far a unit is on its way to a [`Goal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,19 +13,19 @@ pub(crate) enum Phase {
     /// The unit has reached the goal, unless the status is older than the request.
     ProbablyReached,
     /// The machine does not run the unit, because a condition is not met. The leader may try another
-    /// machine. Has a description.
-    Skipped(String),
+    /// machine.
+    Skipped(Reason),
     /// The unit was stopped with another one and starts again with it, or its machine does not meet an
-    /// assertion and the leader tries another one. Has a description.
-    Interrupted(String),
-    /// The unit has failed, unless the status is older than the request. Has a description.
-    Failed(String),
-    /// The unit is on its way. Has a description of its current state.
-    InProgress(String),
-    /// No machine can run the unit, or its machine is lost. Has the pending reason.
-    Pending(String),
-    /// The cluster's records differ from the request. Has a description of the difference.
-    Superseded(String),
+    /// assertion and the leader tries another one.
+    Interrupted(Reason),
+    /// The unit has failed, unless the status is older than the request.
+    Failed(Reason),
+    /// The unit is on its way.
+    InProgress(Reason),
+    /// No machine can run the unit, or its machine is lost.
+    Pending(Reason),
+    /// The cluster's records differ from the request.
+    Superseded(Reason),
 }
 
 /// How far a unit is on its way to `goal`. `hash` is that of the submitted unit file, if there was
@@ -46,7 +43,7 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
         }
         if !status.pending_reason.is_empty() {
             // the machine is lost: the state of the unit is unknown
-            return Phase::Pending(status.pending_reason.clone());
+            return Phase::Pending(Reason::Reported(status.pending_reason.clone()));
         }
     }
     let has_rejected =
@@ -67,23 +64,17 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
 }
 
 /// How the cluster's records differ from the request.
-fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<String> {
+fn difference(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Option<Reason> {
     if !status.exists {
-        return Some("it no longer exists".to_owned());
+        return Some(Reason::Destroyed);
     }
     if hash.is_some_and(|hash| hash != status.hash) {
-        return Some(format!(
-            "another client replaced its unit file ({:.7})",
-            status.hash
-        ));
+        return Some(Reason::FileReplaced(status.hash.clone()));
     }
     // a unit that its socket has started can be reloaded, too
     let is_activated = goal == Goal::Reloaded && status.desired_state == DesiredState::Loaded;
     if status.desired_state != goal.desired_state() && !is_activated {
-        return Some(format!(
-            "another client set its desired state to {}",
-            status.desired_state
-        ));
+        return Some(Reason::StateChanged(status.desired_state.clone()));
     }
     None
 }
@@ -93,10 +84,10 @@ fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
         return Phase::Reached;
     }
     match status.pending_reason.as_str() {
-        "" if status.global => Phase::InProgress(describe(status)),
-        "" => Phase::InProgress("not scheduled yet".to_owned()),
-        reason if status.skipped => Phase::Skipped(reason.to_owned()),
-        reason => Phase::Pending(reason.to_owned()),
+        "" if status.global => Phase::InProgress(Reason::state(status)),
+        "" => Phase::InProgress(Reason::NotScheduled),
+        reason if status.skipped => Phase::Skipped(Reason::Reported(reason.to_owned())),
+        reason => Phase::Pending(Reason::Reported(reason.to_owned())),
     }
 }
 
@@ -106,44 +97,44 @@ fn load_phase(status: &UnitStatus) -> Phase {
         Some(_) if status.current_state == DesiredState::Loaded => {
             on_previous_machine(status).map_or(Phase::Reached, Phase::InProgress)
         }
-        _ => Phase::InProgress(describe(status)),
+        _ => Phase::InProgress(Reason::state(status)),
     }
 }
 
 fn start_phase(status: &UnitStatus) -> Phase {
     let Some(state) = current_state(status) else {
-        return Phase::InProgress(describe(status));
+        return Phase::InProgress(Reason::state(status));
     };
     if state.starting {
-        return Phase::InProgress(describe(status));
+        return Phase::InProgress(Reason::state(status));
     }
     if !state.problem.is_empty() {
         return failed(status, state);
     }
     if status.current_state != DesiredState::Launched {
-        return Phase::InProgress(describe(status));
+        return Phase::InProgress(Reason::state(status));
     }
     let is_loaded = state.load == "loaded";
     match state.activity() {
         Activity::Running if is_loaded => Phase::Reached,
         // with API v1 also a queued start job
         Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
-        Activity::Skipped => Phase::Skipped(state.ending.clone()),
-        Activity::DependencyStopped => Phase::Interrupted(describe(status)),
+        Activity::Skipped => Phase::Skipped(Reason::Reported(state.ending.clone())),
+        Activity::DependencyStopped => Phase::Interrupted(Reason::state(status)),
         Activity::Failed if !state.ending.is_empty() && !status.skipped => {
-            Phase::Interrupted(describe(status))
+            Phase::Interrupted(Reason::state(status))
         }
-        activity if activity.is_transitional() => Phase::InProgress(describe(status)),
-        _ => Phase::Failed(describe(status)),
+        activity if activity.is_transitional() => Phase::InProgress(Reason::state(status)),
+        _ => Phase::Failed(Reason::state(status)),
     }
 }
 
 fn stop_phase(status: &UnitStatus) -> Phase {
     let Some(state) = current_state(status) else {
-        return Phase::InProgress(describe(status));
+        return Phase::InProgress(Reason::state(status));
     };
-    if let Some(description) = on_previous_machine(status) {
-        return Phase::InProgress(description);
+    if let Some(reason) = on_previous_machine(status) {
+        return Phase::InProgress(reason);
     }
     let is_unloaded = status.current_state == DesiredState::Loaded;
     match state.active_state() {
@@ -151,24 +142,19 @@ fn stop_phase(status: &UnitStatus) -> Phase {
         // a socket, timer or path unit has started it again
         ActiveState::Active if is_unloaded => Phase::ProbablyReached,
         _ if !state.problem.is_empty() => failed(status, state),
-        _ => Phase::InProgress(describe(status)),
+        _ => Phase::InProgress(Reason::state(status)),
     }
 }
 
-/// Describes a unit that is still up on a machine which it is leaving, as a job is until its run ends.
-pub(crate) fn on_previous_machine(status: &UnitStatus) -> Option<String> {
+/// The reason for a unit that is still up on a machine which it is leaving, as a job is until its run ends.
+pub fn on_previous_machine(status: &UnitStatus) -> Option<Reason> {
     let is_elsewhere = |state: &&MachineUnitState| {
         state.machine_id != status.machine_id && state.active_state().is_up()
     };
     let previous = status.states.iter().find(is_elsewhere)?;
-    let machine = format::machine_id(&previous.machine_id, false);
+    let machine = Machine::new(&previous.machine_id, "");
     let is_scheduled = !status.machine_id.is_empty();
-    is_scheduled.then(|| {
-        format!(
-            "still {} on its previous machine {machine}",
-            previous.active
-        )
-    })
+    is_scheduled.then(|| Reason::OnPreviousMachine(machine, previous.active.clone()))
 }
 
 fn unload_phase(status: &UnitStatus) -> Phase {
@@ -178,12 +164,12 @@ fn unload_phase(status: &UnitStatus) -> Phase {
     let mut states = status.states.iter();
     match states.find(|state| !state.problem.is_empty()) {
         Some(state) => failed(status, state),
-        None => Phase::InProgress(describe(status)),
+        None => Phase::InProgress(Reason::state(status)),
     }
 }
 
 fn failed(status: &UnitStatus, state: &MachineUnitState) -> Phase {
-    Phase::Failed(format!("{}: {}", describe(status), state.problem))
+    Phase::Failed(Reason::problem(status, &state.problem))
 }
 
 /// The state on the unit's machine, if it is one of the current unit file.
@@ -191,68 +177,43 @@ pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
     state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
 }
 
-pub(super) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
+pub(crate) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
     status
         .states
         .iter()
         .find(|state| status.machine_id.is_empty() || state.machine_id == status.machine_id)
 }
 
-/// Describes where a unit is scheduled and its systemd state there.
-pub(crate) fn describe(status: &UnitStatus) -> String {
-    let state = match state_on_its_machine(status) {
-        Some(state) => describe_state(state),
-        None => "no state reported yet".to_owned(),
-    };
-    match machine(status) {
-        Some(machine) => format!("scheduled on {machine}, {state}"),
-        None => state,
-    }
-}
-
-fn describe_state(state: &MachineUnitState) -> String {
-    let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
-    if state.starting && !is_started && !state.problem.is_empty() {
-        return format!("not started yet: {}", state.problem);
-    }
-    match (state.starting, state.active.as_str()) {
-        (true, "inactive") => "inactive, start job queued".to_owned(),
-        (true, "active") => "active, start job running".to_owned(),
-        _ if state.problem.is_empty() && !state.reason().is_empty() => {
-            format!("{} ({}): {}", state.active, state.sub, state.reason())
-        }
-        _ => format!("{} ({})", state.active, state.sub),
-    }
-}
-
-/// The message for a unit that has reached its goal, as in fleet 1.0, or that was skipped.
-pub(crate) fn success_message(status: &UnitStatus) -> String {
-    if status.global {
-        return global::success_message(status);
-    }
-    let skipped = current_state(status).filter(|state| state.activity() == Activity::Skipped);
-    let (outcome, reason) = match skipped {
-        Some(state) => ("skipped".to_owned(), format!(": {}", state.ending)),
-        None if status.skipped => ("skipped".to_owned(), format!(": {}", status.pending_reason)),
-        None => (status.current_state.to_string(), String::new()),
-    };
-    let name = &status.name;
-    match machine(status) {
-        Some(machine) => format!("Unit {name} {outcome} on {machine}{reason}"),
-        None => format!("Unit {name} {outcome}{reason}"),
-    }
-}
-
-fn machine(status: &UnitStatus) -> Option<String> {
-    let is_scheduled = !status.machine_id.is_empty();
-    is_scheduled.then(|| format::machine(&status.machine_id, &status.primary_ip, false))
-}
-
 #[cfg(test)]
 mod tests {
     use api_types::v2::Extensible;
 
-    use super::{Goal, MachineUnitState, Phase, UnitStatus, phase, success_message};
+    use super::{Goal, MachineUnitState, UnitStatus};
+    use crate::Success;
+
+    /// A phase with its reason in words.
+    #[derive(Debug, PartialEq, Eq)]
+    enum Phase {
+        Reached,
+        ProbablyReached,
+        Failed(String),
+        InProgress(String),
+        Pending(String),
+        Superseded(String),
+    }
+
+    fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phase {
+        let words = |it: crate::Reason| it.describe(|it| format!("{:.8}.../{}", it.id, it.address));
+        match super::phase(goal, hash, status) {
+            super::Phase::Reached => Phase::Reached,
+            super::Phase::ProbablyReached => Phase::ProbablyReached,
+            super::Phase::Failed(reason) => Phase::Failed(words(reason)),
+            super::Phase::InProgress(reason) => Phase::InProgress(words(reason)),
+            super::Phase::Pending(reason) => Phase::Pending(words(reason)),
+            super::Phase::Superseded(reason) => Phase::Superseded(words(reason)),
+            other => panic!("unexpected phase {other:?}"),
+        }
+    }
 
     fn status(desired: &str, current: &str, systemd: &str) -> UnitStatus {
         let mut fields = systemd.split('/').map(str::to_owned);
@@ -388,7 +349,8 @@ mod tests {
         assert_eq!(phase(Goal::Started, None, &unscheduled), pending);
         unscheduled.desired_state = Extensible::from_name("loaded");
         assert_eq!(phase(Goal::Stopped, None, &unscheduled), Phase::Reached);
-        assert_eq!(success_message(&unscheduled), "Unit a.service inactive");
+        let message = Success::of(&unscheduled).describe("a.service", |it| it.id.clone());
+        assert_eq!(message, "Unit a.service inactive");
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! What a command wants a unit to become.
+//! What a request wants a unit to become.
 
 use api_types::v2::UnitStatus;
 use model::DesiredState;
 
 /// The state that a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Goal {
+pub enum Goal {
     /// The cluster has the unit file; no machine is assigned.
     Submitted,
     /// A machine has the unit, and has not started it.
@@ -33,7 +33,7 @@ impl From<DesiredState> for Goal {
 
 impl Goal {
     /// The desired state that leads to this goal.
-    pub(crate) fn desired_state(self) -> DesiredState {
+    pub fn desired_state(self) -> DesiredState {
         match self {
             Goal::Loaded | Goal::Stopped => DesiredState::Loaded,
             Goal::Started | Goal::Reloaded => DesiredState::Launched,
@@ -42,13 +42,13 @@ impl Goal {
     }
 
     /// Whether a unit has the goal's state as its desired and, unless it is global, current state.
-    pub(crate) fn is_state_of(self, status: &UnitStatus) -> bool {
+    pub fn is_state_of(self, status: &UnitStatus) -> bool {
         let state = self.desired_state();
         status.desired_state == state && (status.global || status.current_state == state)
     }
 
     /// The name of the command with this goal.
-    pub(crate) fn command(self) -> &'static str {
+    pub fn command(self) -> &'static str {
         match self {
             Goal::Submitted => "submit",
             Goal::Loaded => "load",
@@ -60,7 +60,7 @@ impl Goal {
     }
 
     /// The first words of the command's errors, as in fleet 1.0.
-    pub(crate) fn error_prefix(self) -> &'static str {
+    pub fn error_prefix(self) -> &'static str {
         match self {
             Goal::Submitted => "Error creating units",
             Goal::Loaded => "Error loading units",
@@ -72,7 +72,7 @@ impl Goal {
     }
 
     /// Whether the command takes a unit down.
-    pub(crate) fn is_shutdown(self) -> bool {
+    pub fn is_shutdown(self) -> bool {
         matches!(self, Goal::Stopped | Goal::Unloaded)
     }
 }

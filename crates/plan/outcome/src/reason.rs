@@ -1,0 +1,246 @@
+//! Successes and reasons as types, and their words.
+
+use api_types::v2::{Extensible, MachineUnitState, UnitStatus};
+use model::{Activity, DesiredState};
+
+use crate::phase::{current_state, state_on_its_machine};
+
+/// Writes a machine for the reader of a message: a person gets its name, a script its ID.
+pub type Naming = fn(&Machine) -> String;
+
+/// A machine in a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Machine {
+    /// Its ID.
+    pub id: String,
+    /// Its address; empty if the message has none.
+    pub address: String,
+}
+
+/// Why a unit has not reached its goal, or not yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reason {
+    /// The unit has this state on its machine.
+    State {
+        /// None if it is global, or has no machine.
+        machine: Option<Machine>,
+        /// What systemd says.
+        state: Box<SystemdState>,
+        /// What the machine could not do; may be empty.
+        problem: String,
+    },
+    /// The unit has this problem on one of several machines.
+    OnMachine(Machine, String),
+    /// The explanation of the cluster: a pending reason, a crash, or how the unit has ended.
+    Reported(String),
+    /// The leader has not placed the unit yet.
+    NotScheduled,
+    /// The unit still has this ActiveState on the machine that it leaves.
+    OnPreviousMachine(Machine, String),
+    /// A global unit has started on so many of so many machines.
+    StartedOn(usize, usize),
+    /// This unit has failed on the machine, and has left it again.
+    Rescheduled(String, Machine),
+    /// Another client has destroyed the unit.
+    Destroyed,
+    /// Another client has submitted the unit file with this hash.
+    FileReplaced(String),
+    /// Another client has set this desired state.
+    StateChanged(Extensible<DesiredState>),
+    /// The unit runs, but has not settled.
+    Unsettled,
+    /// The status may be older than the request.
+    NoResult,
+    /// The records do not show the request.
+    Unconfirmed,
+}
+
+/// What systemd says about a unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SystemdState {
+    /// The machine has reported nothing.
+    Unknown,
+    /// The machine postpones the start for this reason.
+    Postponed(String),
+    /// The start job waits for other jobs.
+    JobQueued,
+    /// The unit is active, and its start job has not ended.
+    JobRunning,
+    /// ActiveState, SubState, and why the unit is down; the last may be empty.
+    Reported(String, String, String),
+}
+
+/// A unit that has reached its goal, or that was skipped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Success {
+    /// The unit has this state.
+    Reached(Extensible<DesiredState>, Option<Machine>),
+    /// This condition of the unit is not met.
+    Skipped(String, Option<Machine>),
+    /// So many machines run a global unit, and so many skip it.
+    Global(usize, usize),
+}
+
+impl Machine {
+    /// A machine with its address, which may be empty.
+    pub fn new(id: &str, address: &str) -> Self {
+        let (id, address) = (id.to_owned(), address.to_owned());
+        Machine { id, address }
+    }
+
+    /// The machine to which a unit is scheduled.
+    pub fn of(status: &UnitStatus) -> Option<Self> {
+        let is_scheduled = !status.machine_id.is_empty();
+        is_scheduled.then(|| Machine::new(&status.machine_id, &status.primary_ip))
+    }
+}
+
+impl Reason {
+    /// Where a unit is scheduled, and its state there.
+    pub fn state(status: &UnitStatus) -> Self {
+        Reason::problem(status, "")
+    }
+
+    /// As [`state`](Self::state), with what the machine could not do.
+    pub(crate) fn problem(status: &UnitStatus, problem: &str) -> Self {
+        Reason::State {
+            machine: Machine::of(status),
+            state: Box::new(
+                state_on_its_machine(status).map_or(SystemdState::Unknown, SystemdState::of),
+            ),
+            problem: problem.to_owned(),
+        }
+    }
+
+    /// Whether the cluster's explanation names a unit.
+    pub fn mentions(&self, unit: &str) -> bool {
+        self.describe(|_| String::new()).contains(unit)
+    }
+
+    /// The reason in words.
+    pub fn describe(&self, name: Naming) -> String {
+        match self {
+            Reason::State {
+                machine,
+                state,
+                problem,
+            } => {
+                let place = machine
+                    .as_ref()
+                    .map(|it| format!("scheduled on {}, ", name(it)));
+                explained(place.unwrap_or_default() + &state.describe(), problem)
+            }
+            Reason::OnMachine(machine, problem) => format!("on {}: {problem}", name(machine)),
+            Reason::Reported(text) => text.clone(),
+            Reason::NotScheduled => "not scheduled yet".to_owned(),
+            Reason::OnPreviousMachine(machine, active) => {
+                format!("still {active} on its previous machine {}", name(machine))
+            }
+            Reason::StartedOn(done, all) => format!("started on {done} of {}", machine_count(*all)),
+            Reason::Rescheduled(unit, machine) => format!(
+                "{} could not run it, and the leader has rescheduled it; see \"fleetctl events {unit}\"",
+                name(machine)
+            ),
+            Reason::Destroyed => "it no longer exists".to_owned(),
+            Reason::FileReplaced(hash) => {
+                format!("another client replaced its unit file ({hash:.7})")
+            }
+            Reason::StateChanged(state) => {
+                format!("another client set its desired state to {state}")
+            }
+            Reason::Unsettled => "active, but not for as long as UpdateSettleSec= says".to_owned(),
+            Reason::NoResult => "systemd has not reported the result yet".to_owned(),
+            Reason::Unconfirmed => "the cluster has not confirmed the request yet".to_owned(),
+        }
+    }
+}
+
+impl SystemdState {
+    fn of(state: &MachineUnitState) -> Self {
+        let is_started =
+            state.current_state == DesiredState::Launched && state.active_state().is_up();
+        let has_problem = !state.problem.is_empty();
+        match (state.starting, state.active.as_str()) {
+            (true, _) if !is_started && has_problem => {
+                SystemdState::Postponed(state.problem.clone())
+            }
+            (true, "inactive") => SystemdState::JobQueued,
+            (true, "active") => SystemdState::JobRunning,
+            _ => {
+                let reason = if has_problem { "" } else { state.reason() };
+                SystemdState::Reported(state.active.clone(), state.sub.clone(), reason.to_owned())
+            }
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            SystemdState::Unknown => "no state reported yet".to_owned(),
+            SystemdState::Postponed(problem) => format!("not started yet: {problem}"),
+            SystemdState::JobQueued => "inactive, start job queued".to_owned(),
+            SystemdState::JobRunning => "active, start job running".to_owned(),
+            SystemdState::Reported(active, sub, reason) => {
+                explained(format!("{active} ({sub})"), reason)
+            }
+        }
+    }
+}
+
+impl Success {
+    /// What has become of a unit that has not failed.
+    pub fn of(status: &UnitStatus) -> Self {
+        let is_skipped = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
+        if status.global {
+            let skipped = status.states.iter().filter(is_skipped).count();
+            return Success::Global(status.states.len() - skipped, skipped);
+        }
+        let machine = Machine::of(status);
+        match current_state(status).filter(is_skipped) {
+            Some(state) => Success::Skipped(state.ending.clone(), machine),
+            None if status.skipped => Success::Skipped(status.pending_reason.clone(), machine),
+            None => Success::Reached(status.current_state.clone(), machine),
+        }
+    }
+
+    /// Whether a machine does not meet a condition of the unit.
+    pub fn is_skipped(&self) -> bool {
+        matches!(self, Success::Skipped(..) | Success::Global(_, 1..))
+    }
+
+    /// The line about a unit, as in fleet 1.0.
+    pub fn describe(&self, unit: &str, name: Naming) -> String {
+        let on = |machine: &Option<Machine>| {
+            machine
+                .as_ref()
+                .map_or(String::new(), |it| format!(" on {}", name(it)))
+        };
+        match self {
+            Success::Reached(state, machine) => format!("Unit {unit} {state}{}", on(machine)),
+            Success::Skipped(unmet, machine) => {
+                format!("Unit {unit} skipped{}: {unmet}", on(machine))
+            }
+            Success::Global(running, 0) => {
+                format!("Unit {unit} launched on {}", machine_count(*running))
+            }
+            Success::Global(running, skipped) => {
+                let [running, skipped] = [*running, *skipped].map(machine_count);
+                format!("Unit {unit} launched on {running}, skipped on {skipped}")
+            }
+        }
+    }
+}
+
+/// Formats a number of machines as `1 machine` or `12 machines`.
+pub fn machine_count(count: usize) -> String {
+    match count {
+        1 => "1 machine".to_owned(),
+        _ => format!("{count} machines"),
+    }
+}
+
+fn explained(text: String, explanation: &str) -> String {
+    match explanation {
+        "" => text,
+        _ => format!("{text}: {explanation}"),
+    }
+}

@@ -8,7 +8,7 @@
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
-//! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; namespaces; volumes that follow their units, and their backups |
+//! | 4 | 1.3.0 | operations, and deadlines of drains |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -30,7 +30,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: VOLUMES,
+        latest: OPERATIONS,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.
@@ -114,16 +114,6 @@ pub const CA_REPLACEMENT: u32 = 3;
 /// The protocol that has added [operations](crate::operation) and the deadline of a drain. An earlier
 /// leader would ignore both.
 pub const OPERATIONS: u32 = 4;
-
-/// The protocol that has added canaries. An earlier leader would not pause their deployment.
-pub const CANARIES: u32 = 4;
-
-/// The protocol that has added namespaces and `Port=NAME:auto`.
-pub const NAMESPACES: u32 = 4;
-
-/// The protocol that has added `VolumeMode=` and `VolumeBackup=`. Earlier releases would start such a
-/// unit without its data.
-pub const VOLUMES: u32 = 4;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -63,15 +63,9 @@ pub(crate) async fn cancel(
         "" => "a client has asked for it".to_owned(),
         author => format!("{author} has asked for it"),
     };
-    loop {
-        let running = api.operation(&subject).await?.filter(Operation::is_running);
-        let mut operation = running.ok_or_else(|| ApiError::conflict("none is in progress"))?;
-        operation.cancel(reason.clone(), clock::unix_time());
-        let expected = Some(operation.revision);
-        if api.put_operation(&subject, &operation, expected).await? {
-            return Ok(json::response(&v2::Operation::new(&subject, &operation)));
-        }
-    }
+    let cancelled = api.cancel_operation(&subject, &reason).await?;
+    let operation = cancelled.ok_or_else(|| ApiError::conflict("none is in progress"))?;
+    Ok(json::response(&v2::Operation::new(&subject, &operation)))
 }
 
 /// Creates the record of a request.
@@ -101,9 +95,25 @@ pub(super) fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
 
 impl Api {
     /// Reads the latest operation on a subject.
-    pub(super) async fn operation(&self, subject: &str) -> Result<Option<Operation>, ApiError> {
+    async fn operation(&self, subject: &str) -> Result<Option<Operation>, ApiError> {
         let mut cluster = self.read_records(&[RecordKind::Operations]).await?;
         Ok(cluster.operations.remove(subject))
+    }
+
+    /// Cancels the operation that runs on a subject, and returns it.
+    pub(super) async fn cancel_operation(
+        &self,
+        subject: &str,
+        reason: &str,
+    ) -> Result<Option<Operation>, ApiError> {
+        while let Some(mut running) = self.operation(subject).await?.filter(Operation::is_running) {
+            running.cancel(reason.to_owned(), clock::unix_time());
+            let expected = Some(running.revision);
+            if self.put_operation(subject, &running, expected).await? {
+                return Ok(Some(running));
+            }
+        }
+        Ok(None)
     }
 
     /// Writes an operation. With `expected`, it returns false if the record has another revision.

@@ -59,14 +59,8 @@ async fn scale(
 ) -> Result<Scaled, ApiError> {
     let subject = template.as_str();
     // the leader must not remove an instance that this request counts on
-    while let Some(mut earlier) = api.operation(subject).await?.filter(Operation::is_running) {
-        earlier.cancel(
-            "a later request has replaced it".to_owned(),
-            crate::clock::unix_time(),
-        );
-        api.put_operation(subject, &earlier, Some(earlier.revision))
-            .await?;
-    }
+    let reason = "a later request has replaced it";
+    while api.cancel_operation(subject, reason).await?.is_some() {}
     let cluster = api.read_records(&KINDS).await?;
     operations::check_releases(&cluster)?;
     let scaling = unit_directory::scale(template, request.count, &summaries(&cluster));

@@ -87,8 +87,9 @@ pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
 pub use unresponsive::LeaseMonitor;
 
 use epoch::RequiredEpoch;
-use etcd_access::{Etcd, Range, RangeUpdate, RangeWatch};
-use records::Keyspace;
+use etcd_access::{Etcd, Range, RangeUpdate, RangeWatch, txn_records};
+use etcd_client::{KeyValue, Txn};
+use records::{Keyspace, Record};
 use tokio::time::Instant;
 
 /// The prefix below which fleet 1.0 keeps its records.
@@ -217,6 +218,25 @@ impl Registry {
     /// included.
     pub fn operations(&self) -> BTreeMap<&'static str, OperationStats> {
         self.etcd.operations()
+    }
+
+    /// Writes a record. With `revision`, it returns false if the record was last written at another one.
+    async fn put_if_written_at<R: Record>(
+        &self,
+        operation: &'static str,
+        id: &R::Id,
+        value: &R,
+        revision: Option<i64>,
+    ) -> Result<bool, Error> {
+        let unchanged = revision.map(|it| compare::written_at(self.keyspace.key::<R>(id), it));
+        let txn = Txn::new()
+            .when(Vec::from_iter(unchanged))
+            .and_then([self.keyspace.put(id, value)])
+            .or_else([self.keyspace.get::<R>(id)]);
+        let response = self.etcd.txn(operation, txn).await?;
+        // an earlier attempt whose answer was lost may have written it
+        let is_written = |stored: &KeyValue| stored.value() == records::encode(value);
+        Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
     }
 
     /// Waits until a record does not exist.

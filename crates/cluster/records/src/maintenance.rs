@@ -1,11 +1,11 @@
 //! Writing reboots: the API requests them, the leader carries them out.
 
-use etcd_access::{Error, txn_records};
-use etcd_client::{KeyValue, Txn, TxnOp};
+use etcd_access::Error;
+use etcd_client::{Txn, TxnOp};
 use model::maintenance::{MaintenanceStep, Reboot};
 use model::{DesiredState, UnitRecord};
 
-use crate::records::{self, Destroyed, File, MoveRequest, Record, Unit};
+use crate::records::{Destroyed, File, MoveRequest, Record, Unit};
 use crate::{EventBatch, Leadership, Registry, compare};
 
 impl Registry {
@@ -15,15 +15,8 @@ impl Registry {
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn put_reboot(&self, reboot: &Reboot) -> Result<bool, Error> {
-        let key = self.keyspace.key::<Reboot>(&());
-        let txn = Txn::new()
-            .when([compare::written_at(key, reboot.revision)])
-            .and_then([self.keyspace.put(&(), reboot)])
-            .or_else([self.keyspace.get::<Reboot>(&())]);
-        let response = self.etcd.txn("writing a reboot", txn).await?;
-        // an earlier attempt whose answer was lost may have written it
-        let is_written = |stored: &KeyValue| stored.value() == records::encode(reboot);
-        Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
+        self.put_if_written_at("writing a reboot", &(), reboot, Some(reboot.revision))
+            .await
     }
 
     fn put_or_delete<R: Record>(&self, id: &R::Id, value: Option<&R>) -> TxnOp {

@@ -1,10 +1,10 @@
 //! Writing operations: the API requests them, the leader carries them out.
 
-use etcd_access::{Error, txn_records};
-use etcd_client::{KeyValue, Txn};
+use etcd_access::Error;
+use etcd_client::Txn;
 use model::operation::{Operation, OperationWrite, RecordWrite};
 
-use crate::records::{self, MoveRequest};
+use crate::records::MoveRequest;
 use crate::{EventBatch, Leadership, Registry, compare};
 
 impl Registry {
@@ -18,18 +18,13 @@ impl Registry {
         operation: &Operation,
         expected: Option<i64>,
     ) -> Result<bool, Error> {
-        let subject = subject.to_owned();
-        let key = self.keyspace.key::<Operation>(&subject);
-        let txn = Txn::new()
-            .when(Vec::from_iter(
-                expected.map(|it| compare::written_at(key, it)),
-            ))
-            .and_then([self.keyspace.put(&subject, operation)])
-            .or_else([self.keyspace.get::<Operation>(&subject)]);
-        let response = self.etcd.txn("writing an operation", txn).await?;
-        // an earlier attempt whose answer was lost may have written it
-        let is_written = |stored: &KeyValue| stored.value() == records::encode(operation);
-        Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
+        self.put_if_written_at(
+            "writing an operation",
+            &subject.to_owned(),
+            operation,
+            expected,
+        )
+        .await
     }
 }
 

@@ -3,7 +3,7 @@
 //! A server of an earlier release fails these requests with status 501, as does one whose cluster
 //! still has such a machine; see [`ClientError::lacks_deployments`].
 
-use api_types::v2::{ApplyRequest, Deployment, Plan, Set, SetDiff, UndoRequest};
+use api_types::v2::{ApplyRequest, Deployment, Plan, PromoteRequest, Set, SetDiff, UndoRequest};
 use hyper::{Method, StatusCode};
 
 use crate::client::percent_encode;
@@ -71,6 +71,25 @@ impl Client {
         let path = path(set, "undo");
         let response = self.exchange(Method::POST, &path, request).await;
         response.map_err(too_old)
+    }
+
+    /// Lets a deployment continue beyond its canaries; by default the latest one.
+    ///
+    /// # Errors
+    /// If the request fails, or the deployment has ended without success.
+    pub async fn promote(
+        &self,
+        set: &str,
+        deployment: Option<u64>,
+    ) -> Result<Deployment, ClientError> {
+        let (path, request) = (path(set, "promote"), PromoteRequest { deployment });
+        match self.exchange(Method::POST, &path, &request).await {
+            Err(ClientError::NoApiV2) => Err(ClientError::Api {
+                code: StatusCode::NOT_IMPLEMENTED.as_u16(),
+                message: "the server has no canaries: they need fleetd 1.3.0".to_owned(),
+            }),
+            response => response,
+        }
     }
 
     /// Notes that a directory was not sent because it is invalid. An undo without a number then

@@ -61,14 +61,20 @@ impl Client {
         }
     }
 
-    /// Requests that a unit be moved to a machine.
+    /// Requests that a unit be moved to a machine; with `force`, even the last ready instance.
     ///
     /// # Errors
     /// If the request fails, or the machine may not run the unit.
-    pub async fn move_unit(&self, unit: &str, machine_id: &str) -> Result<(), ClientError> {
+    pub async fn move_unit(
+        &self,
+        unit: &str,
+        machine_id: &str,
+        force: bool,
+    ) -> Result<(), ClientError> {
         let path = format!("/fleet/v2/units/{}/machine", percent_encode(unit));
         let request = MoveRequest {
             machine_id: machine_id.to_owned(),
+            force,
         };
         let body = serde_json::to_vec(&request).ok();
         self.send(Method::PUT, &path, body).await.map(drop)

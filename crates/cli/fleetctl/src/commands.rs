@@ -29,6 +29,7 @@ mod list_units;
 mod load_start;
 mod man;
 pub(crate) mod move_unit;
+mod promote;
 mod rebalance;
 mod reboot;
 mod reload;
@@ -71,6 +72,7 @@ pub(crate) enum Command {
     #[command(alias = "d")]
     Destroy(destroy::Destroy),
     Apply(apply::Options),
+    Promote(promote::Options),
     Check(check::Options),
     Convert(convert::Options),
     Scale(scale::Options),
@@ -201,6 +203,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Diff(options) => diff::run(&client().await?, options).await,
         Command::ListSets(options) => list_sets::run(&client().await?, options).await,
         Command::Resolve(options) => resolve::run(&client().await?, options).await,
+        Command::Promote(options) => promote::run(&client().await?, options).await,
         Command::Undo(options) => undo::run(&client().await?, options).await,
         Command::Credential(options) => credential::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,

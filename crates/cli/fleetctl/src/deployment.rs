@@ -42,6 +42,7 @@ pub(crate) async fn preview(
     request: &ApplyRequest,
 ) -> anyhow::Result<Plan> {
     match client.plan_set(set, request).await {
+        Err(error) if request.canary => Err(refusal_of_canary(error)),
         Err(error) if needs_separate_requests(&error) => {
             earlier_release::preview(client, set, request, &error).await
         }
@@ -60,6 +61,7 @@ pub(crate) async fn apply(
     blocking: &Blocking,
 ) -> anyhow::Result<bool> {
     match client.apply_set(set, request).await {
+        Err(error) if request.canary => Err(refusal_of_canary(error)),
         Err(error) if needs_separate_requests(&error) => {
             earlier_release::apply(client, set, request, blocking, &error).await
         }
@@ -105,6 +107,17 @@ fn needs_separate_requests(error: &ClientError) -> bool {
     error.lacks_deployments() || matches!(error, ClientError::Api { code: 413, .. })
 }
 
+/// Only the cluster can pause a deployment, so separate requests are no substitute.
+fn refusal_of_canary(error: ClientError) -> anyhow::Error {
+    if error.lacks_deployments() || error.to_string().contains("unknown field `canary`") {
+        return Refusal(vec![
+            "--canary needs fleetd 1.3.0 on all machines".to_owned(),
+        ])
+        .into();
+    }
+    refusal(error)
+}
+
 fn refusal(error: ClientError) -> anyhow::Error {
     match error {
         ClientError::Api {
@@ -145,11 +158,9 @@ pub(crate) async fn follow(
 ) -> anyhow::Result<bool> {
     let deployment = &plan.deployment;
     let title = title(deployment);
-    let continues = || {
-        let set = shell_word(&deployment.set);
-        format!("{title} continues; \"fleetctl history --set {set}\" shows its outcome")
-    };
-    print_plan(client, plan).await.with_context(continues)?;
+    print_plan(client, plan)
+        .await
+        .with_context(|| continuation(deployment))?;
     if blocking.no_block {
         if !deployment.has_ended() {
             wait::until_deployment_begins(client, deployment).await;
@@ -165,11 +176,32 @@ pub(crate) async fn follow(
     } else {
         format!("{title} started")
     });
+    await_outcome(client, deployment, blocking).await
+}
+
+/// Waits until a deployment has ended or is paused. Returns whether nothing has failed.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn await_outcome(
+    client: &Client,
+    deployment: &Deployment,
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    let (title, continues) = (title(deployment), || continuation(deployment));
     let waited = wait::until_deployment_ends(client, deployment, blocking.block_attempts).await;
     let Some(state) = waited.inspect_err(|_| output::eprint(&continues()))? else {
         output::eprint(&format!("Stopped waiting: {}", continues()));
         return Ok(false);
     };
+    if state == Phase::Paused {
+        failed_checks::warn(client, deployment).await;
+        let set = shell_word(&deployment.set);
+        output::eprint(&format!(
+            "{title} paused; continue with \"fleetctl promote {set}\", or go back with \"fleetctl undo --set {set}\""
+        ));
+        return Ok(true);
+    }
     let succeeded = state == Phase::Succeeded;
     report_credentials(client, deployment, succeeded).await;
     output::eprint(&match state.known() {
@@ -182,7 +214,13 @@ pub(crate) async fn follow(
     Ok(succeeded)
 }
 
-fn title(deployment: &Deployment) -> String {
+fn continuation(deployment: &Deployment) -> String {
+    let (title, set) = (title(deployment), shell_word(&deployment.set));
+    format!("{title} continues; \"fleetctl history --set {set}\" shows its outcome")
+}
+
+/// Names a deployment at the beginning of a sentence.
+pub(crate) fn title(deployment: &Deployment) -> String {
     format!("Deployment {} of set {}", deployment.number, deployment.set)
 }
 

@@ -80,6 +80,20 @@ impl Registry {
         self.change_set(set, refuse).await
     }
 
+    /// Lets a deployment continue beyond its canaries. Does nothing unless it is in progress.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn promote_deployment(&self, set: &str, number: u64) -> Result<(), Error> {
+        let promote = |record: &mut SetRecord| {
+            let latest = record.deployments.first_mut();
+            if let Some(latest) = latest.filter(|it| it.number == number && it.phase.is_active()) {
+                latest.promote();
+            }
+        };
+        self.change_set(set, promote).await
+    }
+
     /// Deletes the record of a set with its deployments. Returns false if it has changed.
     ///
     /// # Errors

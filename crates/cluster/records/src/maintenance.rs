@@ -50,8 +50,7 @@ impl Leadership {
             writes.push(registry.put_or_delete(machine, cordon.as_ref()));
         }
         for (unit, machine) in &step.moves {
-            let machine = machine.clone();
-            writes.push(keyspace.put(unit, &MoveRequest { machine }));
+            writes.push(keyspace.put(unit, &MoveRequest::from(machine.clone())));
         }
         for (unit, file) in &step.units {
             let record = file

@@ -44,7 +44,7 @@ impl Leadership {
             RecordWrite::Delete => vec![keyspace.delete::<Operation>(subject)],
         };
         if let Some((unit, machine)) = write.move_request.clone() {
-            writes.push(keyspace.put(&unit, &MoveRequest { machine }));
+            writes.push(keyspace.put(&unit, &MoveRequest::from(machine)));
         }
         writes.extend(write.removals.iter().flat_map(|it| keyspace.destroy(it)));
         let events = EventBatch::new(registry, &self.machine, write.events.clone());

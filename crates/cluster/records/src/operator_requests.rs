@@ -49,14 +49,12 @@ impl Registry {
     pub async fn request_move(
         &self,
         unit: &UnitName,
-        machine: &MachineId,
+        request: &records::MoveRequest,
         author: &str,
     ) -> Result<(), Error> {
-        let request = records::MoveRequest {
-            machine: machine.clone(),
-        };
+        let machine = &request.machine;
         let event = Event::requested(unit, "move", author).on_machine(machine);
-        let mut writes = vec![self.keyspace.put(unit, &request)];
+        let mut writes = vec![self.keyspace.put(unit, request)];
         writes.extend(EventBatch::new(self, machine, vec![event]).map(|batch| batch.put(self)));
         let txn = Txn::new().and_then(writes);
         self.etcd.txn("moving a unit", txn).await.map(drop)

@@ -203,7 +203,7 @@ impl Registry {
                 puts.push(self.keyspace.put(&write.record.hash, &File::from(file)));
             }
             if let Some(machine) = write.machine.clone() {
-                puts.push(self.keyspace.put(name, &MoveRequest { machine }));
+                puts.push(self.keyspace.put(name, &MoveRequest::from(machine)));
             }
             puts.push(self.keyspace.put(name, &Unit::from(&write.record)));
             reads.push(self.keyspace.get::<Unit>(name));

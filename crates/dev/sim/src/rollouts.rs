@@ -99,6 +99,7 @@ async fn request(
         failure: None,
         order: None,
         turn: 0,
+        pause: None,
         targets: snapshot.cluster.units.values().map(target).collect(),
         revision: 0,
         unknown_fields: model::UnknownFields::default(),

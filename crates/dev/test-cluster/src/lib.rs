@@ -182,11 +182,10 @@ impl TestCluster {
                 self.context.unresponsive = ids.iter().map(|id| machine_id(id)).collect();
             }
             ["forget", id] => self.forget(id),
-            ["move", name, machine] => {
-                self.apply(RecordChange::MoveRequest(
-                    unit(name),
-                    Some(machine_id(machine)),
-                ));
+            ["move", name, machine, flags @ ..] => {
+                let (machine, force) = (machine_id(machine), flags == ["--force"]);
+                let request = model::MoveRequest { machine, force };
+                self.apply(RecordChange::MoveRequest(unit(name), Some(request)));
             }
             ["rebalance", max] => return self.rebalance(max.parse().unwrap()),
             ["capacity", id, memory] => self.capacity(id, memory),

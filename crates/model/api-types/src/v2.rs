@@ -43,10 +43,10 @@ pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use deployment::{
     ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,
-    Plan, Set, SetDiff, UndoRequest,
+    Plan, PromoteRequest, Set, SetDiff, UndoRequest,
 };
 pub use event::{Event, Revision};
-pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
+pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal, StopWait};
 pub use extensible::Extensible;
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use machine::{

@@ -1,7 +1,7 @@
 //! What a unit is doing on a machine, and why it is not running.
 //!
 //! This module is the only one that interprets the states of systemd. Agent, scheduler, rollouts,
-//! lists, events and metrics ask for the [`Activity`] of a unit.
+//! lists, events and metrics ask for the [`Activity`] of a unit, or for its summary, the [`Readiness`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -49,6 +49,19 @@ pub enum Activity {
     DependencyStopped,
     /// The unit has failed, or could not be started.
     Failed,
+}
+
+/// Whether a unit does its work on a machine. The order is that of what a stop costs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Readiness {
+    /// It is not expected to work: it is only loaded, has finished, was skipped, or is being stopped.
+    Idle,
+    /// It is expected to work and does not.
+    Down,
+    /// It is on its way to being ready.
+    Starting,
+    /// It is active, and passes its health check if it has one.
+    Ready,
 }
 
 /// How the latest run of a unit ended that fleetd has started, or why systemd did not start it.
@@ -214,6 +227,21 @@ impl UnitState {
         observation.activity()
     }
 
+    /// Returns whether the unit does its work.
+    pub fn readiness(&self) -> Readiness {
+        self.activity().readiness()
+    }
+
+    /// Whether the unit is [ready](Readiness::Ready).
+    pub fn is_ready(&self) -> bool {
+        self.readiness() == Readiness::Ready
+    }
+
+    /// Whether the machine keeps an earlier version, because it cannot take the assigned one.
+    pub fn is_stuck(&self) -> bool {
+        self.rejected_hash.is_some() && !self.starting
+    }
+
     fn has_failed_before(&self) -> bool {
         // a job keeps the `crash` of its first run through all later ones
         let has_crashed_in_this_start = self.sub == START_POST && !self.crash.is_empty();
@@ -279,28 +307,38 @@ impl UnitState {
 }
 
 impl Activity {
-    /// Whether a unit that should run is down, although it is not expected to be.
-    pub fn is_down_unexpectedly(self) -> bool {
-        matches!(
-            self,
+    /// Returns whether a unit with this activity does its work.
+    pub fn readiness(self) -> Readiness {
+        match self {
+            Activity::Running => Readiness::Ready,
+            Activity::Waiting | Activity::Starting => Readiness::Starting,
+            Activity::Loaded | Activity::Finished | Activity::Skipped | Activity::Stopping => {
+                Readiness::Idle
+            }
             Activity::Unhealthy
-                | Activity::Exited
-                | Activity::Stopped
-                | Activity::DependencyStopped
-                | Activity::Failed
-        )
+            | Activity::Restarting
+            | Activity::Exited
+            | Activity::Stopped
+            | Activity::DependencyStopped
+            | Activity::Failed => Readiness::Down,
+        }
+    }
+
+    /// Whether a unit is down, and is not being restarted.
+    pub fn is_down_unexpectedly(self) -> bool {
+        self.readiness() == Readiness::Down && self != Activity::Restarting
     }
 
     /// Whether a request to start a launched unit leads to another attempt.
     pub fn needs_start(self) -> bool {
-        self.is_down_unexpectedly() || matches!(self, Activity::Skipped | Activity::Restarting)
+        self.readiness() == Readiness::Down || self == Activity::Skipped
     }
 
     /// Whether the unit is down unexpectedly, has crashed, or runs with a problem. `reason` is that
     /// of the API's `MachineUnitState::reason`.
     pub fn needs_attention(self, reason: &str) -> bool {
         let has_problem = self == Activity::Running && !reason.is_empty();
-        self.is_down_unexpectedly() || self == Activity::Restarting || has_problem
+        self.readiness() == Readiness::Down || has_problem
     }
 
     /// Whether the unit is on its way to another activity.

@@ -13,8 +13,8 @@ use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
-    Machine, MachineId, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit, UnitRecord,
-    UnitState,
+    Machine, MachineId, MoveRequest, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit,
+    UnitRecord, UnitState,
 };
 
 /// All records of the cluster at one revision.
@@ -41,7 +41,7 @@ pub struct Cluster {
     /// Lost machines that an operator has given up with `fleetctl forget`.
     pub forgotten_machines: BTreeSet<MachineId>,
     /// Units that an operator has asked to move, with the machine to move them to.
-    pub move_requests: BTreeMap<UnitName, MachineId>,
+    pub move_requests: BTreeMap<UnitName, MoveRequest>,
     /// The units assigned to each machine. A lost machine keeps its assignments until the leader
     /// deletes them.
     pub schedule: BTreeMap<MachineId, BTreeMap<UnitName, Assignment>>,
@@ -128,7 +128,7 @@ impl Cluster {
                 set_nested(&mut self.metadata_overrides, id, key, value);
             }
             RecordChange::Cordon(id, cordon) => set(&mut self.cordons, id, cordon),
-            RecordChange::MoveRequest(unit, machine) => set(&mut self.move_requests, unit, machine),
+            RecordChange::MoveRequest(unit, request) => set(&mut self.move_requests, unit, request),
             RecordChange::Lost(id, record) => set(&mut self.lost_machines, id, record),
             RecordChange::Losses(id, record) => set(&mut self.losses, id, record),
             RecordChange::Forgotten(id, true) => drop(self.forgotten_machines.insert(id)),

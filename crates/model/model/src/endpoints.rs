@@ -46,7 +46,7 @@ impl Availability {
     }
 
     fn of(state: &UnitState, machine: &Machine) -> Availability {
-        let is_running = state.activity() == Activity::Running;
+        let is_running = state.is_ready();
         // a machine that leaves publishes no further states
         if state.withdrawn || (is_running && machine.leaving) {
             Availability::Withdrawn

@@ -64,7 +64,7 @@ pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> b
 fn has_started(state: &UnitState) -> bool {
     let ended = matches!(state.activity(), Activity::Finished | Activity::Exited);
     let is_launched = state.current_state == DesiredState::Launched;
-    is_launched && (ended || state.activity() == Activity::Running)
+    is_launched && (ended || state.is_ready())
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub mod unit;
 mod unknown_fields;
 mod versions;
 
-pub use activity::{ActiveState, Activity, Ending, Status};
+pub use activity::{ActiveState, Activity, Ending, Readiness, Status};
 pub use change::{Change, EvictionReason};
 pub use change_set::{ChangeSet, ChangedItem};
 pub use claim_expiry::ClaimExpiry;
@@ -97,7 +97,8 @@ pub use rollout::Rollout;
 pub use spec::UnitSpec;
 pub use time_span::{format_time_span, parse_time_span};
 pub use unit::{
-    Assignment, DesiredState, FailedAttempt, RanOn, Reschedule, Unit, UnitRecord, UnitState,
+    Assignment, DesiredState, FailedAttempt, MoveRequest, RanOn, Reschedule, Unit, UnitRecord,
+    UnitState,
 };
 pub use unknown_fields::UnknownFields;
 pub use versions::{MAX_EARLIER_VERSIONS, Version, Versions};

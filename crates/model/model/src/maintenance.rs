@@ -40,6 +40,9 @@ pub struct Reboot {
     /// The time that each step of a machine may take.
     #[serde(with = "seconds")]
     pub timeout: Duration,
+    /// Whether a machine reboots even if it has the last ready instance of a service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub force: bool,
     /// The machines in their order.
     pub machines: Vec<MachineId>,
     /// How many of them are done.
@@ -48,6 +51,9 @@ pub struct Reboot {
     pub turn: Option<Turn>,
     /// The user who has asked to stop.
     pub cancelled_by: Option<String>,
+    /// Whether the machine whose turn it is was removed from the cluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_machine_removed: bool,
     /// Why the remaining machines are not rebooted.
     pub failure: Option<String>,
     /// The revision of the record's last write.
@@ -110,6 +116,25 @@ impl Reboot {
         self.machines
             .get(self.done)
             .filter(|_| self.failure.is_none())
+    }
+
+    /// Whether a machine has got the job that reboots it, and is not back yet.
+    pub fn takes_down(&self, machine: &MachineId) -> bool {
+        let step = self.turn.as_ref().map(|turn| turn.step);
+        self.machine() == Some(machine) && step == Some(RebootStep::Rebooting)
+    }
+
+    /// Leaves out a machine that was removed from the cluster. If it is its turn, the reboot fails.
+    pub fn remove(&mut self, machine: &MachineId) {
+        match self.machine() {
+            Some(present) if present == machine => self.is_machine_removed = true,
+            Some(_) => {
+                let later = self.machines.split_off(self.done);
+                self.machines
+                    .extend(later.into_iter().filter(|it| it != machine));
+            }
+            None => {}
+        }
     }
 }
 

@@ -8,7 +8,7 @@
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
-//! | 4 | 1.3.0 | operations, and deadlines of drains |
+//! | 4 | 1.3.0 | operations, and deadlines of drains; canaries |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -114,6 +114,9 @@ pub const CA_REPLACEMENT: u32 = 3;
 /// The protocol that has added [operations](crate::operation) and the deadline of a drain. An earlier
 /// leader would ignore both.
 pub const OPERATIONS: u32 = 4;
+
+/// The protocol that has added canaries. An earlier leader would update all instances.
+pub const CANARIES: u32 = 4;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

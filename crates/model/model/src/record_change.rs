@@ -13,8 +13,8 @@ use crate::maintenance::{Displaced, Reboot};
 use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
 use crate::{
-    Assignment, Cordon, Losses, LostMachine, Machine, MachineId, RanOn, Reschedule, Rollout,
-    UnitRecord, UnitState,
+    Assignment, Cordon, Losses, LostMachine, Machine, MachineId, MoveRequest, RanOn, Reschedule,
+    Rollout, UnitRecord, UnitState,
 };
 
 /// A record that was written or deleted. `None` stands for a deleted record.
@@ -37,7 +37,7 @@ pub enum RecordChange {
     /// `forgotten/<machine>`, and whether the record exists.
     Forgotten(MachineId, bool),
     /// `move/<unit>`
-    MoveRequest(UnitName, Option<MachineId>),
+    MoveRequest(UnitName, Option<MoveRequest>),
     /// `schedule/<machine>/<unit>`
     Assignment(MachineId, UnitName, Option<Assignment>),
     /// `schedule/<machine>/<unit>` with an order to remove the unit in place of an assignment.

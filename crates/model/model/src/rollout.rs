@@ -68,6 +68,9 @@ pub struct Rollout {
     /// The rollouts of one order have the same `id`, and run one after the other by this number.
     #[serde(default, skip_serializing_if = "is_default")]
     pub turn: u32,
+    /// Whether the rollout stops at its canary, until its deployment is promoted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause: Option<Pause>,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that
     /// is based on an earlier one fails.
     #[serde(skip)]
@@ -90,6 +93,16 @@ pub enum RolloutPhase {
     Succeeded,
     /// All targets have the previous version again, or an order has failed.
     Failed,
+}
+
+/// How far a rollout is that gives the new version to one target only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Pause {
+    /// The canary is not healthy yet.
+    AfterCanary,
+    /// No further target changes, whatever becomes of the canary's machine.
+    Reached,
 }
 
 /// The first target that failed with the new version.
@@ -162,6 +175,12 @@ impl Rollout {
     /// Whether the rollout still changes the versions of units.
     pub fn is_active_update(&self) -> bool {
         self.is_active() && self.order.is_none()
+    }
+
+    /// Whether the rollout keeps the new version from all targets but its canary.
+    pub fn is_paused(&self) -> bool {
+        let is_forward = matches!(self.phase, RolloutPhase::Requested | RolloutPhase::Running);
+        is_forward && self.pause.is_some()
     }
 
     /// Checks that the rollout fits into a record.

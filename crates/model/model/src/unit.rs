@@ -266,6 +266,23 @@ impl UnitState {
     }
 }
 
+/// The record `move/<unit>`: the machine that an operator wants a unit on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveRequest {
+    /// The machine.
+    pub machine: MachineId,
+    /// Whether the unit moves even if it is the last ready instance of its service.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub force: bool,
+}
+
+impl From<MachineId> for MoveRequest {
+    fn from(machine: MachineId) -> Self {
+        let force = false;
+        MoveRequest { machine, force }
+    }
+}
+
 /// The record `ran/<unit>`: the machines on which a unit with conditions has run, in any version.
 ///
 /// The unit stays on such a machine when systemd skips it there. Its own run may be the reason, as

@@ -10,7 +10,9 @@ use crate::unfinished::unfinished_units;
 use crate::{PlanError, Request};
 use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};
 use model::requirements::{instance_file, instances};
-use model::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
+use model::{
+    Activity, Cluster, DesiredState, Kind, Readiness, Rollout, Unit, UnitState, UpdateAction,
+};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
 /// those of the requested units; `files` has their files, and gets those of further instances.
@@ -69,10 +71,7 @@ pub fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
 }
 
 fn is_down_on_machine(state: &UnitState) -> bool {
-    let is_stuck = state.rejected_hash.is_some() && !state.starting;
-    is_stuck
-        || state.is_down_unexpectedly()
-        || matches!(state.activity(), Activity::Restarting | Activity::Failed)
+    state.is_stuck() || state.readiness() == Readiness::Down
 }
 
 fn states<'a>(cluster: &'a Cluster, unit: &Unit) -> impl Iterator<Item = &'a UnitState> {
@@ -289,7 +288,7 @@ impl Comparison<'_> {
         let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
         let target = rollout.and_then(|rollout| rollout.targets_of(&unit.name).next());
         let is_down = is_down(self.cluster, unit);
-        let is_running = |state: &UnitState| state.activity() == Activity::Running;
+        let is_running = |state: &UnitState| state.is_ready();
         Some(Before {
             hash: target.map_or(unit.hash, |(_, update)| update.from),
             state: unit.desired,

@@ -101,7 +101,7 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
     let variables = remembered_variables(request, set).map_err(|error| vec![error.into()])?;
     let latest = set.and_then(SetRecord::latest);
     let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
-    let deployment = new_deployment(request, number, fingerprint(request, &hashes));
+    let mut deployment = new_deployment(request, number, fingerprint(request, &hashes));
     let latest = latest.and_then(|latest| Some((latest, cluster.deployment_content(latest)?)));
     let (effect, content) = match latest {
         Some((latest, content))
@@ -117,6 +117,7 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
             let content = match latest.filter(|it| it.0.phase.is_active() && !request.prune) {
                 Some(replaced) => {
                     let request = continued(cluster, request, replaced);
+                    deployment.canary = request.canary;
                     let hashes = add_files(&request, &mut files);
                     new_content(cluster, &request, &hashes, latest, &mut files)?
                 }
@@ -213,6 +214,7 @@ fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployme
         message: origin.message.clone(),
         commit: origin.commit.clone(),
         atomic: request.atomic,
+        canary: request.canary,
         undoes: request.undoes,
         fingerprint,
         parts: 0,
@@ -228,6 +230,9 @@ fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployme
 /// Identifies what a request asks for, whoever sends it and whatever the cluster has.
 fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
     let mut text = format!("{} {}\n", request.prune, request.atomic);
+    if request.canary {
+        text += "canary\n";
+    }
     for (unit, (name, hash)) in request.units.values().zip(hashes) {
         let state = unit.state.map_or("", |state| state.as_str());
         let _ = writeln!(text, "{name} {hash} {state}");

@@ -37,6 +37,8 @@ pub struct Request {
     pub is_set_given: bool,
     /// Whether one failure withdraws all changes.
     pub atomic: bool,
+    /// Whether to pause when one instance of each changed template runs the new version.
+    pub canary: bool,
     /// Who asks, and why.
     pub origin: Origin,
     /// The earlier deployment to which the request returns.

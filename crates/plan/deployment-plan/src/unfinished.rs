@@ -50,6 +50,8 @@ pub(crate) fn continued(
             merged
                 .units
                 .insert(unit.name.clone(), DesiredUnit { file, state });
+            // only a request that names a unit promotes it
+            merged.canary |= deployment.canary;
         }
     }
     let own: BTreeSet<&String> = request.own_credentials.iter().collect();

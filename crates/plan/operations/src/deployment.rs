@@ -5,6 +5,8 @@
 //!
 //! ```text
 //! Preparing ─► Running ─► Pruning ─► Succeeded, Failed
+//!               ▲   ▼
+//!               Paused
 //!
 //! a group:  Waiting ─► TakingOver ─► Starting ─► Checking ─► Succeeded
 //!              │           ▲                      │ │ │          │ a tied group fails
@@ -21,6 +23,7 @@
 //! | `run` | the phases, and the outcome |
 //! | `layout` | which units belong to a group, and which are loaded in advance |
 //! | `forward` | when a group begins, and when it has succeeded |
+//! | `canary` | what changes before a pause, and how it continues |
 //! | `handover` | which instance of a renamed template is replaced next |
 //! | `withdraw` | what a failure withdraws, and how it returns |
 //! | `prune` | when units and credentials are removed |
@@ -28,6 +31,7 @@
 //! | `observe` | what the machines report about a unit |
 //! | `credentials` | which values a failed rollout withdraws outside of deployments |
 
+mod canary;
 mod converge;
 mod credentials;
 mod forward;

@@ -7,6 +7,8 @@
 //! | `maintenance` | the next step of a reboot, and which units return to a machine | `tests/scenarios/maintenance` |
 //! | `operation` | the next step of `scale` and `rebalance`, and the deadline of a drain | `tests/scenarios/operations` |
 //!
+//! All of them stop units only when the crate `gate` agrees.
+//!
 //! Each planner takes the records and returns the next step to write. The crate is pure: no clock,
 //! no randomness, no I/O. `UPDATE=1 cargo test -p operations` rewrites the output of the scenarios.
 
@@ -18,4 +20,4 @@ mod rollout;
 pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
 pub use maintenance::MaintenancePlanner;
 pub use operation::{OperationPlan, OperationPlanner};
-pub use rollout::{RolloutPlan, RolloutPlanner};
+pub use rollout::{RolloutPlan, RolloutPlanner, may_change};

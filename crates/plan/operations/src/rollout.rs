@@ -15,7 +15,10 @@
 //!
 //! A target is a unit, or a global unit on one machine. A template is a target that never runs, so that it
 //! has the same version as its instances in the end. At most `UpdateParallelism=` targets are
-//! `Updating` or `Restoring` at a time.
+//! `Updating` or `Restoring` at a time, and each passes the gate before it stops (`turn`).
+//!
+//! A rollout with a [pause](model::rollout::Pause) changes one running target, its canary. The template,
+//! and targets that are stopped, pending or lost, keep their version as well.
 //!
 //! Services whose units depend on each other, or share a machine because of `MachineOf=`, are released
 //! together if they are updated at the same time: their rollouts succeed together, and when one fails,
@@ -33,6 +36,7 @@ pub(crate) mod health;
 mod order;
 mod placement;
 mod ties;
+mod turn;
 mod update;
 
 use std::collections::BTreeSet;
@@ -45,12 +49,15 @@ use unitfile::UnitName;
 use health::HealthMonitor;
 use scheduler::PlanContext;
 use ties::{Slot, tied_services};
+use turn::Turns;
+pub use turn::may_change;
 use update::Update;
 
 /// Plans the steps of all rollouts.
 #[derive(Debug, Default)]
 pub struct RolloutPlanner {
     monitor: HealthMonitor,
+    turns: Turns,
 }
 
 /// What to write now, and when to plan again.
@@ -69,7 +76,8 @@ impl RolloutPlanner {
             return RolloutPlan::default();
         }
         self.monitor.retain(|id| is_in_progress(cluster, id));
-        let mut steps = order::plan_orders(cluster, context, &mut self.monitor);
+        self.turns.begin_plan(context.now);
+        let mut steps = order::plan_orders(cluster, context, &mut self.monitor, &mut self.turns);
         for services in tied_services(cluster) {
             steps.extend(self.plan_together(cluster, context, &services));
         }
@@ -77,7 +85,12 @@ impl RolloutPlanner {
         steps.extend(ended.filter_map(|(service, it)| delete_unused(cluster, service, it)));
         RolloutPlan {
             steps,
-            replan_at: self.monitor.check_at,
+            replan_at: self
+                .monitor
+                .check_at
+                .into_iter()
+                .chain(self.turns.next_limit)
+                .min(),
         }
     }
 
@@ -111,7 +124,7 @@ impl RolloutPlanner {
         for update in &mut updates {
             // a request that came after the failure waits until the others have returned
             if failure.is_none() || update.failure().is_some() {
-                update.advance(&mut slots);
+                update.advance(&mut slots, &mut self.turns);
             }
         }
         let may_end = match failure {
@@ -119,7 +132,8 @@ impl RolloutPlanner {
             Some(_) => updates.iter().all(|update| {
                 services.len() == 1 || update.is_withdrawal_stored() || update.is_new()
             }),
-            None => updates.iter().all(Update::is_updated),
+            // a paused rollout may wait for the end of one that is tied to it
+            None => updates.iter().all(|it| it.is_updated() || it.is_paused()),
         };
         if may_end {
             updates.iter_mut().for_each(Update::finish);

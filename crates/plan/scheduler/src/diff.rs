@@ -19,20 +19,25 @@ impl Pass<'_> {
         changes.extend(templates.assignments);
         changes.extend(self.unit_changes());
         changes.extend(templates.removals);
-        changes.extend(finished_requests(cluster));
+        changes.extend(self.finished_requests(cluster));
         changes.extend(self.reschedule_changes(cluster));
         changes.extend(self.machine_changes(cluster, &changes));
         changes.extend(self.file_changes(cluster));
         changes.extend(self.confirmations(cluster));
         changes
     }
-}
 
-/// The plan has dealt with every destroyed unit and every requested move.
-fn finished_requests(cluster: &Cluster) -> impl Iterator<Item = Change> {
-    let destroyed = cluster.destroyed_units.keys().cloned();
-    let moved = cluster.move_requests.keys().cloned();
-    destroyed
-        .map(|unit| Change::FinishDestroy { unit })
-        .chain(moved.map(|unit| Change::FinishMoveRequest { unit }))
+    /// The plan has dealt with every destroyed unit, and with every requested move that does not wait.
+    fn finished_requests(&self, cluster: &Cluster) -> impl Iterator<Item = Change> {
+        let destroyed = cluster.destroyed_units.keys().cloned();
+        let moved = cluster.move_requests.keys().filter(|name| {
+            let unit = self.snapshot.units.find(name.as_str());
+            unit.is_none_or(|unit| !self.postponed_moves.contains(&unit))
+        });
+        destroyed.map(|unit| Change::FinishDestroy { unit }).chain(
+            moved
+                .cloned()
+                .map(|unit| Change::FinishMoveRequest { unit }),
+        )
+    }
 }

@@ -11,6 +11,8 @@
 //!
 //! Units tied by `MachineOf=` move together, to a machine that is feasible for all of them. A move
 //! never evicts other units: without such a machine the units stay.
+//!
+//! Requests and drains are planned stops, and pass the [`Gate`]. The other causes repair a unit.
 
 mod group;
 mod rebalance;
@@ -18,8 +20,9 @@ mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gate::{Cause, Gate, Wait};
 use model::pending_reason;
-use model::{MachineId, Refusal};
+use model::{Cluster, MachineId, Readiness, Refusal};
 use unitfile::UnitName;
 
 use crate::feasible::{View, check_addresses};
@@ -40,13 +43,13 @@ enum Destination {
 
 impl Pass<'_> {
     /// Moves units for each of the six causes.
-    pub(crate) fn disrupt(&mut self) {
-        self.apply_move_requests();
+    pub(crate) fn disrupt(&mut self, cluster: &Cluster) {
+        self.apply_move_requests(cluster);
         self.move_unwritable_units();
         self.move_disconnected_units();
         self.move_failing_units();
         self.move_skipped_units();
-        self.drain_machines();
+        self.drain_machines(cluster);
         self.place_displaced_units();
     }
 
@@ -75,7 +78,9 @@ impl Pass<'_> {
         true
     }
 
-    fn apply_move_requests(&mut self) {
+    /// A request waits while another instance starts. It is dropped if the others are down: the
+    /// unit must not move at some unexpected time later.
+    fn apply_move_requests(&mut self, cluster: &Cluster) {
         let requested = self.snapshot.move_requests.keys().copied();
         for unit in self.snapshot.units.sorted_by_name(requested) {
             let destination = &self.snapshot.move_requests[&unit];
@@ -85,12 +90,18 @@ impl Pass<'_> {
                 && !self.snapshot.units[unit].is_global()
             {
                 let group = self.view().affinity_group_of(unit, from);
-                self.relocate(
-                    &group,
-                    from,
-                    Destination::Machine(to),
-                    &Refusal::MoveRequested,
-                );
+                match self.view().may_stop(cluster, &group, from, Cause::Move) {
+                    Ok(()) => {
+                        self.relocate(
+                            &group,
+                            from,
+                            Destination::Machine(to),
+                            &Refusal::MoveRequested,
+                        );
+                    }
+                    Err(wait) if wait.is_stalled() => {}
+                    Err(_) => drop(self.postponed_moves.insert(unit)),
+                }
             }
         }
     }
@@ -167,7 +178,7 @@ impl Pass<'_> {
         }
     }
 
-    fn drain_machines(&mut self) {
+    fn drain_machines(&mut self, cluster: &Cluster) {
         let members: Vec<MachineKey> = self.snapshot.machines.members().collect();
         for machine in members {
             let cordon = self.snapshot.machines[machine].cordon();
@@ -178,19 +189,31 @@ impl Pass<'_> {
             let max = usize::try_from(max).unwrap_or(usize::MAX);
             let budget = max.saturating_sub(self.snapshot.count_moving_units(machine));
             let reason = Refusal::Cordoned(cordon.reason.clone());
-            self.drain_machine(machine, budget, &reason);
+            self.drain_machine(cluster, machine, budget, &reason);
         }
     }
 
     /// Moves units until `budget` of them are on their way. The last group may exceed it.
-    fn drain_machine(&mut self, machine: MachineKey, budget: usize, reason: &Refusal) {
+    fn drain_machine(
+        &mut self,
+        cluster: &Cluster,
+        machine: MachineKey,
+        budget: usize,
+        reason: &Refusal,
+    ) {
         let mut remaining = budget;
         for group in self.view().affinity_groups(machine) {
             if remaining == 0 {
                 return;
             }
             let is_sticky = self.snapshot.sticky_unit(&group, machine).is_some();
-            if !is_sticky && self.relocate(&group, machine, Destination::Best, reason) {
+            if !is_sticky
+                && self
+                    .view()
+                    .may_stop(cluster, &group, machine, Cause::Drain)
+                    .is_ok()
+                && self.relocate(&group, machine, Destination::Best, reason)
+            {
                 let snapshot = self.snapshot;
                 let moving = group
                     .iter()
@@ -250,6 +273,30 @@ impl Snapshot {
 }
 
 impl View<'_> {
+    /// Asks the gate whether a group may leave its machine, after the moves of this plan so far.
+    pub(crate) fn may_stop(
+        self,
+        cluster: &Cluster,
+        group: &[UnitKey],
+        machine: MachineKey,
+        cause: Cause<'_>,
+    ) -> Result<(), Wait> {
+        let units = &self.snapshot.units;
+        let planned = |name: &UnitName| {
+            let unit = units
+                .find(name.as_str())
+                .filter(|&it| !units[it].is_global())?;
+            match self.placements.machine_of(unit) {
+                machine if machine == units[unit].target => None,
+                Some(_) => Some(Readiness::Starting),
+                None => Some(Readiness::Idle),
+            }
+        };
+        let names = Vec::from_iter(group.iter().map(|&unit| &units[unit].name));
+        let machine = &self.snapshot.machines[machine].id;
+        Gate::with_plan(cluster, &planned).may_stop(machine, &names, cause)
+    }
+
     /// See [`Explainer::is_rescheduling`](crate::Explainer::is_rescheduling).
     pub(crate) fn is_rescheduling(self, unit: UnitKey, machine: MachineKey) -> bool {
         let snapshot = self.snapshot;
@@ -290,7 +337,7 @@ impl View<'_> {
         blocked
     }
 
-    fn drain_blocker(self, group: &[UnitKey], machine: MachineKey) -> Option<String> {
+    pub(crate) fn drain_blocker(self, group: &[UnitKey], machine: MachineKey) -> Option<String> {
         self.refused_elsewhere(group, machine).or_else(|| {
             let sticky = self.snapshot.sticky_unit(group, machine)?;
             let sticky = &self.snapshot.units[sticky].name;

@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
+use gate::{Cause, Wait};
 use model::ChangeSet;
 use model::{Cluster, MachineId, Refusal};
 use unitfile::UnitName;
@@ -61,6 +62,23 @@ impl Explainer {
     pub fn drain_blocked(&self, machine: &MachineId) -> BTreeMap<UnitName, String> {
         let machine = self.cache.snapshot.machines.find(machine);
         machine.map_or_else(BTreeMap::new, |machine| self.view().drain_blocked(machine))
+    }
+
+    /// The units that a drain could take off a machine, and that wait at the gate.
+    pub fn drain_waits(&self, cluster: &Cluster, machine: &MachineId) -> BTreeMap<UnitName, Wait> {
+        let (view, mut waits) = (self.view(), BTreeMap::new());
+        let Some(machine) = view.snapshot.machines.find(machine) else {
+            return waits;
+        };
+        for group in view.affinity_groups(machine) {
+            if let Err(wait) = view.may_stop(cluster, &group, machine, Cause::Drain)
+                && view.drain_blocker(&group, machine).is_none()
+            {
+                let names = group.iter().map(|&it| view.snapshot.units[it].name.clone());
+                waits.extend(names.map(|name| (name, wait.clone())));
+            }
+        }
+        waits
     }
 
     /// Why no other machine may run a unit of this machine, together with the units that move with

@@ -22,6 +22,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) evictions: BTreeMap<(UnitKey, MachineKey), Refusal>,
     /// Units that were moved because of problems on their machines, and the machines they left.
     pub(crate) rescheduled: Vec<(UnitKey, MachineKey)>,
+    /// Units whose requested move waits at the gate.
+    pub(crate) postponed_moves: BTreeSet<UnitKey>,
     /// Machines that units have left since their followers were checked.
     pub(crate) vacated_machines: BTreeSet<MachineKey>,
     /// Machines that may accept units which they refused earlier in this pass.
@@ -71,6 +73,7 @@ impl<'a> Pass<'a> {
             checked_machines: Vec::new(),
             evictions: BTreeMap::new(),
             rescheduled: Vec::new(),
+            postponed_moves: BTreeSet::new(),
             vacated_machines: BTreeSet::new(),
             reopened_machines: BTreeSet::new(),
             unschedulable_classes: BTreeSet::new(),

@@ -27,7 +27,7 @@ impl Planner {
         let mut pass = self.cache.start(cluster, changes, context);
         pass.retain();
         pass.place_pending();
-        pass.disrupt();
+        pass.disrupt(cluster);
         let changes = pass.diff(cluster);
         let replan_at = next_deadline(pass.snapshot, &pass.placements);
         let mass_failure = pass.snapshot.departures.mass_failure;

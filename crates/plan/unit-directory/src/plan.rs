@@ -46,6 +46,7 @@ impl Plan {
             take_over: options.take_over,
             is_set_given: !options.default_name,
             atomic: options.atomic,
+            canary: options.canary,
             variables: options.variables.clone(),
             origin: Origin {
                 message: options.message.clone(),

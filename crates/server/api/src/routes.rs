@@ -169,6 +169,8 @@ fn v2() -> Vec<Route> {
         GET "/sets/{name}/diff" Viewer => sets::diff;
         /// records the return to an earlier deployment: `{"to":9}`; its plan
         POST "/sets/{name}/undo" Operator => sets::apply::undo;
+        /// lets the latest deployment continue beyond its canaries: `{"deployment":9}` or `{}`; the deployment
+        POST "/sets/{name}/promote" Operator => sets::promote;
         /// notes that a client has found a directory invalid, so that an undo does not go back instead
         POST "/sets/{name}/refusal" Operator => sets::apply::refuse;
 

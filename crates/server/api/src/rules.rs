@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 pub(crate) use addresses::{ChangedUnit, check_addresses};
 pub(crate) use order::{OrderPlan, OrderRequest};
-pub(crate) use rollout::{RolloutChange, RolloutRequest, split_updates};
+pub(crate) use rollout::{RolloutChange, RolloutRequest, paused, split_updates};
 pub(crate) use unit_request::{UnitChange, UnitRequest};
 pub(crate) use unit_write::{
     check_credentials, check_job, check_machine, check_start, leaves_job_unchanged, shutdown_event,

@@ -27,6 +27,7 @@ pub(super) mod runs;
 pub(super) mod scale;
 pub(super) mod sets;
 pub(super) mod simulate;
+mod stop_wait;
 mod stream;
 mod target_groups;
 pub(super) mod timers;

@@ -2,6 +2,7 @@
 //! same address changes the cluster.
 
 pub(crate) mod machine;
+pub(crate) mod promote;
 mod restart;
 pub(crate) mod scale;
 pub(crate) mod set;
@@ -25,6 +26,7 @@ pub(crate) enum Action {
     Stop,
     Restart,
     Move,
+    Promote,
     Undo,
     Scale,
     Cordon,
@@ -53,7 +55,7 @@ impl Action {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fields {
-    /// The machine of a move, the version or deployment of an undo, or the number of instances.
+    /// The machine of a move, the version or deployment of an undo, the deployment to promote, or the number of instances.
     to: String,
     /// The reason of a cordon.
     reason: String,

@@ -49,6 +49,10 @@ pub fn router() -> Router {
             "/sets/{name}/undo",
             get(actions::set::propose).post(actions::set::perform),
         )
+        .route(
+            "/sets/{name}/promote",
+            get(actions::promote::propose).post(actions::promote::perform),
+        )
         .route("/units", get(units::get))
         .route("/units/{name}", get(unit::get))
         .route("/units/{name}/journal", get(journal::get))

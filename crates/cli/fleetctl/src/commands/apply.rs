@@ -43,6 +43,9 @@ pub(crate) struct Options {
     /// Withdraw all changes if one service fails
     #[arg(long)]
     atomic: bool,
+    /// Pause when one instance of each changed template runs the new version
+    #[arg(long)]
+    canary: bool,
     /// Describe the deployment for "fleetctl history"
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
@@ -77,9 +80,12 @@ Services change in the order of After= and Before=, and their running units one 
 crashes within UpdateSettleSec= (10 seconds), the previous version of its service returns, and later
 services keep theirs.
 
-The exit code is 0 if the cluster is as the directory describes, and 1 if something failed. With
---dry-run it is 2 if something would change. With --no-block, the last line has the number of the
-deployment.
+With --canary, the other instances and later services wait for \"fleetctl promote SET\";
+\"fleetctl undo --set SET\" goes back.
+
+The exit code is 0 if the cluster is as the directory describes or the canaries run, and 1 if something
+failed. With --dry-run it is 2 if something would change. With --no-block, the last line has the number
+of the deployment.
 
 Examples:
   fleetctl apply --dry-run shop
@@ -109,6 +115,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         prune: options.prune,
         take_over: options.take_over,
         atomic: options.atomic,
+        canary: options.canary,
         default_name: options.set.is_none(),
         message: options.message.clone().unwrap_or_default(),
         commit: deployment::commit(path),

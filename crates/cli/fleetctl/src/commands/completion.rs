@@ -26,7 +26,7 @@ Example:
 const UNITS_IN_BASH: &str = r#"
 _fleetctl_units() {
     _fleetctl "$@"
-    if [[ $3 == --set ]]; then
+    if [[ $3 == --set || ($3 == promote && $2 != -*) ]]; then
         COMPREPLY=($(compgen -W "$(fleetctl list-sets --no-legend --fields=set 2>/dev/null)" -- "$2"))
         return
     fi

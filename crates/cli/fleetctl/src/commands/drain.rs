@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use api_types::v2::Cordon;
+use api_types::v2::{Cordon, StopWait};
 use clap::Args;
 use client::{Client, UnitWatch};
 use outcome::drain_outcome;
@@ -50,6 +50,9 @@ its deadline continue if this command is interrupted; \"fleetctl uncordon\" ends
 These units are not moved: global units, units that no other machine can run, and units with
 Sticky=yes, unless --sticky is given.
 
+The last ready instance of a service moves when another one is ready, or at the deadline. Without
+--deadline, the command gives up if the others stay down for a minute.
+
 With several machines, --max applies to each machine and --deadline to all.
 
 Examples:
@@ -58,6 +61,9 @@ Examples:
 
 /// How often the deadline and the units that cannot be moved are checked.
 const TICK: Duration = Duration::from_millis(500);
+
+/// How long a unit waits for another instance until that is printed.
+const NOTABLE_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let selection = select(client, &options.machines, "drain", machines::find_live).await?;
@@ -167,10 +173,42 @@ impl RemainingUnits {
     }
 }
 
-/// Requests the units that cannot leave the machines.
+/// Since when units have been waiting for other instances, and whether that was printed.
+#[derive(Default)]
+struct Waits(BTreeMap<String, (Instant, bool)>);
+
+impl Waits {
+    /// Prints the waits that last. Returns the units whose waits have reached their limits, with the
+    /// reason.
+    fn update(&mut self, waits: BTreeMap<String, StopWait>) -> Vec<(String, String)> {
+        self.0.retain(|unit, _| waits.contains_key(unit));
+        let mut expired = Vec::new();
+        for (unit, wait) in waits {
+            let (since, is_printed) = self
+                .0
+                .entry(unit.clone())
+                .or_insert((Instant::now(), false));
+            if since.elapsed() >= NOTABLE_WAIT && !std::mem::replace(is_printed, true) {
+                output::eprint(&format!("Waiting for {}", wait.awaited));
+            }
+            if since.elapsed().as_secs() >= wait.limit_seconds {
+                let reason = format!(
+                    "the drain waits for {}; --deadline ends the wait",
+                    wait.awaited
+                );
+                expired.push((unit, reason));
+            }
+        }
+        expired
+    }
+}
+
+/// Requests the units that cannot leave the machines. `is_patient`: a deadline ends all waits.
 async fn blocked_units(
     client: &Client,
     drains: &[Drain],
+    waits: &mut BTreeMap<String, Waits>,
+    is_patient: bool,
 ) -> anyhow::Result<BTreeMap<String, BlockedUnit>> {
     let is_drain = |cordon: Option<&Cordon>| cordon.is_some_and(|it| it.drain.is_some());
     let mut blocked = BTreeMap::new();
@@ -182,6 +220,13 @@ async fn blocked_units(
             let ended = |unit| (unit, "another client has ended the drain".to_owned());
             status.drain_blocked = status.units.into_iter().map(ended).collect();
         }
+        let expired = waits
+            .entry(machine.id.clone())
+            .or_default()
+            .update(status.drain_waits);
+        status
+            .drain_blocked
+            .extend(expired.into_iter().filter(|_| !is_patient));
         for (unit, reason) in status.drain_blocked {
             let machine_id = machine.id.clone();
             blocked.insert(unit, BlockedUnit { machine_id, reason });
@@ -207,7 +252,7 @@ async fn wait(
         .iter()
         .map(|drain| drain.machine.id.as_str())
         .collect();
-    let mut failed = BTreeMap::new();
+    let (mut failed, mut waits) = (BTreeMap::new(), BTreeMap::new());
     let mut watch = UnitWatch::open(client.clone(), waiting.iter().cloned().collect()).await?;
     let mut deadline = time_limit.and_then(|limit| Instant::now().checked_add(limit));
     let mut ticks = interval(TICK);
@@ -234,7 +279,7 @@ async fn wait(
                     }
                     deadline = None;
                 }
-                let mut blocked = blocked_units(client, drains).await?;
+                let mut blocked = blocked_units(client, drains, &mut waits, time_limit.is_some()).await?;
                 if waiting.iter().all(|unit| blocked.contains_key(unit)) {
                     output::set_status_line("");
                     blocked.retain(|unit, _| waiting.contains(unit));

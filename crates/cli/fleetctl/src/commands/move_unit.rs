@@ -29,6 +29,9 @@ pub(crate) struct Options {
     /// Move units with Sticky=yes without a pause; their data stays behind
     #[arg(long)]
     sticky: bool,
+    /// Move the unit even if it is the last ready instance of its service
+    #[arg(long)]
+    force: bool,
     /// Return immediately
     #[arg(long)]
     no_block: bool,
@@ -39,6 +42,8 @@ The machine must meet the unit's requirements. Units that follow this one with M
 
 If one of them has Sticky=yes, the command names the data that stays behind. On a terminal it then
 waits for 5 seconds, so that you can cancel with Ctrl-C.
+
+The last ready instance of a service moves only when another one is ready, or with --force.
 
 Example:
   fleetctl move db.service 113f16a7";
@@ -64,10 +69,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         sleep(STICKY_PAUSE).await;
     }
     if options.no_block {
-        request_move(client, &unit, &machine.id).await?;
+        request_move(client, &unit, &machine.id, options.force).await?;
         output::print(&format!("Triggered unit {unit} move"));
     } else {
-        let moved = move_and_wait(client, &unit, &machine.id).await?;
+        let moved = move_and_wait(client, &unit, &machine.id, options.force).await?;
         let message = moved.describe(&unit, name);
         if moved.is_skipped() {
             bail!("{message}; see \"fleetctl why {unit}\"");
@@ -103,13 +108,15 @@ pub(crate) async fn move_and_wait(
     client: &Client,
     unit: &str,
     machine_id: &str,
+    force: bool,
 ) -> anyhow::Result<Success> {
     let mut moving = MovingUnit::watch(client, unit).await?;
     let before = moving.status.clone();
     if before.exists && move_outcome(&before, &before, machine_id).is_none() {
-        request_move(client, unit, machine_id).await?;
+        request_move(client, unit, machine_id, force).await?;
     }
-    let mut deadline = Instant::now() + REASSIGNMENT_LIMIT;
+    let (requested_at, mut has_waited) = (Instant::now(), false);
+    let mut deadline = requested_at + REASSIGNMENT_LIMIT;
     loop {
         let status = &moving.status;
         if !status.exists {
@@ -126,7 +133,30 @@ pub(crate) async fn move_and_wait(
             deadline = Instant::now() + REASSIGNMENT_LIMIT;
         } else if let Ok(received) = timeout_at(deadline, moving.next_status()).await {
             received?;
+        } else if let Some(wait) = client.explain(unit).await?.and_then(|it| it.stop_wait)
+            && moving.status.requested_machine_id == machine_id
+        {
+            if requested_at.elapsed().as_secs() >= wait.limit_seconds {
+                bail!(
+                    "Unit {unit} has not moved yet: the request waits for {}; --force does not wait",
+                    wait.awaited
+                );
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                output::eprint(&format!("Waiting for {}", wait.awaited));
+            }
+            deadline = Instant::now() + REASSIGNMENT_LIMIT;
         } else {
+            if (
+                &*moving.status.machine_id,
+                &*moving.status.requested_machine_id,
+            ) == (&*before.machine_id, "")
+                && has_waited
+            {
+                bail!(
+                    "Unit {unit} was not moved: no other instance has become ready; --force does not wait"
+                );
+            }
             let reason = why_not_moved(&before, &moving.status, machine_id);
             bail!("Unit {unit} {reason}; see \"fleetctl why {unit}\"");
         }
@@ -146,9 +176,14 @@ fn why_not_moved(before: &UnitStatus, status: &UnitStatus, machine_id: &str) -> 
     }
 }
 
-async fn request_move(client: &Client, unit: &str, machine_id: &str) -> anyhow::Result<()> {
+async fn request_move(
+    client: &Client,
+    unit: &str,
+    machine_id: &str,
+    force: bool,
+) -> anyhow::Result<()> {
     client
-        .move_unit(unit, machine_id)
+        .move_unit(unit, machine_id, force)
         .await
         .with_context(|| format!("Unable to move {unit}"))
 }

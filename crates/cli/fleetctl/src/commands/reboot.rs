@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// Time for each step of a machine
     #[arg(long, value_name = "TIME", default_value = "30min", value_parser = values::time_span)]
     timeout: Duration,
+    /// Reboot a machine even if it has the last ready instance of a service
+    #[arg(long, conflicts_with_all = ["status", "cancel"])]
+    force: bool,
     /// Show the latest reboot, and follow it if it is in progress
     #[arg(long)]
     status: bool,
@@ -48,6 +51,7 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Each machine is drained, runs the command, reboots, and gets its units back. Units that cannot move,
 such as sticky ones, stop and wait for it. The next machine follows when all its units run again.
+The last ready instance of a service stops only when another one is ready.
 
 The leader carries this out, also when fleetctl ends or its own machine reboots. It stops at the first
 failure, and when the cluster could not lose the next machine. The exit code is then 1.
@@ -84,6 +88,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             },
             command: options.run.clone().unwrap_or_default(),
             timeout_seconds: options.timeout.as_secs(),
+            force: options.force,
         };
         client
             .begin_reboot(&request)

@@ -80,6 +80,9 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
             explanation.drain_blocked
         );
     }
+    if let Some(wait) = &explanation.stop_wait {
+        text += &format!("The {} waits for {}.\n", wait.cause, wait.awaited);
+    }
     if !explanation.rollout.is_empty() {
         text += &format!("{}.\n", explanation.rollout);
     }

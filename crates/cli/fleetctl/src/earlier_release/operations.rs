@@ -55,7 +55,7 @@ pub(crate) async fn rebalance(
 ) -> anyhow::Result<()> {
     for PlannedMove { unit, to, .. } in moves {
         print(
-            &move_and_wait(client, unit, to)
+            &move_and_wait(client, unit, to, false)
                 .await?
                 .describe(unit, crate::wait::name),
         );

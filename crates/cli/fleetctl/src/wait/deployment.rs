@@ -80,7 +80,7 @@ pub(crate) async fn until_deployment_ends(
             if report.stage() > stage {
                 (deadline, stage) = (next_deadline(), report.stage());
             }
-            if change.has_ended() {
+            if change.has_ended() || (plan.canary && change.is_paused()) {
                 report.finish();
                 return Ok(Some(change.state));
             }

@@ -65,7 +65,9 @@ async fn in_progress(client: &Client) -> Vec<Deployment> {
     // the command itself reports a server that fails
     let sets = client.brief_sets().await.unwrap_or_default();
     let latest = sets.into_iter().filter_map(|set| set.deployment);
-    latest.filter(|it| !it.has_ended()).collect()
+    latest
+        .filter(|it| !it.has_ended() && !it.is_paused())
+        .collect()
 }
 
 fn limit(blocking: &Blocking) -> Duration {

@@ -139,7 +139,7 @@ impl Leadership {
                     return None;
                 }
                 let mut operations = self.unit_operations(name, to.as_ref());
-                let request = machine.clone().map(|machine| MoveRequest { machine });
+                let request = machine.clone().map(MoveRequest::from);
                 operations.extend(request.map(|request| keyspace.put(name, &request)));
                 Some(Guarded {
                     comparisons: vec![compare::written_at(keyspace.key::<Unit>(name), revision)],

@@ -41,6 +41,7 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         failure: None,
         order: None,
         turn: 0,
+        pause: None,
         targets: BTreeMap::from([(target, TargetUpdate::new(from, to))]),
         revision: 0,
         unknown_fields: UnknownFields::default(),

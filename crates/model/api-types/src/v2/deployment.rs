@@ -23,6 +23,9 @@ pub struct ApplyRequest {
     /// Whether one failure withdraws all changes.
     #[serde(skip_serializing_if = "Not::not")]
     pub atomic: bool,
+    /// Whether to pause when one instance of each changed template runs the new version.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub canary: bool,
     /// Whether the name of the set is only that of the directory. The request is then refused if the
     /// set has units, and the directory has none of them.
     #[serde(skip_serializing_if = "Not::not")]
@@ -71,6 +74,15 @@ pub struct UndoRequest {
     /// Whether to plan only.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
+}
+
+/// Lets a deployment continue beyond its canaries.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct PromoteRequest {
+    /// Its number, which must be that of the latest one. By default, the latest one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<u64>,
 }
 
 /// What a request changes, or would change.
@@ -140,6 +152,9 @@ pub struct Deployment {
     /// Whether one failure withdraws all changes.
     #[serde(skip_serializing_if = "Not::not")]
     pub atomic: bool,
+    /// Whether it pauses at its canaries, and has not been promoted.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub canary: bool,
     /// The earlier deployment to which this one returns.
     #[serde(rename = "returnsTo", skip_serializing_if = "Option::is_none")]
     pub returns_to: Option<u64>,
@@ -268,6 +283,7 @@ impl Deployment {
             message: deployment.message.clone(),
             commit: deployment.commit.clone(),
             atomic: deployment.atomic,
+            canary: deployment.canary,
             returns_to: deployment.undoes,
             failures: deployment.failures.iter().map(Into::into).collect(),
             ..Deployment::default()
@@ -278,6 +294,11 @@ impl Deployment {
     pub fn has_ended(&self) -> bool {
         let state = self.state.known();
         state.map_or(self.ended > 0, |state| !state.is_active())
+    }
+
+    /// Whether the deployment waits for a promotion.
+    pub fn is_paused(&self) -> bool {
+        self.state == Phase::Paused
     }
 
     /// The beginning of the git commit, as git abbreviates it.

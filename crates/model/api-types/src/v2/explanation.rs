@@ -32,6 +32,9 @@ pub struct Explanation {
     /// drain.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub drain_blocked: String,
+    /// What a planned stop of the unit waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_wait: Option<StopWait>,
     /// Why the fence does not hold in all cases, and what to do about it. Empty if it does, or if the
     /// unit has none.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -39,6 +42,20 @@ pub struct Explanation {
     /// The units whose data a move of this one leaves behind: itself, and those that move with it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sticky_units: Vec<StickyUnit>,
+}
+
+/// What a planned stop waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct StopWait {
+    /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `drain` or `reboot`.
+    pub cause: String,
+    /// `instance-starting`, `instance-down` or `job-running`.
+    pub kind: String,
+    /// The wait in words, which follow "waiting for".
+    pub awaited: String,
+    /// For how many seconds such a wait may last.
+    pub limit_seconds: u64,
 }
 
 /// The claim of a machine that may still be running a fenced unit.

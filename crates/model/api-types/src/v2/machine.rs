@@ -172,6 +172,9 @@ pub struct MachineStatus {
     /// or they are sticky.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub drain_blocked: BTreeMap<String, String>,
+    /// The units that its drain does not move yet, because they are the last ready instances.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub drain_waits: BTreeMap<String, super::StopWait>,
     /// The memory and CPU that the machine has.
     #[serde(skip_serializing_if = "Resources::is_zero")]
     pub capacity: Resources,

@@ -16,6 +16,9 @@ pub struct RebootRequest {
     pub command: String,
     /// The time that each step of a machine may take; 0 for the default.
     pub timeout_seconds: u64,
+    /// Whether a machine reboots even if it has the last ready instance of a service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The latest reboot.

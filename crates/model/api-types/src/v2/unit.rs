@@ -362,6 +362,9 @@ pub struct MoveRequest {
     /// The ID of the machine.
     #[serde(rename = "machineID")]
     pub machine_id: String,
+    /// Whether the unit moves even if it is the last ready instance of its service.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub force: bool,
 }
 
 /// A unit that runs on a machine although the registry has no record of it, because the record was

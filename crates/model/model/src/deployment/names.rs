@@ -50,6 +50,7 @@ pub(crate) use names;
 names! { Phase:
     Preparing "preparing",
     Running "running",
+    Paused "paused",
     Pruning "pruning",
     Succeeded "succeeded",
     Failed "failed",

@@ -51,7 +51,7 @@ impl Deployment {
     pub fn progress_of(&self, unit: &DeployedUnit) -> Progress {
         if unit.action.is_removal() {
             return match self.phase {
-                Phase::Preparing | Phase::Running => Progress::Waiting,
+                Phase::Preparing | Phase::Running | Phase::Paused => Progress::Waiting,
                 Phase::Pruning if self.removes(unit) => Progress::Removing,
                 Phase::Succeeded | Phase::Failed if self.removes(unit) => Progress::Removed,
                 _ => Progress::Skipped,
@@ -61,9 +61,12 @@ impl Deployment {
             None => Progress::Unchanged,
             Some(GroupState::Waiting) if self.phase.is_active() => Progress::Waiting,
             Some(GroupState::Waiting | GroupState::Skipped) => Progress::Skipped,
-            Some(GroupState::TakingOver | GroupState::Starting | GroupState::Checking) => {
-                Progress::InProgress
-            }
+            Some(
+                GroupState::TakingOver
+                | GroupState::Starting
+                | GroupState::Checking
+                | GroupState::Paused,
+            ) => Progress::InProgress,
             Some(GroupState::Succeeded) => Progress::Done,
             Some(GroupState::Failed) => Progress::Failed,
             Some(GroupState::Withdrawing) => Progress::Withdrawing,

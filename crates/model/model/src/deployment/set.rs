@@ -104,6 +104,10 @@ pub struct Deployment {
     /// Whether one failure withdraws all changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub atomic: bool,
+    /// Whether it pauses when one instance of each changed template runs the new version. A promotion
+    /// ends that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub canary: bool,
     /// The earlier deployment to which this one returns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub undoes: Option<u64>,
@@ -138,6 +142,8 @@ pub enum Phase {
     Preparing,
     /// The services change, or are withdrawn.
     Running,
+    /// The canaries run, and the rest waits for a promotion.
+    Paused,
     /// Units that the set no longer has are being removed.
     Pruning,
     /// The cluster is as the deployment describes it.
@@ -161,6 +167,8 @@ pub enum GroupState {
     Starting,
     /// It is not healthy yet.
     Checking,
+    /// Its canaries are healthy, and its other units wait for a promotion.
+    Paused,
     /// It is healthy with the new version.
     Succeeded,
     /// It has failed, and keeps the new version: no working one came before.
@@ -229,6 +237,14 @@ impl Deployment {
         })
     }
 
+    /// Lets the deployment continue beyond its canaries.
+    pub fn promote(&mut self) {
+        self.canary = false;
+        if self.phase == Phase::Paused {
+            self.phase = Phase::Running;
+        }
+    }
+
     /// The id of the rollouts that withdraw services. Those that update them have [`id`](Self::id).
     pub fn withdrawal_id(&self) -> Arc<str> {
         format!("{}-back", self.id).into()
@@ -238,7 +254,10 @@ impl Deployment {
 impl Phase {
     /// Whether the deployment still changes units.
     pub fn is_active(self) -> bool {
-        matches!(self, Phase::Preparing | Phase::Running | Phase::Pruning)
+        matches!(
+            self,
+            Phase::Preparing | Phase::Running | Phase::Paused | Phase::Pruning
+        )
     }
 }
 
@@ -264,11 +283,12 @@ mod letters {
     use super::GroupState;
 
     /// In the order of the variants.
-    const LETTERS: [(GroupState, char); 9] = [
+    const LETTERS: [(GroupState, char); 10] = [
         (GroupState::Waiting, '.'),
         (GroupState::TakingOver, 't'),
         (GroupState::Starting, 's'),
         (GroupState::Checking, 'c'),
+        (GroupState::Paused, 'p'),
         (GroupState::Succeeded, 'S'),
         (GroupState::Failed, 'F'),
         (GroupState::Withdrawing, 'w'),

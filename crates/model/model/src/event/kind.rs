@@ -55,6 +55,8 @@ pub enum EventKind {
     RolloutRestored,
     /// The leader has begun a deployment of a set.
     DeploymentStarted,
+    /// The canaries of a deployment run, and the rest waits for a promotion.
+    DeploymentPaused,
     /// A set is as its latest deployment describes it.
     DeploymentFinished,
     /// A deployment has ended without success.
@@ -110,7 +112,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 46] = [
+    pub const ALL: [EventKind; 47] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -135,6 +137,7 @@ impl EventKind {
         EventKind::RolloutFailed,
         EventKind::RolloutRestored,
         EventKind::DeploymentStarted,
+        EventKind::DeploymentPaused,
         EventKind::DeploymentFinished,
         EventKind::DeploymentFailed,
         EventKind::Started,
@@ -186,6 +189,7 @@ impl EventKind {
             EventKind::RolloutFailed => "rollout-failed",
             EventKind::RolloutRestored => "rollout-restored",
             EventKind::DeploymentStarted => "deployment-started",
+            EventKind::DeploymentPaused => "deployment-paused",
             EventKind::DeploymentFinished => "deployment-finished",
             EventKind::DeploymentFailed => "deployment-failed",
             EventKind::Started => "started",

@@ -28,6 +28,7 @@ impl Rollout {
             targets: BTreeMap::new(),
             order: None,
             turn: 0,
+            pause: None,
             revision: 0,
             unknown_fields: UnknownFields::default(),
         }

@@ -20,6 +20,7 @@ pub(super) enum Direction {
 }
 
 /// What an existing unit is to become.
+#[derive(Clone)]
 pub(super) struct Goal<'a> {
     pub(super) unit: &'a Unit,
     pub(super) planned: &'a DeployedUnit,
@@ -50,7 +51,13 @@ impl<'a> Run<'a, '_> {
             Some(_) => None,
             None => self.new_rollout(id, goals, stored),
         };
+        let pause = self.pause().filter(|_| direction == Direction::Forward);
+        let new = new.map(|rollout| Rollout { pause, ..rollout });
         let mut is_complete = new.is_none();
+        if let Some(paused) = requested.filter(|it| it.pause.is_some() && !self.deployment.canary) {
+            self.resume(service, paused);
+            is_complete = false;
+        }
         if let Some(rollout) = &new {
             let too_large = |error| failure(service, format!("cannot be updated: {error}"));
             rollout.check_size().map_err(too_large)?;
@@ -78,7 +85,9 @@ impl<'a> Run<'a, '_> {
         let cluster = self.cluster;
         let differs = |goal: &&Goal<'_>| {
             let next = previous.and_then(|rollout| rollout.next_version(&goal.unit.name));
-            goal.hash != goal.unit.hash || next.is_some_and(|next| next != goal.hash)
+            // a paused rollout of a replaced deployment would never end
+            let is_paused = previous.is_some_and(Rollout::is_paused);
+            goal.hash != goal.unit.hash || next.is_some_and(|next| next != goal.hash || is_paused)
         };
         let changed = goals.iter().filter(differs);
         let changed = changed.filter_map(|goal| Some((goal, self.file(goal.hash)?)));

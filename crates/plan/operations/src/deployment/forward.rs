@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use model::deployment::{Action, DeployedUnit, Failure, GroupState};
 use model::requirements::UpdatePolicy;
-use model::rollout::{TargetState, TargetUpdate};
+use model::rollout::{Pause, TargetState, TargetUpdate};
 use model::{DesiredState, Kind, MachineId, Rollout};
 use unitfile::{UnitName, UnitType};
 
@@ -29,6 +29,8 @@ pub(super) struct Setback {
 #[derive(Default)]
 struct Findings {
     is_unsettled: bool,
+    /// Whether a rollout has a healthy canary, and waits for the promotion.
+    is_paused: bool,
     failures: Vec<Failure>,
     /// Whether a failure is due to the new version.
     is_version_broken: bool,
@@ -59,7 +61,7 @@ impl<'a> Run<'a, '_> {
                     GroupState::Starting
                 }
                 GroupState::Starting if self.start(group)? => GroupState::Checking,
-                GroupState::Checking => self.check(group)?,
+                GroupState::Checking | GroupState::Paused => self.check(group)?,
                 _ => state,
             };
             self.deployment.groups[group] = next;
@@ -73,9 +75,14 @@ impl<'a> Run<'a, '_> {
     fn wait(&self, group: usize) -> GroupState {
         let after = self.layout.content.groups[group].after.iter();
         let mut earlier = after.map(|earlier| self.deployment.groups[*earlier]);
-        if earlier.clone().any(GroupState::is_unsuccessful) {
+        let has_passed = |state| {
+            state == GroupState::Succeeded
+                || (state == GroupState::Paused && self.deployment.canary)
+        };
+        let has_canary_failed = self.deployment.canary && !self.deployment.failures.is_empty();
+        if has_canary_failed || earlier.clone().any(GroupState::is_unsuccessful) {
             GroupState::Skipped
-        } else if earlier.all(|state| state == GroupState::Succeeded) {
+        } else if !self.is_held(group) && earlier.all(has_passed) {
             GroupState::TakingOver
         } else {
             GroupState::Waiting
@@ -127,7 +134,7 @@ impl<'a> Run<'a, '_> {
         };
         let mut is_complete = true;
         for (service, units) in self.layout.services(group) {
-            let mut goals = Vec::new();
+            let (mut goals, mut missing) = (Vec::new(), Vec::new());
             for planned in units {
                 if self.file(planned.hash).is_none() {
                     let reason = "the new unit file is missing in the cluster's store";
@@ -135,10 +142,7 @@ impl<'a> Run<'a, '_> {
                 }
                 let Some(unit) = self.cluster.units.get(&planned.name) else {
                     // one that an operator has destroyed meanwhile does not return
-                    if planned.before.is_none() {
-                        self.create(planned, planned.state);
-                        is_complete = false;
-                    }
+                    missing.extend(planned.before.is_none().then_some(planned));
                     continue;
                 };
                 let desired = if self.was_stopped_by_operator(group, planned) {
@@ -154,6 +158,21 @@ impl<'a> Run<'a, '_> {
                     desired,
                     set: own_set.or_else(|| unit.set.clone()),
                 });
+            }
+            if self.deployment.canary {
+                // no instance starts with the new version beside the canary
+                let stays = |goal: &&Goal<'_>| goal.desired == goal.unit.desired;
+                let staying = Vec::from_iter(goals.iter().filter(stays).cloned());
+                let converged = self.converge(service, &staying, Direction::Forward);
+                let is_requested = converged.map_err(setback)?;
+                is_complete &= is_requested;
+                if !is_requested || self.rollout_with_pause(service).is_some() {
+                    continue;
+                }
+            }
+            is_complete &= missing.is_empty();
+            for planned in missing {
+                self.create(planned, planned.state);
             }
             let converged = self.converge(service, &goals, Direction::Forward);
             is_complete &= converged.map_err(setback)?;
@@ -175,6 +194,9 @@ impl<'a> Run<'a, '_> {
 
     /// Returns the next state of a group whose records are written.
     fn check(&mut self, group: usize) -> Result<GroupState, Setback> {
+        if let Some(state) = self.after_promotion(group)? {
+            return Ok(state);
+        }
         let mut findings = Findings::default();
         for (service, units) in self.layout.services(group) {
             self.check_service(service, units, &mut findings);
@@ -190,7 +212,11 @@ impl<'a> Run<'a, '_> {
             return Ok(GroupState::Checking);
         }
         if findings.failures.is_empty() {
-            return Ok(GroupState::Succeeded);
+            return Ok(if findings.is_paused {
+                GroupState::Paused
+            } else {
+                GroupState::Succeeded
+            });
         }
         Err(Setback {
             group,
@@ -209,6 +235,11 @@ impl<'a> Run<'a, '_> {
         let own = rollout.filter(|rollout| rollout.id == self.deployment.id);
         if let Some(failure) = own.and_then(|rollout| rollout.failure.clone()) {
             return findings.add(failure, true);
+        }
+        if let Some(rollout) = self.rollout_with_pause(service) {
+            findings.is_paused = true;
+            findings.is_unsettled |= rollout.is_active() && rollout.pause != Some(Pause::Reached);
+            return;
         }
         for planned in units {
             let name = &planned.name;

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gate::{Cause, Gate};
 use model::deployment::DeployedUnit;
 use model::requirements::UpdatePolicy;
-use model::{DesiredState, Requirements, Rollout};
+use model::{DesiredState, Readiness, Requirements, Rollout};
+use unitfile::UnitName;
 
 use super::forward::Setback;
 use super::observe::Verdict;
@@ -21,11 +23,19 @@ impl<'a> Run<'a, '_> {
     /// Replaces instances at the pace of a rollout. Returns whether all that have a counterpart are
     /// healthy.
     pub(super) fn hand_over_instances(&mut self, group: usize) -> Result<bool, Setback> {
-        let pairs = self.pairs(group).unwrap_or_default();
+        let mut pairs = self.pairs(group).unwrap_or_default();
+        // first those that have begun, then those that lose nothing
+        pairs.sort_by_cached_key(|it| (self.is_launched(it.old), self.is_ready(it.old)));
         let at_a_time = pairs.first().map_or(1, |it| it.policy.parallelism as usize);
+        let is_all_at_once = at_a_time >= pairs.len().max(2);
+        let mut stopping = BTreeSet::new();
         for batch in pairs.chunks(at_a_time) {
             let mut is_complete = true;
             for pair in batch {
+                if !is_all_at_once && !self.admit(pair.old, &mut stopping) {
+                    is_complete = false;
+                    continue;
+                }
                 match self.hand_over(pair) {
                     Verdict::Healthy => {}
                     Verdict::Unsettled => is_complete = false,
@@ -44,6 +54,51 @@ impl<'a> Run<'a, '_> {
             }
         }
         Ok(true)
+    }
+
+    /// Gives the places back to the instances of the previous name: at once where the new instance is
+    /// not ready, and then one at a time. Returns whether all have them.
+    pub(super) fn hand_back_instances(&mut self, group: usize) -> bool {
+        let mut pairs = self.pairs(group).unwrap_or_default();
+        pairs.sort_by_cached_key(|it| self.is_ready(it.new));
+        let mut is_complete = true;
+        for Pair { old, new, .. } in pairs {
+            if self.is_ready(new) && !(is_complete && self.admit(new, &mut BTreeSet::new())) {
+                return false;
+            }
+            is_complete &= self.destroy(&new.name) && self.restart_predecessor(old);
+        }
+        is_complete
+    }
+
+    /// Asks the gate whether an instance may stop, and adds it to those that this step stops. The
+    /// deployment continues when a wait has reached its limit.
+    fn admit(&mut self, unit: &DeployedUnit, stopping: &mut BTreeSet<UnitName>) -> bool {
+        let name = &unit.name;
+        let Some(machine) = self.cluster.targets.get(name) else {
+            return true;
+        };
+        let planned = |it: &UnitName| stopping.contains(it).then_some(Readiness::Starting);
+        let gate = Gate::with_plan(self.cluster, &planned);
+        let wait = gate.may_stop(machine, &[name], Cause::Rename).err();
+        let is_admitted = wait.is_none_or(|wait| self.observer.has_waited_at_gate(name, &wait));
+        if is_admitted {
+            stopping.insert(name.clone());
+        }
+        is_admitted
+    }
+
+    fn is_launched(&self, unit: &DeployedUnit) -> bool {
+        let record = self.cluster.units.get(&unit.name);
+        record.is_some_and(|it| it.desired == DesiredState::Launched)
+    }
+
+    fn is_ready(&self, unit: &DeployedUnit) -> bool {
+        self.is_launched(unit)
+            && self
+                .observer
+                .states(&unit.name)
+                .any(|(_, it)| it.is_ready())
     }
 
     fn hand_over(&mut self, Pair { old, new, policy }: &Pair<'a>) -> Verdict {

@@ -16,6 +16,8 @@ pub(super) struct Layout {
     groups: Vec<Services>,
     removals: Vec<usize>,
     prepared: BTreeSet<usize>,
+    /// For each group, whether it has a canary, or such a group waits for it.
+    precedes_pause: Vec<bool>,
 }
 
 impl Layout {
@@ -34,6 +36,7 @@ impl Layout {
         }
         Some(Layout {
             prepared: prepared_units(cluster, &content),
+            precedes_pause: groups_before_pause(cluster, &content),
             content,
             groups,
             removals,
@@ -64,12 +67,50 @@ impl Layout {
         self.select(&self.prepared)
     }
 
+    /// Whether a group changes before the pause of a deployment with canaries.
+    pub(super) fn precedes_pause(&self, group: usize) -> bool {
+        self.precedes_pause[group]
+    }
+
     fn select<'a>(
         &'a self,
         indices: impl IntoIterator<Item = &'a usize>,
     ) -> impl Iterator<Item = &'a DeployedUnit> {
         indices.into_iter().map(|index| &self.content.units[*index])
     }
+}
+
+/// The groups in which a running instance or a global unit gets another version, and all groups before
+/// them.
+fn groups_before_pause(cluster: &Cluster, content: &Content) -> Vec<bool> {
+    let has_canary = |unit: &&DeployedUnit| {
+        let stored = cluster
+            .units
+            .get(&unit.name)
+            .and_then(|it| it.requirements.as_ref());
+        let has_copies =
+            stored.is_some_and(|it| !it.is_job && (it.global || unit.name.instance().is_some()));
+        let was_in_service = unit
+            .before
+            .iter()
+            .any(|it| it.state != DesiredState::Inactive);
+        has_copies && was_in_service && unit.has_new_version()
+    };
+    let mut precedes = vec![false; content.groups.len()];
+    for group in content
+        .units
+        .iter()
+        .filter(has_canary)
+        .filter_map(|it| it.group)
+    {
+        precedes[group] = true;
+    }
+    for (index, group) in content.groups.iter().enumerate().rev() {
+        for &earlier in &group.after {
+            precedes[earlier] |= precedes[index];
+        }
+    }
+    precedes
 }
 
 /// The new units that others may need on their machines before their turn: those that systemd starts,

@@ -33,6 +33,7 @@ pub(crate) struct Memory {
 enum Wait {
     Machine,
     EndOfJob,
+    Gate,
 }
 
 /// The result of a version that a unit got without a rollout.
@@ -214,6 +215,11 @@ impl<'c> Observer<'c> {
         let limit = unit.requirements.as_ref().and_then(|it| it.job_wait);
         let limit = limit.map_or(Duration::MAX, Duration::from_secs);
         is_running && !self.has_waited(&unit.name, Wait::EndOfJob, limit)
+    }
+
+    /// Whether the stop of a unit has waited at the gate for as long as it may.
+    pub(super) fn has_waited_at_gate(&mut self, unit: &UnitName, wait: &gate::Wait) -> bool {
+        self.has_waited(unit, Wait::Gate, wait.limit())
     }
 
     /// The states of a unit on the machines that are not lost.

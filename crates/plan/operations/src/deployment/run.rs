@@ -70,8 +70,17 @@ impl<'a, 'c> Run<'a, 'c> {
         if self.deployment.phase == Phase::Preparing && self.prepare() {
             self.deployment.phase = Phase::Running;
         }
-        if self.deployment.phase == Phase::Running && self.change_groups() {
-            self.deployment.phase = Phase::Pruning;
+        if matches!(self.deployment.phase, Phase::Running | Phase::Paused) {
+            let has_ended = self.change_groups();
+            let phase = match has_ended {
+                _ if self.has_reached_pause() => Phase::Paused,
+                true => Phase::Pruning,
+                false => Phase::Running,
+            };
+            if (self.deployment.phase, phase) == (Phase::Running, Phase::Paused) {
+                self.report(EventKind::DeploymentPaused, "");
+            }
+            self.deployment.phase = phase;
         }
         if self.deployment.phase == Phase::Pruning && self.prune() {
             self.finish();

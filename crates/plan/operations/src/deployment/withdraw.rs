@@ -26,6 +26,13 @@ impl<'a> Run<'a, '_> {
                 self.withdraw(self.layout.content.groups[setback.group].tie);
             }
         }
+        // the other canaries cannot be promoted any more
+        for (index, group) in self.layout.content.groups.iter().enumerate() {
+            let state = self.deployment.groups[index];
+            if self.deployment.canary && state != GroupState::Waiting && !state.has_ended() {
+                self.withdraw(group.tie);
+            }
+        }
     }
 
     fn withdraw(&mut self, tie: usize) {
@@ -90,7 +97,11 @@ impl<'a> Run<'a, '_> {
                 }
                 GroupState::Withdrawing => {
                     let is_next = last_stages.get(&group.tie) == Some(&group.stage);
-                    if self.stop_rollouts(index) && is_next && self.restore(index) {
+                    if self.stop_rollouts(index)
+                        && is_next
+                        && self.hand_back_instances(index)
+                        && self.restore(index)
+                    {
                         self.deployment.groups[index] = GroupState::Withdrawn;
                     }
                 }
@@ -174,15 +185,22 @@ impl<'a> Run<'a, '_> {
             return false;
         }
         for unit in self.predecessors(group).to_vec() {
-            let record = self.cluster.units.get(&unit.name);
-            if let Some((record, before)) = record.zip(unit.before.as_ref())
-                && self.has_touched(group, unit)
-                && self.owns(record)
-            {
-                is_complete &= self.set_desired(record, before.state) && self.has_settled(record);
-            }
+            is_complete &= !self.has_touched(group, unit) || self.restart_predecessor(unit);
         }
         is_complete
+    }
+
+    /// Returns a pruned unit to its previous state. Returns whether its machine has carried that out.
+    pub(super) fn restart_predecessor(&mut self, unit: &DeployedUnit) -> bool {
+        let record = self
+            .cluster
+            .units
+            .get(&unit.name)
+            .filter(|it| self.owns(it));
+        let Some((record, before)) = record.zip(unit.before.as_ref()) else {
+            return true;
+        };
+        self.set_desired(record, before.state) && self.has_settled(record)
     }
 
     fn restore_service(&mut self, service: &UnitName, units: &[&'a DeployedUnit]) -> bool {

@@ -229,7 +229,7 @@ fn next_return(
 pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Option<&'a UnitName> {
     let mut requests = cluster.move_requests.iter();
     let requested = requests
-        .find(|(_, to)| *to == machine)
+        .find(|(_, request)| request.machine == *machine)
         .map(|(unit, _)| unit);
     let is_starting = |unit: &UnitName| {
         let requirements = cluster

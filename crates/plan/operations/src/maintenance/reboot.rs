@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
+use gate::{Cause, Gate, Wait};
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, MaintenanceStep, Reboot, RebootStep, Turn};
-use model::spec::DEFAULT_JOB_WAIT;
-use model::{
-    Activity, Cluster, Cordon, DesiredState, Kind, MachineId, UnitState, format_time_span,
-};
-use unitfile::{UnitName, UnitType};
+use model::{Activity, Cluster, Cordon, DesiredState, MachineId, UnitState, format_time_span};
+use unitfile::UnitName;
 
 use super::displaced::{arriving_unit, remember};
 use super::reboot_job;
@@ -21,6 +19,8 @@ const CHECK_LIMIT: Duration = Duration::from_secs(60);
 enum Obstacle {
     /// What it waits for.
     Wait(String),
+    /// A unit of the machine may not stop yet.
+    Gate(Wait),
     Failure(String),
 }
 
@@ -72,6 +72,10 @@ impl<'a> Planning<'a> {
     fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> MaintenanceStep {
         let (outcome, limit) = match (&self.reboot.cancelled_by, self.turn.step) {
             (Some(user), _) => (Err(Obstacle::Failure(format!("cancelled by {user}"))), None),
+            _ if self.reboot.is_machine_removed => {
+                let reason = "the machine was removed from the cluster".to_owned();
+                (Err(Obstacle::Failure(reason)), None)
+            }
             (None, RebootStep::Checking) => (self.check(can_lose_machine), Some(CHECK_LIMIT)),
             (None, RebootStep::Draining) => (self.is_drained(), None),
             (None, RebootStep::Rebooting) => (self.has_rebooted(), None),
@@ -81,23 +85,27 @@ impl<'a> Planning<'a> {
         match outcome {
             Ok(()) => self.take_next_step(),
             Err(Obstacle::Failure(reason)) => self.fail(reason),
-            Err(Obstacle::Wait(awaited))
-                if self.context.now >= self.turn.since.saturating_add(limit) =>
-            {
-                self.fail(format!(
-                    "waited {} for {awaited}",
-                    format_time_span(limit.as_secs())
-                ));
-            }
-            Err(Obstacle::Wait(awaited)) => {
-                self.reboot.turn = Some(Turn {
-                    awaited,
-                    ..self.turn
-                });
+            Err(Obstacle::Wait(awaited)) => self.keep_waiting(awaited, limit, ""),
+            Err(Obstacle::Gate(wait)) => {
+                let remedy = match wait {
+                    Wait::JobRunning { .. } => "",
+                    _ => "; \"fleetctl reboot --force\" does not wait",
+                };
+                self.keep_waiting(wait.to_string(), limit, remedy);
             }
         }
         self.step.reboot = Some(self.reboot);
         self.step
+    }
+
+    /// Records what the step waits for, or fails the reboot at the limit.
+    fn keep_waiting(&mut self, awaited: String, limit: Duration, remedy: &str) {
+        if self.context.now >= self.turn.since.saturating_add(limit) {
+            let limit = format_time_span(limit.as_secs());
+            return self.fail(format!("waited {limit} for {awaited}{remedy}"));
+        }
+        let turn = self.turn.clone();
+        self.reboot.turn = Some(Turn { awaited, ..turn });
     }
 
     fn check(&self, can_lose_machine: &dyn Fn() -> bool) -> Result<(), Obstacle> {
@@ -111,7 +119,9 @@ impl<'a> Planning<'a> {
         } else if !can_lose_machine() {
             wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
         } else {
-            Ok(())
+            // no unit moves for a reboot that would have to give up
+            let stalled = self.may_stop(Cause::Drain).err().filter(Wait::is_stalled);
+            stalled.map_or(Ok(()), |wait| Err(Obstacle::Gate(wait)))
         }
     }
 
@@ -126,40 +136,38 @@ impl<'a> Planning<'a> {
         {
             return wait(format!("{unit} to stop"));
         }
-        let blocked = Explainer::new(self.cluster, self.context).drain_blocked(self.machine);
-        let mut targets = self.cluster.targets.iter();
-        match targets.find(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit)) {
-            Some((unit, _)) => wait(format!("{unit} to move")),
-            None => self.have_jobs_ended(),
+        let explainer = Explainer::new(self.cluster, self.context);
+        let blocked = explainer.drain_blocked(self.machine);
+        let mut waits = explainer.drain_waits(self.cluster, self.machine);
+        let targets = self.cluster.targets.iter();
+        let moving =
+            targets.filter(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit));
+        match moving
+            .map(|(unit, _)| unit)
+            .min_by_key(|unit| waits.contains_key(*unit))
+        {
+            Some(unit) => match waits.remove(unit) {
+                Some(wait) => Err(Obstacle::Gate(wait)),
+                None => wait(format!("{unit} to move")),
+            },
+            None => {
+                let waited = self.context.now.saturating_sub(self.turn.since);
+                self.may_stop(Cause::Reboot { waited })
+                    .map_err(Obstacle::Gate)
+            }
         }
     }
 
-    /// Lets the jobs on the machine end, whether they move or stay, each within its `WaitForJobSec=`.
-    fn have_jobs_ended(&self) -> Result<(), Obstacle> {
-        let cluster = self.cluster;
-        let on_machine = cluster.unit_states.iter().filter_map(|(name, states)| {
-            let (unit, state) = (cluster.units.get(name)?, states.get(self.machine)?);
-            let file = &cluster.files.get(&state.hash)?.file;
-            Some((unit, state, Kind::of(name, file)))
-        });
-        let units = Vec::from_iter(on_machine);
-        let timers = units
-            .iter()
-            .filter(|it| it.0.name.unit_type() == UnitType::Timer);
-        let of_timers = Vec::from_iter(timers.filter_map(|(.., kind)| kind.activated_unit()));
-        let waited = self.context.now.saturating_sub(self.turn.since);
-        for (unit, state, kind) in &units {
-            // the timer of a job that moves may have left the machine already
-            let has_timer = of_timers.contains(&&unit.name) || !self.is_assigned_here(&unit.name);
-            let by_timer = has_timer && state.current_state != DesiredState::Launched;
-            let limit = unit.requirements.as_ref().and_then(|it| it.job_wait);
-            if kind.is_running_job(state.active_state(), by_timer)
-                && waited < limit.map_or(DEFAULT_JOB_WAIT, Duration::from_secs)
-            {
-                return wait(format!("the job {} to end (WaitForJobSec=)", unit.name));
-            }
-        }
-        Ok(())
+    /// Asks the gate about all units of the machine.
+    fn may_stop(&self, cause: Cause<'_>) -> Result<(), Wait> {
+        let assigned = self
+            .cluster
+            .schedule
+            .get(self.machine)
+            .into_iter()
+            .flatten();
+        let units = Vec::from_iter(assigned.map(|(unit, _)| unit));
+        Gate::new(self.cluster).may_stop(self.machine, &units, cause)
     }
 
     fn has_rebooted(&self) -> Result<(), Obstacle> {
@@ -167,10 +175,9 @@ impl<'a> Planning<'a> {
         match self.cluster.machines.get(self.machine) {
             Some(machine) if machine.boot_id != self.turn.boot_id => Ok(()),
             Some(machine) if !machine.leaving => match job.map(|it| (it.activity(), it)) {
-                Some((Activity::Failed, state)) => Err(Obstacle::Failure(format!(
-                    "the command has failed: {}",
-                    reason(state)
-                ))),
+                Some((Activity::Failed, state)) => {
+                    Err(Obstacle::Failure(reboot_job::failure(reason(state))))
+                }
                 Some((Activity::Finished, _)) => wait("the machine to shut down"),
                 _ if self.reboot.command.is_empty() => wait("the machine to shut down"),
                 _ => wait("the command to end"),
@@ -227,9 +234,8 @@ impl<'a> Planning<'a> {
         turn.step = match turn.step {
             RebootStep::Checking => {
                 let assigned = cluster.schedule.get(machine).into_iter().flatten();
-                let is_running = |unit: &&UnitName| {
-                    self.state_here(unit).map(UnitState::activity) == Some(Activity::Running)
-                };
+                let is_running =
+                    |unit: &&UnitName| self.state_here(unit).is_some_and(UnitState::is_ready);
                 turn.units = assigned
                     .map(|(unit, _)| unit)
                     .filter(is_running)
@@ -288,7 +294,8 @@ impl<'a> Planning<'a> {
 
     /// Ends the reboot. A machine that has not come through stays cordoned, and no further unit moves.
     fn fail(&mut self, reason: String) {
-        if matches!(self.turn.step, RebootStep::Draining | RebootStep::Rebooting) {
+        let is_cordoned = matches!(self.turn.step, RebootStep::Draining | RebootStep::Rebooting);
+        if is_cordoned && !self.reboot.is_machine_removed {
             self.cordon(None);
         }
         if self.cluster.displaced.contains_key(self.machine) {

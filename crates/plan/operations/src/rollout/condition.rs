@@ -175,11 +175,6 @@ pub(super) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
     state_of(cluster, id).is_some_and(UnitState::occupies_machine)
 }
 
-/// Whether a target runs and passes its health check. A rollout changes the others first.
-pub(super) fn is_ready(cluster: &Cluster, id: &TargetId) -> bool {
-    state_of(cluster, id).is_some_and(|state| state.activity() == Activity::Running)
-}
-
 /// The state of a target on the machine to which it is assigned.
 pub(super) fn state_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a UnitState> {
     cluster

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use model::activity::CLEAN_EXIT;
 use model::event::{Event, EventKind};
 use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, VersionChange};
-use model::{Cluster, Order, Rollout, Verb};
+use model::{Cluster, Order, Readiness, Rollout, Verb};
 use unitfile::UnitName;
 
-use super::condition::{has_machine, is_launched, is_ready, is_up};
+use super::condition::{has_machine, is_launched, is_up};
 use super::health::{Health, HealthMonitor};
+use super::turn::{Turns, readiness};
 use super::update::MAX_CHANGES;
 use scheduler::PlanContext;
 
@@ -18,6 +19,7 @@ pub(super) fn plan_orders(
     cluster: &Cluster,
     context: &PlanContext,
     monitor: &mut HealthMonitor,
+    turns: &mut Turns,
 ) -> Vec<RolloutStep> {
     let mut rollouts = Vec::from_iter(cluster.rollouts.iter().filter_map(|(service, rollout)| {
         let is_open = rollout.phase != RolloutPhase::Succeeded;
@@ -40,7 +42,7 @@ pub(super) fn plan_orders(
             };
             match failure {
                 Some(failure) => step.cancel(failure),
-                None => step.advance(context, monitor),
+                None => step.advance(context, monitor, turns),
             }
             steps.extend((step.rollout != *previous).then(|| RolloutStep {
                 service: service.clone(),
@@ -65,7 +67,7 @@ struct OrderStep<'a> {
 }
 
 impl OrderStep<'_> {
-    fn advance(&mut self, context: &PlanContext, monitor: &mut HealthMonitor) {
+    fn advance(&mut self, context: &PlanContext, monitor: &mut HealthMonitor, turns: &mut Turns) {
         if self.rollout.phase == RolloutPhase::Requested {
             self.rollout.phase = RolloutPhase::Running;
             let reason = match (self.order.verb, &*self.rollout.author) {
@@ -77,7 +79,7 @@ impl OrderStep<'_> {
         if let Some(failure) = self.judge_targets(context, monitor) {
             return self.fail(failure);
         }
-        self.order_next_targets();
+        self.order_next_targets(turns);
         if self.count(TargetState::Waiting) + self.count(TargetState::Updating) == 0 {
             self.rollout.phase = RolloutPhase::Succeeded;
             let (done, participle) = (self.count(TargetState::Updated), self.participle());
@@ -127,30 +129,37 @@ impl OrderStep<'_> {
     /// Gives the order to as many targets as may be changed at a time, first to those that lose nothing.
     ///
     /// A target on a lost machine gets none: after a mass failure, all would restart at the same time.
-    fn order_next_targets(&mut self) {
+    fn order_next_targets(&mut self, turns: &mut Turns) {
         let (cluster, order) = (self.cluster, self.order);
         let limit = usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX);
         let free = limit.saturating_sub(self.count(TargetState::Updating));
         let mut free = free.min(MAX_CHANGES);
-        let mut waiting = Vec::from_iter(&mut self.rollout.targets);
-        waiting.retain(|(_, target)| target.state == TargetState::Waiting);
-        waiting.sort_by_cached_key(|(id, _)| is_ready(cluster, id));
-        for (id, target) in waiting {
-            if free == 0 {
+        let targets = self.rollout.targets.iter();
+        let waiting = targets.filter(|(_, target)| target.state == TargetState::Waiting);
+        let mut waiting = Vec::from_iter(waiting.map(|(id, target)| (id.clone(), target.from)));
+        waiting.sort_by_cached_key(|(id, _)| readiness(cluster, id) == Readiness::Ready);
+        for (id, from) in waiting {
+            let state = if free == 0 {
                 break;
-            } else if !has_machine(cluster, id) {
-                target.state = TargetState::Pending;
-            } else if order.verb == Verb::Reload && !is_up(cluster, id) {
-                target.state = TargetState::Skipped;
-            } else {
-                (target.state, free) = (TargetState::Updating, free - 1);
+            } else if !has_machine(cluster, &id) {
+                TargetState::Pending
+            } else if order.verb == Verb::Reload && !is_up(cluster, &id) {
+                TargetState::Skipped
+            } else if turns.admit(cluster, &self.rollout, &id) {
+                free -= 1;
                 // the machine of a global unit gets the order from the rollout's record
                 if id.machine.is_none() {
-                    let from = target.from;
                     let change = VersionChange::Order { from, order };
                     self.versions.insert(id.unit.clone(), change);
                 }
-            }
+                TargetState::Updating
+            } else {
+                continue;
+            };
+            self.rollout
+                .targets
+                .entry(id)
+                .and_modify(|it| it.state = state);
         }
     }
 

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use model::event::{Event, EventKind};
 use model::rollout::{
-    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate, VersionChange,
+    Pause, RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate,
+    VersionChange,
 };
-use model::{Cluster, Rollout, UnknownFields, Version};
+use model::{Cluster, Readiness, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
 
-use super::condition::{
-    has_machine, is_activated, is_launched, is_loaded, is_pending, is_ready, machine_of,
-};
+use super::condition::{has_machine, is_activated, is_launched, is_loaded, is_pending, machine_of};
 use super::health::{Health, HealthMonitor};
 use super::is_being_checked;
 use super::placement::placement_failure;
 use super::ties::Slot;
+use super::turn::{Turns, readiness};
 use scheduler::{PlanContext, Retention, retention};
 
 /// How many units one step changes. A transaction has a limited size.
@@ -62,14 +62,18 @@ impl<'a> Update<'a> {
     }
 
     /// Changes the next targets. `slots` are those that are being changed in tied services as well.
-    pub(super) fn advance(&mut self, slots: &mut BTreeSet<Slot>) {
+    pub(super) fn advance(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
         match self.rollout.phase {
+            _ if self.rollout.is_paused() => {
+                self.begin();
+                self.update_canary(slots, turns);
+            }
             RolloutPhase::Requested | RolloutPhase::Running => {
                 self.begin();
-                self.update_next_targets(slots);
+                self.update_next_targets(slots, turns);
                 self.update_lost_targets();
             }
-            RolloutPhase::Restoring => self.restore_next_targets(),
+            RolloutPhase::Restoring => self.restore_next_targets(turns),
             RolloutPhase::Succeeded | RolloutPhase::Failed => {}
         }
     }
@@ -103,6 +107,11 @@ impl<'a> Update<'a> {
     /// Whether the records say that the new version is withdrawn.
     pub(super) fn is_withdrawal_stored(&self) -> bool {
         self.previous.phase == RolloutPhase::Restoring
+    }
+
+    /// Whether the rollout has stopped at its canary.
+    pub(super) fn is_paused(&self) -> bool {
+        self.rollout.pause == Some(Pause::Reached)
     }
 
     /// Whether the leader has not begun the rollout.
@@ -256,19 +265,55 @@ impl<'a> Update<'a> {
         self.rollout.phase = RolloutPhase::Restoring;
     }
 
-    /// Gives the new version to as many targets as may be updated at a time.
-    fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>) {
+    /// The targets that have not had their turn. Those come first that lose nothing: they are not
+    /// ready, or have a version that was replaced.
+    fn waiting_targets(&self, slots: &BTreeSet<Slot>) -> Vec<TargetId> {
         let mut waiting = self.targets_in(TargetState::Waiting);
-        // first those that lose nothing: they are not ready, or have a version that was replaced
         waiting.sort_by_cached_key(|id| {
             let target = &self.rollout.targets[id];
-            let loses = is_ready(self.cluster, id) && target.current == target.from;
-            (
-                loses,
-                is_ready(self.cluster, id),
-                !slots.contains(&Slot::of(id)),
-            )
+            let is_ready = readiness(self.cluster, id) == Readiness::Ready;
+            let loses = is_ready && target.current == target.from;
+            (loses, is_ready, !slots.contains(&Slot::of(id)))
         });
+        waiting
+    }
+
+    /// Gives the new version to one running target, unless one has had its turn.
+    fn update_canary(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
+        let (cluster, targets) = (self.cluster, &self.rollout.targets);
+        let has_canary = self.is_paused()
+            || targets.iter().any(|(id, target)| {
+                let has_begun = target.state != TargetState::Waiting && target.current == target.to;
+                has_begun && target.from != target.to && !id.unit.is_template()
+            });
+        let mut candidates = if has_canary {
+            Vec::new()
+        } else {
+            self.waiting_targets(slots)
+        };
+        candidates.retain(|id| {
+            let runs = is_launched(cluster, id) || is_activated(cluster, id);
+            runs && has_machine(cluster, id) && targets[id].current != targets[id].to
+        });
+        // the canary of a replaced deployment gives way, so that no third version runs
+        let canary = candidates
+            .into_iter()
+            .min_by_key(|id| targets[id].current == targets[id].from);
+        match canary {
+            Some(id) if turns.admit(cluster, &self.rollout, &id) => {
+                slots.insert(Slot::of(&id));
+                self.set_version(&id, self.rollout.targets[&id].to, TargetState::Updating);
+            }
+            None if self.targets_in(TargetState::Updating).is_empty() => {
+                self.rollout.pause = Some(Pause::Reached);
+            }
+            _ => {}
+        }
+    }
+
+    /// Gives the new version to as many targets as may be updated at a time.
+    fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
+        let waiting = self.waiting_targets(slots);
         let mut updating = self.targets_in(TargetState::Updating).len();
         let is_on_trial = self.has_activated_target_to_judge();
         for id in waiting {
@@ -285,6 +330,7 @@ impl<'a> Update<'a> {
             } else if has_machine(self.cluster, &id)
                 && updating < self.max_updates()
                 && (slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates())
+                && turns.admit(self.cluster, &self.rollout, &id)
             {
                 updating += 1;
                 slots.insert(Slot::of(&id));
@@ -334,9 +380,9 @@ impl<'a> Update<'a> {
         is_recorded && !matches!(retention, Some(Retention::MassFailure(_)))
     }
 
-    /// Gives the previous version back. Targets that got the new one last come first: they may be
-    /// down.
-    fn restore_next_targets(&mut self) {
+    /// Gives the previous version back: first to the targets that got the new one last, then to those
+    /// that are not ready.
+    fn restore_next_targets(&mut self, turns: &mut Turns) {
         let mut restoring = self.targets_in(TargetState::Restoring).len();
         let order = [
             TargetState::Updating,
@@ -344,21 +390,33 @@ impl<'a> Update<'a> {
             TargetState::Waiting,
             TargetState::Updated,
         ];
-        for state in order {
-            for id in self.targets_in(state) {
-                let target = &self.rollout.targets[&id];
-                let (from, is_restored) = (target.from, target.current == target.from);
-                if is_restored {
-                    if state != TargetState::Waiting {
-                        self.set_state(&id, TargetState::Restored);
-                    }
-                } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
-                    || !has_machine(self.cluster, &id)
-                {
-                    self.set_version(&id, from, TargetState::Restored);
-                } else if state == TargetState::Updating || restoring < self.max_updates() {
+        let mut targets = Vec::from_iter(order.into_iter().flat_map(|it| self.targets_in(it)));
+        targets.sort_by_cached_key(|id| {
+            let is_later = self.rollout.targets[id].state != TargetState::Updating;
+            (is_later, readiness(self.cluster, id) == Readiness::Ready)
+        });
+        for id in targets {
+            let TargetUpdate {
+                from,
+                current,
+                state,
+                ..
+            } = self.rollout.targets[&id];
+            if current == from {
+                if state != TargetState::Waiting {
+                    self.set_state(&id, TargetState::Restored);
+                }
+            } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
+                || !has_machine(self.cluster, &id)
+            {
+                self.set_version(&id, from, TargetState::Restored);
+            } else if state == TargetState::Updating || restoring < self.max_updates() {
+                if turns.admit(self.cluster, &self.rollout, &id) {
                     restoring += 1;
                     self.set_version(&id, from, TargetState::Restoring);
+                } else if state == TargetState::Updating {
+                    // it serves, and leaves its turn to a target that does not
+                    self.set_state(&id, TargetState::Updated);
                 }
             }
         }

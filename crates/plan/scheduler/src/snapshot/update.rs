@@ -108,7 +108,7 @@ impl Snapshot {
             self.units_with_failed_attempts.insert(key)
         };
         match cluster.move_requests.get(&name) {
-            Some(machine) => drop(self.move_requests.insert(key, machine.clone())),
+            Some(request) => drop(self.move_requests.insert(key, request.machine.clone())),
             None => drop(self.move_requests.remove(&key)),
         }
         for machine in previous_target.into_iter().chain(target) {

@@ -132,8 +132,8 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
     let is_down = |state: &UnitState| {
         let activity = state.activity();
         let has_run = is_job && state.active_state() == model::ActiveState::Failed;
-        (activity.is_down_unexpectedly() && !has_run)
-            || matches!(activity, Activity::Waiting | Activity::Restarting)
+        (activity.readiness() == model::Readiness::Down && !has_run)
+            || activity == Activity::Waiting
             || state.will_not_elapse
     };
     let states = cluster.unit_states.get(&unit.name);

@@ -139,6 +139,14 @@ impl OrderRequest<'_> {
                 let participle = order.verb.participle();
                 format!("{service} is being {participle}; try again when that has ended")
             }
+            Some(None)
+                if !at_once
+                    && self
+                        .active_rollout(&service)
+                        .is_some_and(Rollout::is_paused) =>
+            {
+                return Err(super::paused(&service));
+            }
             Some(None) if !at_once => format!(
                 "{service} is being updated; try again when that has ended, or name a single unit"
             ),

@@ -44,6 +44,12 @@ impl<'a> RolloutRequest<'a> {
         snapshot: &UnitSnapshot,
         previous: Option<&Rollout>,
     ) -> Result<Self, RequestError> {
+        if let Some(change) = changes
+            .first()
+            .filter(|_| previous.is_some_and(Rollout::is_paused))
+        {
+            return Err(paused(&Rollout::service(&change.request.name)));
+        }
         let mut request = RolloutRequest {
             rollout: Rollout::new(id, Arc::clone(author), time.as_secs()),
             files: BTreeMap::new(),
@@ -97,6 +103,13 @@ impl<'a> RolloutRequest<'a> {
             .add_update(&snapshot.cluster, unit, (version, file), previous);
         self.added.push(change.index);
     }
+}
+
+/// Refuses a change of a service whose rollout is paused: it would spread the version of the canary.
+pub(crate) fn paused(service: &UnitName) -> RequestError {
+    RequestError::conflict(format!(
+        "{service} is paused at its canary; run \"fleetctl promote\" or \"fleetctl undo --set\" first"
+    ))
 }
 
 /// Separates the changes that belong in rollouts from those to write at once.

@@ -159,6 +159,7 @@ impl Api {
         if dry_run {
             return credentials.compare(values).await.map_err(failed);
         }
+        self.check_canaries(values).await?;
         let new = NewValues {
             values,
             set: set.as_deref(),
@@ -168,6 +169,23 @@ impl Api {
         let changes = credentials.set(new).await.map_err(failed)?;
         self.delete_unkept_credentials().await?;
         Ok(changes)
+    }
+
+    /// Refuses new values that a paused rollout would keep from the units.
+    async fn check_canaries(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
+        let mut rollouts = self.read_records(&[RecordKind::Rollouts]).await?.rollouts;
+        rollouts.retain(|_, rollout| rollout.is_paused());
+        if rollouts.is_empty() {
+            return Ok(());
+        }
+        let mut users = self.credential_users().await?;
+        let users = values.iter().filter_map(|(name, _)| users.remove(name));
+        let users = users.flatten().filter_map(|unit| unit.parse().ok());
+        let mut services = users.map(|unit| model::Rollout::service(&unit));
+        match services.find(|service| rollouts.contains_key(service)) {
+            Some(service) => Err(crate::rules::paused(&service).into()),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the units which use new values can still get all their credentials.

@@ -90,6 +90,10 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
     }
     let units = cluster.targets.iter().filter(|(_, machine)| *machine == id);
     let drain_blocked = explainer.drain_blocked(id).into_iter();
+    let drain = cordon.and_then(|cordon| cordon.drain);
+    let drain_waits = drain
+        .into_iter()
+        .flat_map(|_| explainer.drain_waits(cluster, id));
     let assigned = cluster.schedule.get(id).into_iter().flatten();
     let reserved = assigned
         .filter(|(unit, _)| !unit.is_template())
@@ -107,6 +111,14 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
         live,
         cordon: cordon.map(v2::Cordon::from),
         units: units.map(|(unit, _)| unit.to_string()).collect(),
+        drain_waits: drain_waits
+            .map(|(unit, wait)| {
+                (
+                    unit.to_string(),
+                    super::stop_wait::describe(gate::Cause::Drain, &wait),
+                )
+            })
+            .collect(),
         drain_blocked: drain_blocked
             .map(|(unit, reason)| (unit.to_string(), reason))
             .collect(),

@@ -57,6 +57,7 @@ pub(crate) async fn post(
                 0 => DEFAULT_TIMEOUT,
                 seconds => Duration::from_secs(seconds).min(Cordon::MAX_GRACE),
             },
+            force: request.force,
             machines: order(&cluster, &request.machine_ids)?,
             revision: cluster.reboot.map_or(0, |it| it.revision),
             ..Reboot::default()
@@ -84,6 +85,18 @@ pub(crate) async fn delete(
             return Ok(json::response(&v2::Reboot::from(&reboot)));
         }
     }
+}
+
+/// Keeps a reboot in progress from waiting for a machine that was removed from the cluster.
+pub(super) async fn leave_out(api: &Api, machine: &MachineId) -> Result<(), ApiError> {
+    while let Some(stored) = api.read_records(&[RecordKind::Reboot]).await?.reboot {
+        let mut reboot = stored.clone();
+        reboot.remove(machine);
+        if reboot == stored || write(api, &reboot).await? {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Whether the store stays writable while any one machine reboots. Of two machines, the one that shuts
@@ -116,7 +129,9 @@ fn check_command(command: &str, caller: Option<&Caller>) -> Result<(), ApiError>
 
 fn join(active: &Reboot, request: &RebootRequest) -> Result<Response, ApiError> {
     let has = |id: &String| active.machines.iter().any(|it| it.as_str() == id);
-    if active.command == request.command && request.machine_ids.iter().all(has) {
+    if (&active.command, active.force) == (&request.command, request.force)
+        && request.machine_ids.iter().all(has)
+    {
         return Ok(json::response(&v2::Reboot::from(active)));
     }
     let message = format!(

@@ -11,18 +11,19 @@ mod follow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::v2::{self, Set, SetDiff};
+use api_types::v2::{self, PromoteRequest, Set, SetDiff};
+use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use deployment_plan::{UndoError, WithdrawnJob, is_down, withdrawn_job};
-use model::deployment::{Content, Deployment, SetRecord};
+use model::deployment::{Content, Deployment, Phase, SetRecord};
 use model::{Cluster, Unit};
 use records::{DEPLOYMENT_KINDS, RecordKind};
 use unitfile::UnitName;
 
 use crate::error::ApiError;
-use crate::request::QueryParameters;
+use crate::request::{QueryParameters, read_json};
 use crate::{Api, json, worker};
 
 /// `GET /fleet/v2/sets`. With `brief=1`, no unit is read or counted.
@@ -101,6 +102,30 @@ pub(crate) async fn delete(
     // the error is logged, and the next deployment tries again
     let _ = api.delete_unkept_credentials().await;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /fleet/v2/sets/NAME/promote`. A deployment that has continued or succeeded stays as it is, so
+/// that the request can be repeated.
+pub(crate) async fn promote(
+    State(api): State<Arc<Api>>,
+    Path(set): Path<String>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: PromoteRequest = read_json(body).await?;
+    let cluster = api.read_records(&[RecordKind::Sets]).await?;
+    let latest = record(&cluster, &set)?.latest().map_or(0, |it| it.number);
+    let number = request.deployment.unwrap_or(latest);
+    let promoted = api.registry.promote_deployment(&set, number).await;
+    promoted.map_err(|error| ApiError::registry("promoting a deployment", &error))?;
+    let cluster = api.read_records(&[RecordKind::Sets]).await?;
+    let deployment = deployment(&cluster, &set, number)?;
+    if !deployment.phase.is_active() && deployment.phase != Phase::Succeeded {
+        return Err(ApiError::conflict(format!(
+            "deployment {number} has ended as {}; see \"fleetctl history --set\"",
+            deployment.phase
+        )));
+    }
+    Ok(json::response(&v2::Deployment::new(&set, deployment)))
 }
 
 /// `GET /fleet/v2/sets/NAME/deployments`

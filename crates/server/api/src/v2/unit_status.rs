@@ -39,7 +39,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
     let machine = cluster.targets.get(name);
     let needs_machine =
         machine.is_none() && unit.desired != DesiredState::Inactive && !name.is_template();
-    let requested_machine = cluster.move_requests.get(name);
+    let requested_machine = cluster.move_requests.get(name).map(|it| &it.machine);
     let mut status = UnitStatus {
         exists: true,
         hash: unit.hash.to_string(),

@@ -52,8 +52,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
 
 pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
     let is_down = |state: &UnitState| {
-        let is_stuck = state.rejected_hash.is_some() && !state.starting;
-        is_stuck || state.is_down_unexpectedly() || state.activity() == Activity::Restarting
+        state.is_stuck() || state.is_down_unexpectedly() || state.activity() == Activity::Restarting
     };
     let summary = |unit: &Unit| {
         let target = cluster.targets.get(&unit.name);
@@ -160,14 +159,14 @@ pub(crate) async fn put_machine(
     Author(author): Author,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let MoveRequest { machine_id } = read_json(body).await?;
+    let MoveRequest { machine_id, force } = read_json(body).await?;
     let machine = MachineId::parse(&machine_id).map_err(ApiError::bad_request)?;
     let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
-    api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine))
+    api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine, force))
         .await??;
     api.registry
-        .request_move(&unit, &machine, &author)
+        .request_move(&unit, &model::MoveRequest { machine, force }, &author)
         .await
         .map_err(|error| ApiError::registry("moving a unit", &error))?;
     Ok(StatusCode::NO_CONTENT)
@@ -178,6 +177,7 @@ fn check_move(
     snapshot: &mut Snapshot,
     unit: &UnitName,
     machine: &MachineId,
+    force: bool,
 ) -> Result<(), ApiError> {
     let (cluster, explainer) = snapshot.explain();
     if !cluster.units.contains_key(unit) {
@@ -196,10 +196,16 @@ fn check_move(
     let refusal = refusals
         .iter()
         .find(|refusal| !matches!(refusal, Refusal::MissingPeer(_)));
-    match refusal {
-        Some(refusal) => Err(ApiError::conflict(format!(
+    if let Some(refusal) = refusal {
+        return Err(ApiError::conflict(format!(
             "the machine may not take it: {refusal}"
+        )));
+    }
+    let stays = cluster.targets.get(unit) == Some(machine);
+    match super::stop_wait::of_move(cluster, explainer, unit) {
+        Some(wait) if wait.is_stalled() && !force && !stays => Err(ApiError::conflict(format!(
+            "it must wait for {wait}; \"fleetctl move --force\" does not wait"
         ))),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }

@@ -66,6 +66,7 @@ fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
         claim: foreign_claim(cluster, name),
         rollout: describe_rollout(cluster, name).unwrap_or_default(),
         drain_blocked: drain_blocked.unwrap_or_default(),
+        stop_wait: super::stop_wait::of_unit(cluster, explainer, name),
         fence_problem: String::new(),
         sticky_units: group
             .filter_map(|it| StickyUnit::find(cluster, it))
@@ -93,6 +94,14 @@ fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
     Some(match (rollout.phase, target.state) {
         (RolloutPhase::Restoring, _) => {
             format!("{service} returns to its previous version, for this unit {next}")
+        }
+        (_, TargetState::Waiting) if rollout.is_paused() => {
+            format!(
+                "Version {next} waits for \"fleetctl promote\": only the canary of {service} runs it"
+            )
+        }
+        (_, TargetState::Updated) if rollout.is_paused() => {
+            format!("It is the canary of {service}, with version {next}")
         }
         (_, TargetState::Waiting) => format!(
             "Version {next} waits for its turn in the rollout of {service}: {updated} of {total} updated"

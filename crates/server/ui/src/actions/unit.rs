@@ -234,7 +234,7 @@ pub(crate) async fn perform(
                     "The move would leave {data} behind, and this was not confirmed. Nothing was changed."
                 )));
             }
-            _ => client.move_unit(&name, &fields.to).await?,
+            _ => client.move_unit(&name, &fields.to, false).await?,
         },
         Action::Undo => undo(client, &unit, &fields.to).await?,
         _ => return Err(Error::no_such_page()),

@@ -63,13 +63,11 @@ pub(crate) async fn get(
         }
         None => (Vec::new(), html! {}),
     };
-    let undo: &[Action] = if history.len() > 1 {
-        &[Action::Undo]
-    } else {
-        &[]
-    };
+    let is_paused = set.deployment.as_ref().is_some_and(Deployment::is_paused);
+    let promote = is_paused.then_some(Action::Promote).into_iter();
+    let offered = Vec::from_iter(promote.chain((history.len() > 1).then_some(Action::Undo)));
     let body = html! {
-        div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), undo)) }
+        div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), &offered)) }
         (shown)
         section #units {
             div.heading {

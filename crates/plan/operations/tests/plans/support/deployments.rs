@@ -3,8 +3,8 @@
 //! - `file NAME OPTION...` writes a file of the directory, `remove NAME...` deletes files. `V=2` is the
 //!   version; [`machines`] lists the options that say how the unit behaves,
 //! - `credential NAME VERSION` writes a credential of the directory,
-//! - `apply [--prune] [--atomic]` and `undo [NUMBER]` send requests and print their plans; `refuse` is
-//!   an `apply` that is refused,
+//! - `apply [--prune] [--atomic] [--canary]` and `undo [NUMBER]` send requests and print their plans;
+//!   `refuse` is an `apply` that is refused, and `promote` ends a pause,
 //! - `set-credential NAME VERSION` does what `fleetctl credential set` does,
 //! - `stop UNIT`, `scale TEMPLATE COUNT` and `restart JOB` do what these commands do,
 //! - `run` plans until nothing changes, `run SECONDS` for this time,
@@ -49,6 +49,7 @@ impl TestDeployments {
             ["stop", name] => self.world.stop(name),
             ["scale", template, count] => self.world.scale(template, count.parse().unwrap()),
             ["restart", job] => self.world.restart(job),
+            ["promote"] => self.promote(),
             ["refuse"] => self.refuse(),
             ["run"] => return self.run(),
             ["run", seconds] => {
@@ -94,6 +95,7 @@ impl TestDeployments {
             prune,
             is_set_given: true,
             atomic: flags.contains(&"--atomic"),
+            canary: flags.contains(&"--canary"),
             origin: self.origin(),
             ..Request::default()
         };
@@ -110,6 +112,13 @@ impl TestDeployments {
             ),
             Err(error) => format!("refused: {error}\n"),
         }
+    }
+
+    fn promote(&mut self) {
+        let mut record = self.world.cluster().sets[SET].clone();
+        record.deployments[0].promote();
+        self.world
+            .apply(RecordChange::Set(SET.into(), Some(record)));
     }
 
     fn refuse(&mut self) {

@@ -2,14 +2,15 @@
 //!
 //! - `shutdown MACHINE` hands its units over and switches it off, `power-cut MACHINE` only does the latter,
 //! - `boot MACHINE` registers it with a new boot, and `new-leader` forgets what the planner has seen,
-//! - `reboot MACHINE...` requests a reboot, and `cancel` its end,
+//! - `reboot MACHINE...` requests a reboot, and `cancel` its end; `force` adds that option,
+//! - `remove MACHINE` removes it from the cluster, and `check UNIT STATUS` is the verdict of a health check,
 //! - `broken UNIT MACHINE` makes a unit fail there, and `no-spare` keeps the store from losing a machine,
 //! - `busy JOB` keeps a job running until `done JOB`,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
 //! - `restore` tells the planner that the records come from a backup,
 //! - `where` prints the units of each machine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub(crate) struct TestMaintenance {
     planner: MaintenancePlanner,
     broken: BTreeSet<(String, String)>,
     busy: BTreeSet<String>,
+    health: BTreeMap<String, String>,
     lacks_spare: bool,
 }
 
@@ -55,6 +57,17 @@ impl TestMaintenance {
                 machines: machines.iter().map(|it| machine_id(it)).collect(),
                 ..Reboot::default()
             }),
+            ["force"] => self.set_reboot(Reboot {
+                force: true,
+                ..self.test.cluster.reboot.clone().unwrap()
+            }),
+            ["remove", machine] => {
+                let mut reboot = self.test.cluster.reboot.clone().unwrap();
+                reboot.remove(&machine_id(machine));
+                self.set_reboot(reboot);
+                self.test.line(&format!("uncordon {machine}"));
+            }
+            ["check", unit, status] => drop(self.health.insert(unit.into(), status.into())),
             ["cancel"] => self.set_reboot(Reboot {
                 cancelled_by: Some("bob".to_owned()),
                 ..self.test.cluster.reboot.clone().unwrap()
@@ -131,7 +144,7 @@ impl TestMaintenance {
         changes.extend(
             step.moves
                 .into_iter()
-                .map(|(unit, id)| RecordChange::MoveRequest(unit, Some(id))),
+                .map(|(unit, id)| RecordChange::MoveRequest(unit, Some(id.into()))),
         );
         for (unit, file) in step.units {
             let Some(file) = file else {
@@ -204,6 +217,9 @@ impl TestMaintenance {
                     self.test.line(&format!("fails {machine} {unit} 0"));
                 } else if self.busy.contains(unit.as_str()) {
                     self.test.line(&format!("runs-job {machine} {unit}"));
+                } else if let Some(status) = self.health.get(unit.as_str()) {
+                    self.test
+                        .line(&format!("health {machine} {unit} {status} 0"));
                 } else if unit.as_str() == REBOOT_JOB {
                     self.boot(machine.as_str());
                     break;

@@ -31,7 +31,8 @@ pub(crate) async fn access_list(State(api): State<Arc<Api>>) -> Result<Response,
 /// `DELETE /fleet/v2/cluster/members/ID` removes a machine from the cluster.
 ///
 /// Revokes the machine's certificate, which closes its connections, and removes its copy from the
-/// store. If the machine is lost, its units no longer wait for it. Its cordon ends.
+/// store. If the machine is lost, its units no longer wait for it. Its cordon ends, and
+/// a reboot does not wait for it.
 ///
 /// A machine that is registered and responds is removed only with `force=1`: its units go on there
 /// while they start on other machines. One that does not respond is removed at once, and its units
@@ -72,6 +73,8 @@ pub(crate) async fn delete(
         ));
     }
     tracing::info!(%id, "machine removed from the cluster");
+    // first, so that the reboot does not cordon the machine again
+    crate::v2::reboot::leave_out(&api, &id).await?;
     // it concerned this membership, and not a later one
     api.registry
         .cordon(&id, None, "")

@@ -13,7 +13,7 @@ use members::{Caller, Denied};
 use model::credentials::used_credentials;
 use model::deployment::Refused;
 use model::limits::DIRECTORY_REQUEST;
-use model::protocol::DEPLOYMENTS;
+use model::protocol::{CANARIES, DEPLOYMENTS};
 use model::requirements::{ADDRESS, SECTION};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
@@ -173,6 +173,14 @@ impl Submission {
     }
 
     async fn plan(&self, api: &Api, cluster: Cluster) -> Result<Planned, ApiError> {
+        if matches!(&self.source, Source::Directory(request) if request.canary)
+            && let Some(machine) = cluster.machine_without(CANARIES)
+        {
+            let (id, version) = (machine.id.short(), &machine.version);
+            return Err(ApiError::conflict(format!(
+                "--canary needs fleetd 1.3.0 on all machines: machine {id} runs {version}; upgrade it first"
+            )));
+        }
         let cluster = Arc::new(cluster);
         let mut credentials = KnownCredentials::new(api.latest_credentials().await?);
         let origin = Origin {

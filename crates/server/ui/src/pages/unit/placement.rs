@@ -40,6 +40,9 @@ pub(super) fn explain(unit: &UnitView) -> Markup {
                 (fact("Remedy", html! { (unit.machines.link(&fit.machine_id)) ": " (fit.remedy()) }))
             }
             (fact("Drain", &explanation.drain_blocked))
+            @if let Some(wait) = &explanation.stop_wait {
+                (fact("Stop", html! { "The " (wait.cause) " waits for " (wait.awaited) }))
+            }
             @if let Some(claim) = &explanation.claim {
                 (fact("Fence", html! {
                     (unit.machines.link(&claim.machine_id)) " may still run the unit, for at most " (format_time_span(claim.expiry_seconds))

@@ -272,8 +272,11 @@ impl World {
                         Some(self.cluster().revision),
                     ));
                 }
-                if machine.is_some() {
-                    self.apply(RecordChange::MoveRequest(name.clone(), machine));
+                if let Some(machine) = machine {
+                    self.apply(RecordChange::MoveRequest(
+                        name.clone(),
+                        Some(machine.into()),
+                    ));
                 }
                 self.apply(RecordChange::Unit(name, to));
             }

@@ -1,0 +1,242 @@
+//! The instances of a service, and whether the service can count on them.
+//!
+//! The instances are the launched units of a template, or the copies of a global unit. While a template
+//! is being renamed, those of both names belong to one service.
+
+use std::collections::BTreeSet;
+use std::iter::once;
+use std::ops::Bound;
+
+use model::deployment::{Content, DeployedUnit, GroupState};
+use model::rollout::{RolloutPhase, TargetId, TargetState};
+use model::{
+    Activity, Cluster, DesiredState, MachineId, Readiness, Rollout, Unit, UnitState, Verb,
+};
+use unitfile::{UnitName, UnitType};
+
+use crate::cause::Cause;
+
+/// Returns the readiness that a plan in the making gives to a unit, if it changes it.
+pub(crate) type Planned<'a> = &'a dyn Fn(&UnitName) -> Option<Readiness>;
+
+/// An instance, with the readiness that its service can count on.
+pub(crate) struct Instance<'a> {
+    pub(crate) unit: UnitName,
+    pub(crate) machine: Option<&'a MachineId>,
+    /// `Starting` if a stop is on its way to the instance, or its version is on trial. `Idle` if it
+    /// cannot become ready without an operator.
+    pub(crate) readiness: Readiness,
+}
+
+/// Finds and judges instances for one stop.
+#[derive(Clone, Copy)]
+pub(crate) struct Instances<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) planned: Planned<'a>,
+    pub(crate) cause: Cause<'a>,
+}
+
+impl<'a> Instances<'a> {
+    /// Whether the stop takes a ready instance from a service.
+    pub(crate) fn is_lost_by_stop(self, name: &UnitName, machine: &MachineId) -> bool {
+        let Some(unit) = self.cluster.units.get(name).filter(|it| is_instance(it)) else {
+            return false;
+        };
+        // the old copy keeps running until the new one is ready
+        let starts_first = matches!(self.cause, Cause::Move | Cause::Drain)
+            && unit.requirements.as_ref().is_some_and(|it| it.start_first);
+        !starts_first
+            && (self.planned)(name).is_none()
+            && self.state(unit, machine).is_some_and(UnitState::is_ready)
+    }
+
+    /// The instances of a unit's service, including the unit.
+    pub(crate) fn beside(self, unit: &UnitName) -> impl Iterator<Item = Instance<'a>> + use<'a> {
+        let service = Rollout::service(unit);
+        let own = self.of_service(&service);
+        // only read if no instance with the same name is ready
+        own.chain(once(service).flat_map(move |service| self.of_rename(&service)))
+    }
+
+    /// Operations go through a service in order of name, so the last instance is most likely ready.
+    fn of_service(self, service: &UnitName) -> impl Iterator<Item = Instance<'a>> + use<'a> {
+        let (first, end) = if service.is_template() {
+            // `A` follows `@`
+            (
+                format!("{}@", service.prefix()),
+                format!("{}A", service.prefix()),
+            )
+        } else {
+            (service.to_string(), service.to_string())
+        };
+        let range = (Bound::Included(&*first), Bound::Included(&*end));
+        let units = self.cluster.units.range::<str, _>(range).rev();
+        let unit_type = service.unit_type();
+        units
+            .map(|(_, unit)| unit)
+            .filter(move |unit| is_instance(unit) && unit.name.unit_type() == unit_type)
+            .flat_map(move |unit| self.copies(unit))
+    }
+
+    fn copies(self, unit: &'a Unit) -> impl Iterator<Item = Instance<'a>> + use<'a> {
+        let target = self.cluster.targets.get(&unit.name);
+        let is_global = unit.is_global(target.is_some());
+        let schedules = self
+            .cluster
+            .schedule
+            .iter()
+            .rev()
+            .take_while(move |_| is_global);
+        let everywhere = schedules.filter(move |(_, units)| units.contains_key(&unit.name));
+        let machines = everywhere.map(|(machine, _)| Some(machine));
+        let machines = machines.chain((!is_global).then_some(target));
+        machines.map(move |machine| {
+            let recorded = || Some(self.readiness(unit, machine?));
+            let readiness = (self.planned)(&unit.name).or_else(recorded);
+            Instance {
+                unit: unit.name.clone(),
+                machine,
+                readiness: readiness.unwrap_or(Readiness::Idle),
+            }
+        })
+    }
+
+    fn readiness(self, unit: &Unit, id: &MachineId) -> Readiness {
+        let cluster = self.cluster;
+        if cluster.reboot.iter().any(|it| it.takes_down(id)) {
+            return Readiness::Starting;
+        }
+        let Some(machine) = cluster.machines.get(id) else {
+            // a reboot is planned before the scheduler has found another machine for the unit
+            let is_news = !cluster.lost_machines.contains_key(id);
+            return match self.cause {
+                Cause::Reboot { .. } if is_news => Readiness::Starting,
+                _ => Readiness::Idle,
+            };
+        };
+        let Some(state) = self.state(unit, id).filter(|_| !machine.leaving) else {
+            return Readiness::Starting;
+        };
+        if self.is_changing(unit, id, state) {
+            return Readiness::Starting;
+        }
+        let is_rescheduled = unit
+            .requirements
+            .iter()
+            .any(|it| it.reschedule_after.is_some());
+        match state.activity() {
+            Activity::Loaded | Activity::Stopping => Readiness::Starting,
+            Activity::Failed if is_rescheduled => Readiness::Down,
+            Activity::Failed | Activity::Exited | Activity::Stopped => Readiness::Idle,
+            activity => activity.readiness(),
+        }
+    }
+
+    /// Whether a version or a restart is on its way to an instance, or is being judged.
+    fn is_changing(self, unit: &Unit, machine: &MachineId, state: &UnitState) -> bool {
+        let is_global = unit.is_global(false);
+        let id = TargetId {
+            unit: unit.name.clone(),
+            machine: is_global.then(|| machine.clone()),
+        };
+        let rollout = self.rollout(&unit.name);
+        let target = rollout.and_then(|rollout| Some((rollout, rollout.targets.get(&id)?)));
+        let target = target.filter(|(_, target)| target.state != TargetState::Skipped);
+        let mut version = unit.hash;
+        if let Some((rollout, target)) = target {
+            // a rollout begins with the targets that are not ready
+            let is_due = match rollout.phase {
+                RolloutPhase::Restoring => target.current != target.from,
+                _ => target.state == TargetState::Waiting && !rollout.is_paused(),
+            };
+            let is_on_trial = matches!(
+                target.state,
+                TargetState::Updating | TargetState::Pending | TargetState::Restoring
+            );
+            if is_on_trial || (is_due && state.readiness() == Readiness::Down) {
+                return true;
+            }
+            version = target.current;
+        }
+        let mut restarts = unit.order.iter().filter(|it| it.verb == Verb::Restart);
+        (state.hash != version && !state.is_stuck())
+            || restarts.any(|order| state.order.serial < order.serial)
+    }
+
+    /// The unfinished rollout of a unit's service.
+    fn rollout(self, unit: &UnitName) -> Option<&'a Rollout> {
+        let rollout = match self.cause {
+            Cause::Rollout(rollout) if rollout.open_targets_of(unit).next().is_some() => rollout,
+            _ => self.cluster.rollouts.get(&Rollout::service(unit))?,
+        };
+        rollout.is_active().then_some(rollout)
+    }
+
+    /// The instances that a service has under its other name, and those that are between the two.
+    fn of_rename(self, service: &UnitName) -> Vec<Instance<'a>> {
+        let mut instances = Vec::new();
+        for deployment in self.cluster.sets.values().filter_map(|set| set.active()) {
+            let is_renaming =
+                |it: &GroupState| matches!(it, GroupState::TakingOver | GroupState::Withdrawing);
+            if !service.is_template() || !deployment.groups.iter().any(is_renaming) {
+                continue;
+            }
+            let content = self
+                .cluster
+                .deployment_content(deployment)
+                .unwrap_or_default();
+            let group = content.unit(service.as_str()).and_then(|it| it.group);
+            if let Some(group) = group.filter(|it| is_renaming(&deployment.group_state(*it))) {
+                instances.extend(self.of_group(&content, group, service));
+            }
+        }
+        instances
+    }
+
+    fn of_group(self, content: &Content, group: usize, service: &UnitName) -> Vec<Instance<'a>> {
+        let members = content.units.iter().filter(|it| it.group == Some(group));
+        let (new, old): (Vec<&DeployedUnit>, Vec<_>) = members.partition(|it| it.is_present());
+        let services = |units: &[&DeployedUnit]| {
+            BTreeSet::from_iter(units.iter().map(|it| Rollout::service(&it.name)))
+        };
+        let (new_services, old_services) = (services(&new), services(&old));
+        if (new_services.len(), old_services.len()) != (1, 1) {
+            return Vec::new();
+        }
+        let is_launched =
+            |it: &&&DeployedUnit| self.cluster.units.get(&it.name).is_some_and(is_instance);
+        let launched = new.iter().chain(&old).filter(is_launched);
+        let launched = BTreeSet::from_iter(launched.map(|it| it.name.instance()));
+        let between = new.iter().filter(|it| {
+            it.state == DesiredState::Launched && !launched.contains(&it.name.instance())
+        });
+        let between = between.filter(|it| {
+            old.iter()
+                .any(|old| old.name.instance() == it.name.instance())
+        });
+        let between = between.map(|it| Instance {
+            unit: it.name.clone(),
+            machine: None,
+            readiness: Readiness::Starting,
+        });
+        let others = new_services
+            .iter()
+            .chain(&old_services)
+            .filter(|it| *it != service);
+        others
+            .flat_map(|it| self.of_service(it))
+            .chain(between)
+            .collect()
+    }
+
+    fn state(self, unit: &Unit, machine: &MachineId) -> Option<&'a UnitState> {
+        self.cluster.unit_states.get(&unit.name)?.get(machine)
+    }
+}
+
+/// Whether a unit is to take requests: a launched service that is no job, or a socket.
+fn is_instance(unit: &Unit) -> bool {
+    unit.desired == DesiredState::Launched
+        && matches!(unit.name.unit_type(), UnitType::Service | UnitType::Socket)
+        && unit.requirements.as_ref().is_some_and(|it| !it.is_job)
+}

@@ -1,0 +1,108 @@
+//! Decides whether a planned stop may happen now.
+//!
+//! Updates, restarts, rollbacks, renames, moves, drains and reboots all ask [`Gate::may_stop`]. It
+//! reads the records of all operations, so an instance that one of them is about to stop does not count
+//! as ready for another. The leader writes each plan before it makes the next one.
+//!
+//! The gate never lets the last ready instance of a service stop while another one could become ready.
+//! A machine that shuts down and a unit that an operator stops do not ask it.
+//!
+//! | file | question |
+//! |---|---|
+//! | `cause` | What stops a unit, and has the operator overridden the gate? |
+//! | `instances` | Which instances does a service have, and can the service count on them? |
+//! | `jobs` | Which job must end before its machine reboots? |
+//! | `wait` | What does a stop wait for, and for how long? |
+//!
+//! The crate is pure: no clock, no randomness, no I/O. Its tests are the scenarios named
+//! `last-ready*.txt` of `scheduler` and `operations`.
+
+mod cause;
+mod instances;
+mod jobs;
+mod wait;
+
+use std::collections::BTreeSet;
+
+use model::{Cluster, MachineId, Readiness, Rollout};
+use unitfile::UnitName;
+
+pub use cause::Cause;
+use instances::{Instances, Planned};
+pub use wait::Wait;
+
+/// The records on which stops are decided.
+#[derive(Clone, Copy)]
+pub struct Gate<'a> {
+    cluster: &'a Cluster,
+    planned: Planned<'a>,
+}
+
+impl<'a> Gate<'a> {
+    /// The gate for the records as they are.
+    pub fn new(cluster: &'a Cluster) -> Self {
+        Gate::with_plan(cluster, &|_| None)
+    }
+
+    /// The gate for a plan in the making. `planned` returns the readiness that a unit has after the
+    /// plan, if the plan changes it.
+    pub fn with_plan(cluster: &'a Cluster, planned: Planned<'a>) -> Self {
+        Gate { cluster, planned }
+    }
+
+    /// Decides whether these units of a machine may stop now, all at the same time.
+    ///
+    /// # Errors
+    /// What the stop waits for.
+    pub fn may_stop(
+        self,
+        machine: &MachineId,
+        units: &[&UnitName],
+        cause: Cause<'_>,
+    ) -> Result<(), Wait> {
+        if !cause.is_forced(self.cluster, machine, units) {
+            let instances = Instances {
+                cluster: self.cluster,
+                planned: self.planned,
+                cause,
+            };
+            let stopping = BTreeSet::from_iter(units.iter().copied());
+            let mut services = BTreeSet::new();
+            for &unit in units {
+                if instances.is_lost_by_stop(unit, machine)
+                    && services.insert(Rollout::service(unit))
+                {
+                    keep_one_ready(instances, unit, machine, &stopping)?;
+                }
+            }
+        }
+        match cause {
+            Cause::Reboot { waited } => jobs::let_jobs_end(self.cluster, machine, waited),
+            // the machine itself lets a job end before it replaces or removes the unit
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Holds the stop of a ready unit if no other instance is ready, and one could become ready.
+fn keep_one_ready(
+    instances: Instances<'_>,
+    unit: &UnitName,
+    machine: &MachineId,
+    stopping: &BTreeSet<&UnitName>,
+) -> Result<(), Wait> {
+    let mut best = None;
+    let others = instances.beside(unit);
+    for other in others.filter(|it| it.machine != Some(machine) || !stopping.contains(&it.unit)) {
+        if other.readiness == Readiness::Ready {
+            return Ok(());
+        }
+        best = best.max(Some((other.readiness, other.unit)));
+    }
+    let last = unit.clone();
+    match best {
+        Some((Readiness::Starting, other)) => Err(Wait::InstanceStarting { last, other }),
+        Some((Readiness::Down, other)) => Err(Wait::InstanceDown { last, other }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,99 @@
+//! A deployment with canaries pauses when one instance of each changed template runs the new version.
+//!
+//! Before the pause, only the groups with a canary change, and those that they wait for. Their rollouts
+//! have a [`Pause`], which outlasts the deployment: only a promotion or another deployment ends it.
+
+use model::deployment::{GroupState, Write};
+use model::rollout::{Pause, TargetId, TargetUpdate};
+use model::{Rollout, Unit};
+use unitfile::UnitName;
+
+use super::converge::has_target;
+use super::forward::Setback;
+use super::run::Run;
+
+impl<'a> Run<'a, '_> {
+    /// Whether a group does not begin before the promotion.
+    pub(super) fn is_held(&self, group: usize) -> bool {
+        self.deployment.canary && !self.layout.precedes_pause(group)
+    }
+
+    /// Whether the canaries run, and all other changes wait for the promotion.
+    pub(super) fn has_reached_pause(&self) -> bool {
+        let mut groups = self.deployment.groups.iter().enumerate();
+        let is_at_rest = groups.all(|(group, state)| match state {
+            GroupState::Waiting => self.is_held(group),
+            state => matches!(state, GroupState::Paused | GroupState::Succeeded),
+        });
+        let has_changes =
+            !self.deployment.groups.is_empty() || self.layout.removals().next().is_some();
+        self.deployment.canary && has_changes && is_at_rest && self.deployment.failures.is_empty()
+    }
+
+    /// The next state of a group whose rollouts are still paused after the promotion. They continue in
+    /// the order of the groups.
+    pub(super) fn after_promotion(&self, group: usize) -> Result<Option<GroupState>, Setback> {
+        let services = self.layout.services(group);
+        let rollouts = Vec::from_iter(services.filter_map(|(it, _)| self.rollout_with_pause(it)));
+        if self.deployment.canary
+            || rollouts.is_empty()
+            || rollouts.iter().any(|it| it.failure.is_some())
+        {
+            return Ok(None);
+        }
+        let after = self.layout.content.groups[group].after.iter();
+        let mut earlier = after.map(|earlier| self.deployment.groups[*earlier]);
+        if earlier.clone().any(GroupState::is_unsuccessful) {
+            Err(Setback {
+                group,
+                failures: Vec::new(),
+                withdraws: true,
+            })
+        } else if earlier.all(|state| state == GroupState::Succeeded) {
+            Ok(Some(GroupState::Starting))
+        } else {
+            Ok(Some(GroupState::Paused))
+        }
+    }
+
+    /// The rollout of this deployment for a service, if it has a pause.
+    pub(super) fn rollout_with_pause(&self, service: &UnitName) -> Option<&'a Rollout> {
+        let rollout = self.cluster.rollouts.get(service);
+        rollout.filter(|it| it.id == self.deployment.id && it.pause.is_some())
+    }
+
+    /// The pause of a new rollout.
+    pub(super) fn pause(&self) -> Option<Pause> {
+        self.deployment.canary.then_some(Pause::AfterCanary)
+    }
+
+    /// Ends the pause of a rollout. Instances that were added meanwhile have the previous version, and
+    /// join it.
+    pub(super) fn resume(&mut self, service: &UnitName, paused: &Rollout) {
+        let mut rollout = paused.clone();
+        rollout.pause = None;
+        let is_added = |unit: &&Unit| {
+            unit.name.template().as_ref() == Some(service)
+                && self.layout.content.unit(unit.name.as_str()).is_none()
+                && !has_target(paused, &unit.name)
+        };
+        for unit in self.cluster.units.values().filter(is_added) {
+            let mut targets = paused.targets.iter();
+            let like = targets.find(|(id, it)| it.from == unit.hash && id.machine.is_none());
+            if let Some((_, like)) = like.filter(|_| paused.is_active()) {
+                let id = TargetId {
+                    unit: unit.name.clone(),
+                    machine: None,
+                };
+                rollout
+                    .targets
+                    .insert(id, TargetUpdate::new(like.from, like.to));
+            }
+        }
+        self.write(|| Write::Rollout {
+            service: service.clone(),
+            revision: paused.revision,
+            rollout,
+        });
+    }
+}

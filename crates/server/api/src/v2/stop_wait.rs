@@ -1,0 +1,93 @@
+//! What the planned stop of a unit waits for, as the leader's planners learn it from the gate.
+
+use api_types::v2::StopWait;
+use gate::{Cause, Gate, Wait};
+use model::deployment::GroupState;
+use model::maintenance::RebootStep;
+use model::rollout::{RolloutPhase, TargetState};
+use model::{Cluster, Rollout};
+use scheduler::Explainer;
+use unitfile::UnitName;
+
+use crate::clock;
+
+/// Returns the first wait that an operation in progress has for a unit.
+pub(super) fn of_unit(
+    cluster: &Cluster,
+    explainer: &Explainer,
+    unit: &UnitName,
+) -> Option<StopWait> {
+    of_rollout(cluster, unit)
+        .or_else(|| of_rename(cluster, unit))
+        .or_else(|| of_relocation(cluster, explainer, unit))
+        .or_else(|| of_reboot(cluster, unit))
+}
+
+/// Returns what a move of a unit would wait for.
+pub(super) fn of_move(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> Option<Wait> {
+    let machine = cluster.targets.get(unit)?;
+    let group = explainer.affinity_group(unit, machine);
+    Gate::new(cluster)
+        .may_stop(machine, &group, Cause::Move)
+        .err()
+}
+
+pub(super) fn describe(cause: Cause<'_>, wait: &Wait) -> StopWait {
+    StopWait {
+        cause: cause.as_str().to_owned(),
+        kind: wait.kind().to_owned(),
+        awaited: wait.to_string(),
+        limit_seconds: wait.limit().as_secs(),
+    }
+}
+
+fn of_rollout(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
+    let rollout = cluster.rollouts.get(&Rollout::service(unit))?;
+    let mut due = rollout
+        .open_targets_of(unit)
+        .filter(|(_, target)| match rollout.phase {
+            RolloutPhase::Restoring => target.current != target.from,
+            _ => target.state == TargetState::Waiting && !rollout.is_paused(),
+        });
+    let wait = due.find_map(|(id, _)| ::operations::may_change(cluster, rollout, id).err())?;
+    Some(describe(Cause::Rollout(rollout), &wait))
+}
+
+fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
+    let set = cluster.units.get(unit)?.set.as_ref()?;
+    let deployment = cluster.sets.get(set)?.active()?;
+    let content = cluster.deployment_content(deployment)?;
+    let group = content
+        .unit(unit.as_str())
+        .filter(|it| !it.is_present())?
+        .group?;
+    let machine = cluster.targets.get(unit);
+    let machine = machine.filter(|_| deployment.group_state(group) == GroupState::TakingOver)?;
+    let wait = Gate::new(cluster)
+        .may_stop(machine, &[unit], Cause::Rename)
+        .err()?;
+    Some(describe(Cause::Rename, &wait))
+}
+
+fn of_relocation(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> Option<StopWait> {
+    if cluster.move_requests.contains_key(unit) {
+        return Some(describe(Cause::Move, &of_move(cluster, explainer, unit)?));
+    }
+    let machine = cluster.targets.get(unit)?;
+    cluster.cordons.get(machine)?.drain?;
+    let wait = explainer.drain_waits(cluster, machine).remove(unit)?;
+    Some(describe(Cause::Drain, &wait))
+}
+
+fn of_reboot(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
+    let reboot = cluster.reboot.as_ref()?;
+    let (machine, turn) = (reboot.machine()?, reboot.turn.as_ref()?);
+    if !matches!(turn.step, RebootStep::Checking | RebootStep::Draining) {
+        return None;
+    }
+    let waited = clock::unix_time().saturating_sub(turn.since);
+    let cause = Cause::Reboot { waited };
+    let units = Vec::from_iter(cluster.schedule.get(machine)?.keys());
+    let wait = Gate::new(cluster).may_stop(machine, &units, cause).err()?;
+    (wait.unit() == unit).then(|| describe(cause, &wait))
+}

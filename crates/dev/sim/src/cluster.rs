@@ -254,7 +254,10 @@ impl SimCluster {
         let machines = Vec::from_iter(self.machines.keys());
         let (unit, machine) = (self.rng.choose(&placed), self.rng.pick(&machines));
         if let Some((unit, api)) = unit.zip(self.machines.values().find_map(SimMachine::api)) {
-            let is_accepted = api.request_move(&unit, machine, "").await.is_ok();
+            let is_accepted = api
+                .request_move(&unit, &machine.clone().into(), "")
+                .await
+                .is_ok();
             self.trace
                 .log(format_args!("move {unit} to {machine}: {is_accepted}"));
         }
@@ -281,7 +284,8 @@ impl SimCluster {
         fault.begin(self).await
     }
 
-    async fn end_expired_faults(&mut self) -> Result<()> {
+    /// Ends the faults whose time is over.
+    pub(crate) async fn end_expired_faults(&mut self) -> Result<()> {
         let now = Instant::now();
         self.note_disturbed_machines();
         let (expired, active) = self

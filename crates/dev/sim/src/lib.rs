@@ -20,8 +20,8 @@
 //!
 //! [`simulation`] first compares a machine whose fleetd is killed again and again with one whose
 //! fleetd is not ([`twins`]), and deployments whose clients and leaders are killed with undisturbed ones
-//! ([`deployments`]). Then it creates a cluster of two to five machines and repeats until the time is
-//! over:
+//! ([`deployments`]). It lets all kinds of planned stops hit one service ([`planned_stops`]). Then it
+//! creates a cluster of two to five machines and repeats until the time is over:
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
 //! 2. end all faults, and wait until the cluster has converged ([`convergence`]);
@@ -68,6 +68,7 @@ mod machine;
 mod mass_failure;
 mod network;
 mod observer;
+mod planned_stops;
 mod rollouts;
 pub mod scale;
 pub mod seed;

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use etcd_client::{Client, Event, EventType, WatchOptions, WatchStream};
+use model::maintenance::REBOOT_JOB;
 use model::{MachineId, UnitState};
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -258,7 +259,10 @@ impl Records {
     /// Describes what is wrong with a unit's assignment.
     fn check_assignment(&self, unit: &str) -> Option<String> {
         let machines: Vec<&String> = self.schedule.get(unit)?.keys().collect();
-        if machines.is_empty() || units::is_global(unit) || unit == units::TEMPLATE {
+        if machines.is_empty()
+            || units::is_global(unit)
+            || [units::TEMPLATE, REBOOT_JOB].contains(&unit)
+        {
             return None;
         }
         let target = self.targets.get(unit).map_or("", String::as_str);

@@ -195,6 +195,7 @@ impl Summary {
             stats.total_faults(),
             fault_counts.join(", ")
         );
+        println!("planned stops        {}", stats.planned_stops);
         println!("invocation checks    {}", stats.invocation_checks);
         println!(
             "slowest convergence  {:.1} s",

@@ -11,7 +11,7 @@ use testkit::{Rng, determinism};
 use crate::cluster::{Layout, SimCluster};
 use crate::stats::Stats;
 use crate::trace::Trace;
-use crate::{deployments, twins};
+use crate::{deployments, planned_stops, twins};
 
 /// The outcome of a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -76,6 +76,9 @@ fn run_on_this_thread(
         Box::pin(twins::run(&mut rng.fork(), &trace, &mut stats)).await?;
         if trace.violation().is_none() {
             Box::pin(deployments::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        }
+        if trace.violation().is_none() {
+            Box::pin(planned_stops::run(&mut rng.fork(), &trace, &mut stats)).await?;
         }
         if trace.violation().is_none() {
             let layout = Layout::random(&mut rng);

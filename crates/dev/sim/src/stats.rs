@@ -18,6 +18,8 @@ pub struct Stats {
     pub slowest_convergence: Duration,
     /// How often an invocation was checked for having kept running.
     pub invocation_checks: u64,
+    /// How many planned stops of ready instances were checked.
+    pub planned_stops: u64,
 }
 
 impl Stats {
@@ -35,6 +37,7 @@ impl Stats {
         self.failed_requests += other.failed_requests;
         self.slowest_convergence = self.slowest_convergence.max(other.slowest_convergence);
         self.invocation_checks += other.invocation_checks;
+        self.planned_stops += other.planned_stops;
     }
 
     /// The number of faults of all kinds.

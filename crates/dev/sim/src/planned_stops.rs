@@ -1,0 +1,232 @@
+//! Updates, rollbacks, restarts, moves, drains, reboots and faults hit one small service at the same
+//! time. [`LastReady`] is checked after each write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Result;
+use fleetd::daemon::Shutdown;
+use model::maintenance::Reboot;
+use model::rollout::{TargetId, TargetUpdate};
+use model::{Cluster, Cordon, DesiredState, MachineId, Order, Rollout, UnitRecord, Verb};
+use records::{Mirror, Precondition, Registry, UnitWrite};
+use testkit::Rng;
+use tokio::time::{Instant, sleep};
+use unitfile::{UnitFile, UnitName};
+
+use crate::cluster::{Layout, SimCluster};
+use crate::fault::{Fault, FaultKind};
+use crate::invariants::LastReady;
+use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT};
+use crate::stats::Stats;
+use crate::trace::Trace;
+use crate::units::Catalog;
+
+const SERVICE: &str = "store@.service";
+const TTL: Duration = Duration::from_secs(5);
+const DURATION: Duration = Duration::from_secs(480);
+
+/// The store stays up, so that the check sees each write when it happens.
+const FAULTS: [FaultKind; 7] = [
+    FaultKind::Disconnect,
+    FaultKind::SlowNetwork,
+    FaultKind::KillFleetd,
+    FaultKind::StopFleetd,
+    FaultKind::FreezeFleetd,
+    FaultKind::PowerLoss,
+    FaultKind::DeposeLeader,
+];
+
+/// What an operator asks for.
+#[derive(Debug)]
+enum Request {
+    Release { fails: bool },
+    Restart,
+    Move(UnitName, MachineId),
+    Drain(MachineId),
+    Uncordon(MachineId),
+    Reboot(MachineId),
+}
+
+/// Sends random requests and injects faults.
+pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Result<()> {
+    trace.log("planned stops at the same time");
+    let layout = Layout {
+        machines: 4,
+        ttl: TTL,
+        catalog: Catalog::choose(rng, 0),
+    };
+    let mut cluster = Box::pin(SimCluster::new(rng.fork(), trace.clone(), layout)).await?;
+    let channel = cluster.store.reliable_channel();
+    let registry = Registry::from_channel(channel, KEY_PREFIX, REQUEST_TIMEOUT).await?;
+    let stops = Arc::new(AtomicU64::new(0));
+    let check = tokio::spawn(check(
+        registry.mirror().await,
+        trace.clone(),
+        Arc::clone(&stops),
+    ));
+    cluster.wait_until_converged().await;
+    let instances = create_instances(&registry, rng.range(2..=3)).await?;
+    let machines = Vec::from_iter(cluster.machines.keys().cloned());
+    let (end, mut serial) = (Instant::now() + DURATION, 0);
+    while Instant::now() < end && trace.violation().is_none() {
+        sleep(rng.millis(0..=12_000)).await;
+        cluster.end_expired_faults().await?;
+        cluster.check_invariants().await;
+        reboot_when_told(&mut cluster).await?;
+        let machine = rng.pick(&machines);
+        let request = match rng.range(0..=11) {
+            0 | 1 => Request::Release {
+                fails: rng.percent(50),
+            },
+            2 => Request::Restart,
+            3 => Request::Move(rng.pick(&instances), machine),
+            4 | 5 => Request::Drain(machine),
+            6..=9 => Request::Uncordon(machine),
+            10 => Request::Reboot(machine),
+            _ => {
+                let (kind, until) = (rng.pick(&FAULTS), Instant::now() + rng.millis(0..=20_000));
+                stats.count_fault(&kind.name());
+                cluster.inject(Fault { kind, machine }, until).await?;
+                continue;
+            }
+        };
+        trace.log(format_args!("{request:?}"));
+        serial += 1;
+        request.send(&registry, cluster.records(), serial).await?;
+    }
+    check.abort();
+    stats.planned_stops += stops.load(Ordering::Relaxed);
+    for machine in cluster.machines.values_mut() {
+        machine.stop_fleetd(Shutdown::KeepUnits).await;
+    }
+    cluster.observer.stop();
+    Ok(())
+}
+
+async fn check(mut mirror: Mirror, trace: Trace, stops: Arc<AtomicU64>) {
+    let mut invariant = LastReady::default();
+    loop {
+        match invariant.check(mirror.cluster(), SERVICE) {
+            Ok(count) => drop(stops.fetch_add(count, Ordering::Relaxed)),
+            Err(violation) => return trace.record_violation(violation),
+        }
+        mirror.changed().await;
+    }
+}
+
+async fn create_instances(registry: &Registry, count: u64) -> Result<Vec<UnitName>> {
+    let file = unit_file(0, false)?;
+    let names = (1..=count).map(|it| UnitName::parse(&SERVICE.replace('@', &format!("@{it}"))));
+    let names: Vec<UnitName> = names.collect::<Result<_, _>>()?;
+    let writes = names.iter().map(|name| UnitWrite {
+        name: name.clone(),
+        record: UnitRecord::new(file.hash(), DesiredState::Launched),
+        file: Some(&file),
+        precondition: Precondition::Absent,
+        machine: None,
+    });
+    registry.put_units(&Vec::from_iter(writes)).await?;
+    Ok(names)
+}
+
+/// A version starts slowly, so that other requests find it on its way.
+fn unit_file(version: u64, fails: bool) -> Result<UnitFile> {
+    let command = if fails {
+        "/bin/false"
+    } else {
+        "/bin/sleep infinity"
+    };
+    let text = format!(
+        "[Service]\nEnvironment=VERSION={version}\nExecStartPre=/bin/sleep 10\nExecStart={command}\n\
+         [X-Fleet]\nUpdateSettleSec=3\n"
+    );
+    Ok(UnitFile::parse(text.as_bytes())?)
+}
+
+/// Does what the job of a reboot asks its machine for.
+async fn reboot_when_told(cluster: &mut SimCluster) -> Result<()> {
+    let reboot = cluster.records().reboot.as_ref();
+    let told = reboot.and_then(|it| Some((it.machine()?, it.turn.as_ref()?, it)));
+    let told = told.filter(|(machine, turn, reboot)| {
+        reboot.takes_down(machine)
+            && cluster.machines[*machine].registration().boot_id == turn.boot_id
+    });
+    if let Some(machine) = told.map(|(machine, ..)| machine.clone()) {
+        let until = Instant::now() + TTL * 2;
+        for kind in [FaultKind::StopFleetd, FaultKind::PowerLoss] {
+            let machine = machine.clone();
+            cluster.inject(Fault { kind, machine }, until).await?;
+        }
+    }
+    Ok(())
+}
+
+impl Request {
+    /// Writes what the API would write. A request that the API would refuse writes nothing.
+    async fn send(self, registry: &Registry, records: &Cluster, serial: u64) -> Result<()> {
+        let service = UnitName::parse(SERVICE)?;
+        let previous = records.rollouts.get(&service);
+        let revision = previous.map_or(0, |it| it.revision);
+        let mut rollout = Rollout::new(serial.to_string().into(), "".into(), serial);
+        let instances = records
+            .units
+            .values()
+            .filter(|it| it.name.instance().is_some());
+        match self {
+            Request::Release { fails } => {
+                let file = unit_file(serial, fails)?;
+                for unit in instances {
+                    rollout.add_update(records, unit, (file.hash(), Some(&file)), previous);
+                }
+                previous
+                    .into_iter()
+                    .for_each(|it| rollout.continue_from(it));
+                let files = BTreeMap::from([(file.hash(), &file)]);
+                registry
+                    .put_rollout(&service, revision, &rollout, &files)
+                    .await?;
+            }
+            Request::Restart if previous.is_some_and(Rollout::is_active) => {}
+            Request::Restart => {
+                let verb = Verb::Restart;
+                (rollout.order, rollout.parallelism) = (Some(Order { verb, serial }), 1);
+                rollout.targets.extend(instances.map(|it| {
+                    let (unit, machine) = (it.name.clone(), None);
+                    (
+                        TargetId { unit, machine },
+                        TargetUpdate::new(it.hash, it.hash),
+                    )
+                }));
+                registry
+                    .put_rollout(&service, revision, &rollout, &BTreeMap::new())
+                    .await?;
+            }
+            Request::Move(unit, machine) => {
+                registry.request_move(&unit, &machine.into(), "").await?
+            }
+            Request::Drain(machine) => {
+                let cordon = Cordon {
+                    drain: Some(2),
+                    ..Cordon::default()
+                };
+                registry.cordon(&machine, Some(&cordon), "").await?;
+            }
+            Request::Uncordon(machine) => registry.cordon(&machine, None, "").await?,
+            Request::Reboot(_) if records.reboot.iter().any(|it| it.machine().is_some()) => {}
+            Request::Reboot(machine) => {
+                let reboot = Reboot {
+                    id: serial.to_string(),
+                    timeout: Duration::from_secs(120),
+                    machines: vec![machine],
+                    revision: records.reboot.as_ref().map_or(0, |it| it.revision),
+                    ..Reboot::default()
+                };
+                registry.put_reboot(&reboot).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -30,7 +30,7 @@ type Disruption = fn(&Cluster, &Machine) -> Result<()>;
 
 /// The machine has web servers, but not the load balancers: `bench address` measures their move.
 const DISRUPTIONS: [(&str, Disruption); 6] = [
-    ("deployment", |cluster, _| deploy(cluster, 2)),
+    ("deployment", |cluster, _| deploy(cluster, 2, THREE)),
     ("restart", |cluster, _| {
         cluster.fleetctl("restart 'web@*' 'old@*'").map(drop)
     }),
@@ -56,8 +56,26 @@ const DISRUPTIONS: [(&str, Disruption); 6] = [
     }),
 ];
 
+/// Options for the sites: an instance on each machine, or on m1 and m3 only.
+const THREE: &str = "Instances=3";
+const TWO: &str = "Instances=2";
+
+/// Each begins with two instances, of which the first is not to be counted on.
+const LAST_READY: [(&str, Disruption, Disruption); 2] = [
+    (
+        "drain, bad release",
+        |_, _| Ok(()),
+        drain_during_bad_release,
+    ),
+    (
+        "reboot, unhealthy",
+        freeze_first_instances,
+        reboot_beside_frozen_instances,
+    ),
+];
+
 pub(crate) fn run(cluster: &Cluster) -> Result<()> {
-    deploy(cluster, 1)?;
+    deploy(cluster, 1, THREE)?;
     start_fronts(cluster)?;
     let log = cluster.lab.folder().join("failed-requests");
     let _client = Script::start(
@@ -71,26 +89,96 @@ pub(crate) fn run(cluster: &Cluster) -> Result<()> {
         anyhow::Ok(FRONTS.map(|front| log.matches(front).count()))
     };
     println!(
-        "\nFailed requests, of 200 a second\n{:18}{:>8}{:>10}",
+        "\nFailed requests, of 200 a second\n{:22}{:>8}{:>10}",
         "", "names", "polling"
     );
-    for (name, disrupt) in DISRUPTIONS {
-        spread_instances(cluster)?;
+    let measure = |name: &str, disrupt: Disruption| {
         let before = failures()?;
         disrupt(cluster, cluster.machine("m3")?)?;
         cluster.wait_for_members(3)?;
         sleep(SETTLE_TIME);
         let after = failures()?;
         println!(
-            "  {name:16}{:8}{:10}",
+            "  {name:20}{:8}{:10}",
             after[0] - before[0],
             after[1] - before[1]
         );
+        anyhow::Ok(())
+    };
+    for (name, disrupt) in DISRUPTIONS {
+        spread_instances(cluster, &["m1", "m2", "m3"])?;
+        measure(name, disrupt)?;
+    }
+    deploy(cluster, 2, TWO)?;
+    for (name, prepare, disrupt) in LAST_READY {
+        spread_instances(cluster, &["m1", "m3"])?;
+        prepare(cluster, cluster.machine("m1")?)?;
+        measure(name, disrupt)?;
     }
     Ok(())
 }
 
-fn deploy(cluster: &Cluster, version: u32) -> Result<()> {
+fn drain_during_bad_release(cluster: &Cluster, machine: &Machine) -> Result<()> {
+    let fails_slowly = "[Service]\nExecStartPre=/bin/sh -c 'sleep 10; false'";
+    write_sites(cluster, 3, &format!("{TWO}\n{fails_slowly}"))?;
+    cluster.fleetctl("apply --no-block sites")?;
+    wait_for("the release to begin", RECOVERY_TIMEOUT, || {
+        match cluster.fleetctl("list-units --fields=unit,activity 'web@1*' 'old@1*'") {
+            Ok(units) if !units.contains("running") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?;
+    cluster.fleetctl(&format!("drain {}", machine.name()))?;
+    cluster
+        .fleetctl(&format!("uncordon {}", machine.name()))
+        .map(drop)
+}
+
+/// The requests that fail until the check has noticed are those of the row "frozen instance".
+fn freeze_first_instances(cluster: &Cluster, machine: &Machine) -> Result<()> {
+    let stays_frozen = "[X-Fleet]\nHealthCheckAction=report\n";
+    cluster.write_unit("sites/web@.service.d/report.conf", stays_frozen)?;
+    deploy(cluster, 2, TWO)?;
+    signal_first_instances(machine, "STOP")?;
+    wait_for("the check to fail", RECOVERY_TIMEOUT, || {
+        match cluster.fleetctl("why web@1") {
+            Ok(why) if why.contains("unhealthy") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?;
+    sleep(SETTLE_TIME);
+    Ok(())
+}
+
+fn reboot_beside_frozen_instances(cluster: &Cluster, machine: &Machine) -> Result<()> {
+    // the lab must know the first process of a machine, so it boots the machine itself
+    let drop_in = "/etc/systemd/system/systemd-reboot.service.d/lab.conf";
+    machine.write_file(drop_in, "[Unit]\nSuccessAction=poweroff-force\n")?;
+    machine.read(["systemctl", "daemon-reload"])?;
+    cluster.fleetctl(&format!("reboot --no-block {}", machine.name()))?;
+    sleep(FAULT_TIME / 2);
+    signal_first_instances(cluster.machine("m1")?, "CONT")?;
+    wait_for("the machine to shut down", RECOVERY_TIMEOUT, || {
+        (!machine.is_running())
+            .then_some(())
+            .ok_or("it runs".to_owned())
+    })?;
+    machine.boot()?;
+    cluster.fleetctl("reboot --status").map(drop)
+}
+
+fn signal_first_instances(machine: &Machine, signal: &str) -> Result<()> {
+    machine
+        .read(["systemctl", "kill", "--signal", signal, "web@1", "old@1"])
+        .map(drop)
+}
+
+fn deploy(cluster: &Cluster, version: u32, options: &str) -> Result<()> {
+    write_sites(cluster, version, options)?;
+    cluster.fleetctl("apply sites").map(drop)
+}
+
+fn write_sites(cluster: &Cluster, version: u32, options: &str) -> Result<()> {
     for (site, port, option) in [
         (
             "web",
@@ -103,11 +191,11 @@ fn deploy(cluster: &Cluster, version: u32) -> Result<()> {
             "[Service]\nEnvironment=VERSION={version}\nRestart=always\n\
              ExecStart=/usr/bin/python3 -m http.server {port} --directory /etc\nStandardError=null\n\
              ExecStartPost=/usr/bin/curl -sSfo /dev/null --retry 5 --retry-connrefused localhost:{port}/hostname\n\
-             [X-Fleet]\nInstances=3\nPort=http:{port}\n{option}\n"
+             [X-Fleet]\nPort=http:{port}\n{option}\n{options}\n"
         );
         cluster.write_unit(&format!("sites/{site}@.service"), &unit)?;
     }
-    cluster.fleetctl("apply sites").map(drop)
+    Ok(())
 }
 
 fn start_fronts(cluster: &Cluster) -> Result<()> {
@@ -134,13 +222,14 @@ fn start_fronts(cluster: &Cluster) -> Result<()> {
     cluster.fleetctl("apply fronts").map(drop)
 }
 
-/// Gives each machine one instance of each site.
-fn spread_instances(cluster: &Cluster) -> Result<()> {
-    for (site, number) in ["web", "old"]
-        .into_iter()
-        .flat_map(|site| (1..=3).map(move |n| (site, n)))
-    {
-        let (unit, machine) = (format!("{site}@{number}.service"), format!("m{number}"));
+/// Gives each of the machines one instance of each site.
+fn spread_instances(cluster: &Cluster, machines: &[&str]) -> Result<()> {
+    for (site, number, &machine) in ["web", "old"].into_iter().flat_map(|site| {
+        (1..)
+            .zip(machines)
+            .map(move |(n, machine)| (site, n, machine))
+    }) {
+        let unit = format!("{site}@{number}.service");
         wait_for(
             &format!("{unit} on {machine}"),
             RECOVERY_TIMEOUT,

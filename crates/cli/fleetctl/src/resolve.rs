@@ -20,6 +20,7 @@ use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 use crate::quadlets::LocalQuadlets;
 use crate::unit_argument::UnitArgument;
+use crate::variables::check_replacement;
 
 /// A unit with what to do about its unit file.
 #[derive(Debug, Clone)]
@@ -222,6 +223,7 @@ impl Resolver<'_> {
             ));
             return Ok(FileAction::CannotReplace);
         }
+        check_replacement(self.client, name, &file).await?;
         Ok(FileAction::Submit(file))
     }
 

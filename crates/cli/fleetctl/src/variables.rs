@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
+use client::Client;
 use model::deployment::VariableNames;
 use unit_directory::{
     FileKind, Placeholder, SourceFile, Variables, environment_warnings, placeholders,
 };
+use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
@@ -50,12 +52,25 @@ pub(crate) struct UsedVariables {
     literal: Vec<Placeholder>,
     /// The placeholders in credentials that got an empty value.
     emptied: Vec<Placeholder>,
+    /// The same in other files, where an empty value is often intended.
+    emptied_in_units: Vec<Placeholder>,
 }
 
 impl UsedVariables {
-    /// Whether a placeholder has no value, or an empty one in a credential.
+    /// Whether a placeholder has no value, or an empty one.
     pub(crate) fn has_gaps(&self) -> bool {
-        !self.literal.is_empty() || !self.emptied.is_empty()
+        !(self.literal.is_empty() && self.emptied.is_empty() && self.emptied_in_units.is_empty())
+    }
+
+    /// Warns of the placeholders in unit files that the set has had a value for, and that are empty.
+    pub(crate) fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
+        let emptied = self.emptied_in_units.iter();
+        for it in emptied.filter(|it| known.filled.contains(&it.name)) {
+            let (place, name) = (place(directory, it), &it.name);
+            output::eprint(&format!(
+                "WARNING: {place}: {{{{{name}}}}} is empty, but had a value in the last apply"
+            ));
+        }
     }
 
     /// Returns an error for each gap that the set has had a value for.
@@ -92,6 +107,61 @@ impl UsedVariables {
         };
         literal.chain(emptied).map(line).collect()
     }
+}
+
+/// The variables that the selected sets were applied with.
+pub(crate) async fn remembered_variables(
+    client: &Client,
+    is_selected: impl Fn(&str) -> bool,
+) -> anyhow::Result<VariableNames> {
+    let sets = match client.brief_sets().await {
+        Err(error) if error.lacks_deployments() => Vec::new(),
+        sets => sets.context("Error retrieving the variables of the set")?,
+    };
+    let selected = sets.iter().filter(|set| is_selected(&set.name));
+    Ok(selected.fold(VariableNames::default(), |all, set| {
+        all.over(&set.variables)
+    }))
+}
+
+/// Refuses to replace a unit with a file whose placeholders `apply` has filled.
+pub(crate) async fn check_replacement(
+    client: &Client,
+    unit: &UnitName,
+    file: &UnitFile,
+) -> anyhow::Result<()> {
+    let found = placeholders(&SourceFile {
+        content: file.to_string().into_bytes(),
+        kind: FileKind::Unit(unit.clone()),
+        path: PathBuf::new(),
+        link_target: None,
+    });
+    if found.is_empty() {
+        return Ok(());
+    }
+    // a server without this list has no sets either
+    let units = client.unit_summaries().await.unwrap_or_default();
+    let Some(own) = units.iter().find(|it| it.name == unit.as_str()) else {
+        return Ok(());
+    };
+    let known = remembered_variables(client, |set| set == own.set).await?;
+    if let Some(Placeholder { name, .. }) = found.iter().find(|it| known.contains(&it.name)) {
+        bail!(
+            "error replacing Unit({unit}): {{{{{name}}}}} has no value, but had a value in the last \
+             apply of set {}; use \"fleetctl apply --var {name}=VALUE\"",
+            own.set
+        );
+    }
+    Ok(())
+}
+
+/// Whether a placeholder in a credential is in the only line, or in a line `NAME=VALUE`. Others are
+/// usually templates of the program that reads the file.
+fn stands_for_secret(credential: &SourceFile, placeholder: &Placeholder) -> bool {
+    let text = String::from_utf8_lossy(&credential.content);
+    let line = text.lines().nth(placeholder.line - 1).unwrap_or_default();
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    line.trim() == text.trim() || line.split_once('=').is_some_and(|(name, _)| is_name(name))
 }
 
 fn place(directory: &Path, it: &Placeholder) -> String {
@@ -169,9 +239,11 @@ impl Substitution {
                 names
                     .empty
                     .extend(found.empty.iter().map(|it| it.name.clone()));
-                self.used
-                    .emptied
-                    .extend(found.empty.into_iter().filter(|_| is_credential));
+                if is_credential {
+                    self.used.emptied.extend(found.empty);
+                } else {
+                    self.used.emptied_in_units.extend(found.empty);
+                }
                 self.missing.extend(found.missing);
                 self.altered.extend(found.altered);
             }
@@ -179,10 +251,10 @@ impl Substitution {
             None => {
                 let mut found = placeholders(file);
                 found.retain(|it| !GO_KEYWORDS.contains(&it.name.as_str()));
-                // many configuration files have templates of their own
-                if !is_credential {
-                    self.missing.extend(found.iter().cloned());
-                }
+                let suspect = found
+                    .iter()
+                    .find(|it| !is_credential || stands_for_secret(file, it));
+                self.missing.extend(suspect.cloned());
                 self.used.literal.extend(found);
             }
         }

@@ -152,17 +152,21 @@ fn add_files<'a>(request: &'a Request, files: &mut Files) -> BTreeMap<&'a UnitNa
     hashes
 }
 
-/// A set may consist of several directories. Only one that prunes describes all of it.
+/// A set may consist of several directories, and pruned units stay after a failure or return with an
+/// undo. So a set forgets names only when there are too many, in a request that describes all of it.
 fn remembered_variables(
     request: &Request,
     set: Option<&SetRecord>,
 ) -> Result<VariableNames, LimitExceeded> {
-    let variables = match set.filter(|_| !request.prune || request.undoes.is_some()) {
-        Some(set) => request.variables.over(&set.variables),
-        None => request.variables.clone(),
+    let checked = |variables: VariableNames| {
+        let size = variables.iter().map(String::len).sum();
+        limits::VARIABLE_NAMES.check(size).map(|()| variables)
     };
-    limits::VARIABLE_NAMES.check(variables.iter().map(String::len).sum())?;
-    Ok(variables)
+    let earlier = set.map(|set| request.variables.over(&set.variables));
+    match earlier.map(checked) {
+        Some(all) if all.is_ok() || !request.prune => all,
+        _ => checked(request.variables.clone()),
+    }
 }
 
 fn new_content(

@@ -15,7 +15,7 @@ use crate::check::check;
 use crate::files::DirectoryFiles;
 use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
-use crate::variables::{UsedVariables, VariableOptions};
+use crate::variables::{UsedVariables, VariableOptions, remembered_variables};
 use crate::{deployment, output};
 
 /// Make the cluster run what a directory of unit files describes
@@ -52,7 +52,7 @@ pub(crate) struct Options {
     /// The values for `{{NAME}}`.
     #[command(flatten)]
     variables: VariableOptions,
-    /// Accept an empty variable in a credential, although it had a value in the last apply
+    /// Accept an empty variable, although it had a value in the last apply
     #[arg(long)]
     allow_empty: bool,
     /// How long to wait.
@@ -174,16 +174,13 @@ async fn check_variables(
     if !used.has_gaps() {
         return Ok(());
     }
-    let sets = match client.brief_sets().await {
-        Err(error) if error.lacks_deployments() => return Ok(()),
-        sets => sets.context("Error retrieving the variables of the set")?,
-    };
     let name = set_name(options)?;
-    let known = sets
-        .into_iter()
-        .find(|set| set.name == name)
-        .unwrap_or_default();
-    let errors = used.forgotten(&known.variables, &options.directory, options.allow_empty);
+    // the units may come from any other set
+    let known = remembered_variables(client, |set| set == name || options.take_over).await?;
+    if !options.allow_empty {
+        used.warn_of_emptied(&known, &options.directory);
+    }
+    let errors = used.forgotten(&known, &options.directory, options.allow_empty);
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
 }

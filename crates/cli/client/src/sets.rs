@@ -50,11 +50,10 @@ impl Client {
         request: &ApplyRequest,
     ) -> Result<Plan, ClientError> {
         let response = match self.exchange(Method::POST, path, request).await {
-            // 1.2.0 remembers no variables
-            Err(ClientError::Api { code: 400, message })
-                if message.contains("unknown field `variables`") =>
-            {
+            // 1.2.0 remembers neither the directory nor the variables
+            Err(error) if lacks_field(&error, "directory") || lacks_field(&error, "variables") => {
                 let mut request = request.clone();
+                request.directory.clear();
                 request.variables = model::deployment::VariableNames::default();
                 self.exchange(Method::POST, path, &request).await
             }
@@ -175,8 +174,21 @@ fn too_old(error: ClientError) -> ClientError {
             code: StatusCode::NOT_IMPLEMENTED.as_u16(),
             message: "the server takes no deployments: they need fleetd 1.2.0".to_owned(),
         },
+        // not 501, after which fleetctl would apply the directory without a deployment
+        error if lacks_field(&error, "keepCredentials") => ClientError::Api {
+            code: StatusCode::BAD_REQUEST.as_u16(),
+            message:
+                "--keep-credentials needs fleetd 1.3.0: upgrade the server, or leave the option out"
+                    .to_owned(),
+        },
         error => error,
     }
+}
+
+/// Whether the server has refused a request because it does not know a field.
+fn lacks_field(error: &ClientError, field: &str) -> bool {
+    matches!(error, ClientError::Api { code: 400, message }
+        if message.contains(&format!("unknown field `{field}`")))
 }
 
 /// A set may have any name, including `..`.

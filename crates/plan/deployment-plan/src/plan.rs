@@ -189,6 +189,7 @@ fn new_content(
         limits::SET_UNITS.check(content.units.len()),
         limits::MESSAGE.check(request.origin.message.len()),
         limits::MESSAGE.check_of("the commit", request.origin.commit.len()),
+        limits::MESSAGE.check_of("the directory's path", request.origin.directory.len()),
     ];
     errors.extend(limits.into_iter().filter_map(Result::err).map(Into::into));
     if !errors.is_empty() {
@@ -217,6 +218,7 @@ fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployme
         author: Arc::clone(&origin.author),
         message: origin.message.clone(),
         commit: origin.commit.clone(),
+        directory: origin.directory.clone(),
         atomic: request.atomic,
         canary: request.canary,
         undoes: request.undoes,

@@ -68,6 +68,8 @@ pub struct Origin {
     pub message: String,
     /// The git commit of the directory; may be empty.
     pub commit: String,
+    /// The path of the directory; may be empty.
+    pub directory: String,
 }
 
 /// Why a set cannot return to an earlier deployment.
@@ -149,6 +151,7 @@ impl Request {
             credential.action = CredentialAction::Set;
         }
         origin.commit.clone_from(&target.commit);
+        origin.directory.clone_from(&target.directory);
         Ok(Request {
             set: set.into(),
             units,

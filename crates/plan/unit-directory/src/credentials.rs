@@ -40,12 +40,13 @@ impl KnownCredentials {
         self.latest.values().map(unchanged).collect()
     }
 
-    /// Leaves out the optional files of a directory that would replace a value from elsewhere. Returns
-    /// the warnings about those, and about other values that `fleetctl credential set` has stored.
+    /// Leaves out the optional files of a directory that would replace a value from elsewhere. With
+    /// `keep`, no file replaces a value from `fleetctl credential set`. Returns the warnings.
     pub(crate) fn protect_stored_values(
         &self,
         request: &mut Request,
         directory: &mut UnitDirectory,
+        keep: bool,
     ) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, latest) in &self.latest {
@@ -62,21 +63,25 @@ impl KnownCredentials {
             let is_own = latest.set == *request.set;
             let is_from_command = latest.set.is_empty() || (is_own && latest.overridden);
             let is_replaced = if is_from_command { !is_same } else { !is_own };
-            if !is_replaced || request.take_over {
+            let is_kept = keep && is_from_command;
+            if !is_replaced || (request.take_over && !is_kept) {
                 continue;
             }
             let file = path.display();
-            if is_optional_credential(path) {
-                warnings.push(format!(
-                    "WARNING: {file} is ignored: the credential {name} has a value from elsewhere; \
-                     --take-over replaces it"
-                ));
+            if is_kept || is_optional_credential(path) {
+                warnings.extend((!is_kept).then(|| {
+                    format!(
+                        "WARNING: {file} is ignored: the credential {name} has a value from \
+                         elsewhere; --take-over replaces it"
+                    )
+                }));
                 directory.credentials.remove(name);
                 let stays = is_own.then(|| deployed(latest, CredentialAction::Unchanged));
                 request.credentials.extend(stays);
             } else if is_from_command {
                 warnings.push(format!(
-                    "WARNING: {file} replaces the value that \"fleetctl credential set {name}\" has stored"
+                    "WARNING: {file} replaces the value that \"fleetctl credential set {name}\" has \
+                     stored; --keep-credentials keeps it"
                 ));
             }
         }
@@ -94,14 +99,7 @@ impl KnownCredentials {
             let latest = self.latest.get(&name)?;
             (latest.version != version).then_some(latest.name.as_str())
         });
-        let returning = Vec::from_iter(BTreeSet::from_iter(returning));
-        (!returning.is_empty()).then(|| {
-            format!(
-                "WARNING: credentials return to earlier values: {}; --keep-credentials keeps the \
-                 present ones",
-                names(&returning)
-            )
-        })
+        returning_credentials(returning.collect())
     }
 
     /// The credentials of a set that a request does not have.
@@ -235,6 +233,17 @@ pub fn missing_credential(name: &str) -> String {
         "the cluster has no credential {name}: create it with \"fleetctl credential set {name}\", \
          or name a file on the machines with \"LoadCredential={name}:PATH\""
     )
+}
+
+/// The warning that an undo returns these credentials to earlier values; none if there are none.
+pub fn returning_credentials(returning: BTreeSet<&str>) -> Option<String> {
+    (!returning.is_empty()).then(|| {
+        format!(
+            "WARNING: credentials return to earlier values: {}; --keep-credentials keeps the present \
+             ones",
+            names(&Vec::from_iter(returning))
+        )
+    })
 }
 
 fn refuse(reasons: Vec<String>) -> Result<(), Refusal> {

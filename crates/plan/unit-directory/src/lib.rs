@@ -19,6 +19,8 @@
 //! | `unused_files` | files without effect, and files that were meant to become units |
 //! | `scale` | changes their number without a deployment |
 //! | `misspelt` | typing errors in the order of units, and in DNS names |
+//! | `dependents` | units that need one which a deployment removes |
+//! | `other_directory` | another application whose directory has the same name |
 //! | `separated` | units that name one another and may run on different machines |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!
@@ -28,6 +30,7 @@
 
 mod activation;
 mod credentials;
+mod dependents;
 mod describe;
 mod desired;
 mod diff;
@@ -35,6 +38,7 @@ mod enabling_links;
 mod error;
 mod instances;
 mod misspelt;
+mod other_directory;
 mod plan;
 mod quadlets;
 mod refusal;
@@ -47,7 +51,7 @@ mod unmanaged;
 mod unused_files;
 mod variables;
 
-pub use credentials::{KnownCredentials, missing_credential};
+pub use credentials::{KnownCredentials, missing_credential, returning_credentials};
 pub use describe::{describe, progress};
 pub use desired::{DesiredUnit, DesiredUnitError, desired_units};
 pub use diff::{diff, hunks};

@@ -10,8 +10,10 @@ use model::{Cluster, requirements};
 use unitfile::UnitName;
 
 use crate::activation::manual_jobs;
+use crate::dependents::lost_dependencies;
 use crate::describe::{Description, planned_progress, progress};
 use crate::misspelt::{misspelt_order, unknown_names};
+use crate::other_directory::other_directory;
 use crate::separated::separated_units;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_compose, check_pruning, unused_files};
@@ -51,11 +53,13 @@ impl Plan {
             origin: Origin {
                 message: options.message.clone(),
                 commit: options.commit.clone(),
+                directory: options.directory.clone(),
                 ..origin
             },
             ..Request::default()
         };
-        let replaced = credentials.protect_stored_values(&mut request, directory);
+        let replaced =
+            credentials.protect_stored_values(&mut request, directory, options.keep_credentials);
         check_compose(directory)?;
         let uncompared = credentials.add_to(&mut request, directory)?;
         let desired = desired_units(directory).map_err(Refusal::of_all)?;
@@ -67,9 +71,12 @@ impl Plan {
         }
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
+        let namesake = other_directory(&plan.deployment, cluster);
         plan.warnings = [
+            Vec::from_iter(namesake.filter(|_| options.default_name)),
             replaced,
             unused_files(directory, &plan.deployment.content, cluster),
+            lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),
             manual_jobs(&desired).iter().map(not_run).collect(),
             misspelt_order(&desired, cluster),
@@ -235,14 +242,15 @@ mod tests {
 
     #[test]
     fn an_optional_file_replaces_no_value_from_a_command() {
-        let apply = |path: &str, set: &str, overridden, take_over| {
+        let apply = |path: &str, set: &str, overridden, option| {
             let file = v2::DirectoryFile {
                 path: path.to_owned(),
                 text: Some("sample".to_owned()),
                 ..v2::DirectoryFile::default()
             };
             let request = v2::ApplyRequest {
-                take_over,
+                take_over: option == "take-over",
+                keep_credentials: option == "keep",
                 ..v2::ApplyRequest::default()
             };
             let mut credentials = KnownCredentials::new(vec![v2::Credential {
@@ -260,11 +268,13 @@ mod tests {
             (plan.changes, plan.warnings.len())
         };
         let nested = "dev/credentials/key";
-        assert_eq!(apply(nested, "", false, false), (false, 1));
-        assert_eq!(apply(nested, "shop", true, false), (false, 1));
-        assert_eq!(apply(nested, "shop", false, false), (true, 0));
-        assert_eq!(apply(nested, "", false, true), (true, 0));
-        assert_eq!(apply("credentials/key", "", false, false), (true, 1));
+        assert_eq!(apply(nested, "", false, ""), (false, 1));
+        assert_eq!(apply(nested, "shop", true, ""), (false, 1));
+        assert_eq!(apply(nested, "shop", false, ""), (true, 0));
+        assert_eq!(apply(nested, "", false, "take-over"), (true, 0));
+        assert_eq!(apply("credentials/key", "", false, ""), (true, 1));
+        assert_eq!(apply("credentials/key", "shop", true, "keep"), (false, 0));
+        assert_eq!(apply("credentials/key", "shop", false, "keep"), (true, 0));
     }
 
     #[test]

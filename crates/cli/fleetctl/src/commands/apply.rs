@@ -7,6 +7,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
+use model::limits;
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
@@ -40,6 +41,9 @@ pub(crate) struct Options {
     /// Also change units that belong to another set, and move them to this one
     #[arg(long)]
     take_over: bool,
+    /// Keep the values that "fleetctl credential set" has stored, although the directory has others
+    #[arg(long)]
+    keep_credentials: bool,
     /// Withdraw all changes if one service fails
     #[arg(long)]
     atomic: bool,
@@ -114,11 +118,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         files: files.into_iter().map(Into::into).collect(),
         prune: options.prune,
         take_over: options.take_over,
+        keep_credentials: options.keep_credentials,
         atomic: options.atomic,
         canary: options.canary,
         default_name: options.set.is_none(),
         message: options.message.clone().unwrap_or_default(),
         commit: deployment::commit(path),
+        directory: full_path(path).unwrap_or_default(),
         variables: variables.names,
     };
     let result = send(client, &set, &request, options).await;
@@ -211,6 +217,12 @@ fn set_name(options: &Options) -> anyhow::Result<String> {
         Some(set) => Ok(set.clone()),
         None => default_set(&options.directory),
     }
+}
+
+/// The absolute path of the directory, if a deployment has room for it.
+fn full_path(directory: &Path) -> Option<String> {
+    let path = std::fs::canonicalize(directory).ok()?.display().to_string();
+    limits::MESSAGE.check(path.len()).ok().map(|()| path)
 }
 
 /// The name of the directory.

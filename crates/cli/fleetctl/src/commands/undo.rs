@@ -7,7 +7,7 @@ use api_types::v2::UndoRequest;
 use clap::Args;
 use client::{Client, Undo};
 use model::text::shell_word;
-use unitfile::UnitName;
+use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
 use super::history::{Subject, submitted};
@@ -15,7 +15,7 @@ use crate::args::Blocking;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::unit_changes::replace_files;
-use crate::{deployment, output};
+use crate::{credentials, deployment, output};
 
 /// Return a set to an earlier deployment, or units to an earlier version
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "unit")]
     dry_run: bool,
     /// Keep the present values of all credentials, such as a password that was changed since
-    #[arg(long, conflicts_with = "unit")]
+    #[arg(long)]
     keep_credentials: bool,
     /// How long to wait.
     #[command(flatten)]
@@ -140,6 +140,13 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
         previous.hash,
         submitted(&previous)
     ));
+    let files = credentials::for_undo(client, files, options.keep_credentials).await?;
+    let is_present = |(unit, file): &(String, UnitFile)| {
+        unit == name.as_str() && file.hash().to_string() == present.hash
+    };
+    if options.keep_credentials && files.iter().any(is_present) {
+        output::eprint("That version differs only in its credentials; --to names an earlier one");
+    }
     let is_complete = replace_files(client, files, &options.blocking).await?;
     Ok(exit_code(is_complete))
 }

@@ -20,6 +20,9 @@ pub struct ApplyRequest {
     /// Whether to take over units and credentials of other sets.
     #[serde(skip_serializing_if = "Not::not")]
     pub take_over: bool,
+    /// Whether the values from `fleetctl credential set` stay, although the directory has others.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub keep_credentials: bool,
     /// Whether one failure withdraws all changes.
     #[serde(skip_serializing_if = "Not::not")]
     pub atomic: bool,
@@ -36,6 +39,9 @@ pub struct ApplyRequest {
     /// The git commit of the directory.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub commit: String,
+    /// The path of the directory. It tells two directories with the same name apart.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub directory: String,
     /// The variables that the client has replaced in the files. The set remembers their names.
     #[serde(skip_serializing_if = "VariableNames::is_empty")]
     pub variables: VariableNames,

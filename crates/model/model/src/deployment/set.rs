@@ -101,6 +101,9 @@ pub struct Deployment {
     /// The git commit of the directory; may be empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub commit: String,
+    /// The path of the directory on the author's computer; may be empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory: String,
     /// Whether one failure withdraws all changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub atomic: bool,

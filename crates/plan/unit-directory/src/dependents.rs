@@ -1,0 +1,33 @@
+//! Units that stay, and need one that a deployment removes.
+
+use std::collections::BTreeSet;
+
+use deployment_plan::Plan;
+use model::requirements::ties;
+use model::{Cluster, DesiredState};
+use unitfile::{Hash, UnitName};
+
+/// Returns a warning for each launched unit of any set that the removal of another one takes down.
+pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<String> {
+    let planned = &plan.content.units;
+    let removed = planned.iter().filter(|it| it.action.is_removal());
+    let removed = BTreeSet::from_iter(removed.map(|it| it.name.as_str()));
+    if removed.is_empty() {
+        return Vec::new();
+    }
+    let staying = planned.iter().filter(|it| !it.action.is_removal());
+    let others = cluster.units.values();
+    let others = others.filter(|it| plan.content.unit(it.name.as_str()).is_none());
+    let units = staying.map(|it| (&it.name, it.hash, it.state));
+    let units = units.chain(others.map(|it| (&it.name, it.hash, it.desired)));
+    let warning = |(name, hash, _): (&UnitName, Hash, _)| {
+        let stored = || cluster.files.get(&hash).map(|record| &record.file);
+        let mut needed = ties(name, plan.files.get(&hash).or_else(stored)?).into_iter();
+        let lost = needed.find(|it| removed.contains(it.name.as_str()))?.name;
+        Some(format!(
+            "WARNING: {name} needs {lost}, and stops when that is removed"
+        ))
+    };
+    let launched = units.filter(|(_, _, state)| *state == DesiredState::Launched);
+    launched.filter_map(warning).collect()
+}

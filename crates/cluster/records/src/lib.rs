@@ -16,6 +16,7 @@
 //! | manage members, users and join tokens | [`Registry::identity_records`] |
 //! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
 //! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
+//! | follow and write the records of volumes | [`Registry::watch_volumes`], [`Membership::put_volume`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -53,6 +54,7 @@ mod snapshot;
 mod unit_states;
 mod units;
 mod unresponsive;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,6 +87,7 @@ pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
 pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
 pub use unresponsive::LeaseMonitor;
+pub use volumes::VolumeWatch;
 
 use epoch::RequiredEpoch;
 use etcd_access::{Etcd, Range, RangeUpdate, RangeWatch, txn_records};

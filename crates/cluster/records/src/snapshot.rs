@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use etcd_access::{Error, Range, txn_records};
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp};
+use model::volume::{BackupRecord, Inventory, Replica, VolumeRecord};
 use model::{Cluster, Machine, MachineId, UnitState};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -19,6 +20,8 @@ pub enum RecordKind {
     LostMachines,
     /// Claims on fenced units and addresses.
     Claims,
+    /// The backups of the volumes of units.
+    Backups,
     /// Machines that get no new units.
     Cordons,
     /// The contents of deployments.
@@ -29,6 +32,8 @@ pub enum RecordKind {
     Files,
     /// Lost machines that an operator gave up.
     ForgottenMachines,
+    /// The volumes on the disks of each machine.
+    Inventories,
     /// The machine that leads.
     Leader,
     /// How often machines were lost lately.
@@ -41,6 +46,8 @@ pub enum RecordKind {
     Operations,
     /// The latest reboot.
     Reboot,
+    /// The replicas of volumes.
+    Replicas,
     /// Rollouts of services.
     Rollouts,
     /// Schedules of all machines.
@@ -53,6 +60,8 @@ pub enum RecordKind {
     Targets,
     /// Units and their desired states.
     Units,
+    /// Managed volumes.
+    Volumes,
 }
 
 /// Records that concern selected units.
@@ -122,7 +131,7 @@ impl Registry {
         Ok(files.map(|(hash, record)| (hash, record.file)).collect())
     }
 
-    /// Reads some units with their files and targets, and the state of each on its target. A global
+    /// Reads some units with their files, targets and volumes, and the state of each on its target. A global
     /// unit has none, so the answer does not grow with the cluster.
     ///
     /// # Errors
@@ -153,6 +162,14 @@ impl Registry {
         let states = states.map(|id| self.key_range::<UnitState>(&id));
         let ranges = Vec::from_iter(files.chain(states));
         let (_, found) = self.read_ranges("reading units", revision, &ranges).await?;
+        self.add_records(&mut cluster, &found);
+        let requirements = cluster.units.values().flat_map(|it| &it.requirements);
+        let volumes = requirements.filter_map(|it| it.managed_volumes());
+        let names = volumes.flat_map(|it| &it.names);
+        let ranges = Vec::from_iter(names.map(|it| self.key_range::<VolumeRecord>(it)));
+        let (_, found) = self
+            .read_ranges("reading volumes", revision, &ranges)
+            .await?;
         self.add_records(&mut cluster, &found);
         Ok(cluster)
     }
@@ -271,6 +288,10 @@ impl Registry {
             RecordKind::Sets => keyspace.range::<model::deployment::SetRecord>(),
             RecordKind::States => keyspace.range::<records::UnitState>(),
             RecordKind::Targets => keyspace.range::<records::Target>(),
+            RecordKind::Backups => keyspace.range::<BackupRecord>(),
+            RecordKind::Inventories => keyspace.range::<Inventory>(),
+            RecordKind::Replicas => keyspace.range::<Replica>(),
+            RecordKind::Volumes => keyspace.range::<VolumeRecord>(),
             RecordKind::Units => keyspace.range::<records::Unit>(),
         }
     }

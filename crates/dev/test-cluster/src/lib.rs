@@ -4,6 +4,8 @@
 // a line that cannot be read fails its test
 #![allow(clippy::unwrap_used)]
 
+mod volumes;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,6 +223,8 @@ impl TestCluster {
                 self.cordon(machine, Some(cordon));
             }
             ["uncordon", machine] => self.cordon(machine, None),
+            ["volume", name, rest @ ..] => self.volume(name, rest),
+            ["btrfs", machines @ ..] => self.btrfs(machines),
             ["show"] => return self.show(),
             _ => panic!("no such line: {line}"),
         }

@@ -28,6 +28,7 @@ use crate::runs::{RunObserver, RunWriter};
 use crate::start_stop::StartStop;
 use crate::task_result::TaskResult;
 use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
+use crate::volumes::VolumeLink;
 
 /// Runs the units that are assigned to this machine.
 #[derive(Debug)]
@@ -49,6 +50,7 @@ pub struct Agent<S> {
     pub(crate) run_writer: Arc<RunWriter>,
     pub(crate) fence: Arc<Fence<S>>,
     pub(crate) addresses: Arc<Addresses<S>>,
+    pub(crate) volumes: VolumeLink,
     pub(crate) counters: Counters,
     pub(crate) liveness: Liveness,
 }
@@ -120,6 +122,7 @@ impl<S: Systemd> Agent<S> {
             run_writer,
             fence,
             addresses,
+            volumes: VolumeLink::default(),
             counters: Counters::default(),
             liveness: Liveness::default(),
         }))
@@ -148,6 +151,11 @@ impl<S: Systemd> Agent<S> {
     /// Returns the podman of this machine.
     pub fn containers(&self) -> &Arc<Containers> {
         &self.containers
+    }
+
+    /// Returns the connection to the keeper of the volumes.
+    pub fn volumes(&self) -> &VolumeLink {
+        &self.volumes
     }
 
     /// Returns what the agent has done so far.

@@ -16,8 +16,10 @@ use std::time::Duration;
 
 use agent_plan::{Failure, Machine, Observation, Outcome, StartResult, UnitEvent, Wait};
 use model::MachineId;
+use model::volume::{Access, VolumeName};
 use systemd::{ChangedUnits, Systemd};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -44,13 +46,14 @@ pub(crate) struct Driver<S> {
     waits: BTreeMap<UnitName, Wait>,
     wake_at: Option<Duration>,
     next_status_check: Instant,
+    volume_access: watch::Receiver<BTreeMap<VolumeName, Access>>,
 }
 
 /// A reason to plan again.
 pub(crate) enum News {
     Changed(ChangedUnits),
     Result(TaskResult),
-    /// The time that the latest plan has named.
+    /// The time that the latest plan has named, or news that the next plan reads by itself.
     Time,
 }
 
@@ -72,6 +75,7 @@ impl<S: Systemd> Driver<S> {
             waits: BTreeMap::new(),
             wake_at: None,
             next_status_check: Instant::now(),
+            volume_access: agent.volumes.access.subscribe(),
         };
         for (name, found) in agent.files.scan()? {
             driver.observe(Observation::Found(name, found));
@@ -113,6 +117,7 @@ impl<S: Systemd> Driver<S> {
             changed = changed_units => News::Changed(changed),
             result = self.tasks.next_result() => News::Result(result),
             () = sleep_until(wake_at) => News::Time,
+            Ok(()) = self.volume_access.changed() => News::Time,
         }
     }
 
@@ -142,6 +147,11 @@ impl<S: Systemd> Driver<S> {
 
     fn observe(&mut self, observation: Observation) {
         if let Observation::Unit(name, event) = &observation {
+            if matches!(event, UnitEvent::Checked { result: Err(_), .. })
+                && self.agent.files.is_frozen(name)
+            {
+                return;
+            }
             self.log(name, event);
             if matches!(event, UnitEvent::Changed(_, Outcome::FinishedEarlier)) {
                 self.agent.publisher.set_finished(name);

@@ -11,6 +11,7 @@
 //! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
 //! | `fence` | claims and the lease timer of fenced units |
 //! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `volumes` | tells the crate `volumes` which units need which volumes |
 //! | `health` | runs the health checks of units (`HealthCheck=`) |
 //! | `exec` | runs the commands of `fleetctl exec` |
 //! | `unit_context` | gives checks and those commands the user, environment and sandbox of their unit |
@@ -55,9 +56,10 @@ mod task_result;
 mod templates;
 mod unit_context;
 mod unit_files;
+mod volumes;
 
 pub use agent::{Agent, AgentError};
-pub use agent_plan::LeaveLimits;
+pub use agent_plan::{LeaveLimits, VolumeUser};
 pub use containers::Containers;
 pub use content_source::{ContentSource, FetchResult};
 pub use counters::Counters;
@@ -65,3 +67,4 @@ pub use credentials::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
 pub use own_units::OwnUnits;
 pub use unit_files::{Directories, FileError, UnitHistory, own_program};
+pub use volumes::VolumeLink;

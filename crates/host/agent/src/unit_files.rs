@@ -19,6 +19,7 @@ mod receipts;
 mod tests;
 mod tree_drop_in;
 mod trees;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -210,6 +211,7 @@ impl UnitFiles {
         let is_fenced = spec.requirements.fence;
         let mut must_reload = is_fenced && self.write_fence(name, file)?;
         must_reload |= self.write_addresses(name, &spec.requirements)?;
+        must_reload |= self.write_volumes(name, &spec.requirements)?;
         must_reload |= self.install_tree(version)?;
         replace_file(&path, text)?;
         if !is_fenced {
@@ -231,6 +233,7 @@ impl UnitFiles {
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
+        self.remove_volumes(name)?;
         self.remove_names(name)?;
         self.remove_credentials(name)?;
         self.remove_tree(name)?;

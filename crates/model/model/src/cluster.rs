@@ -11,6 +11,7 @@ use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
 use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
+use crate::volume::VolumeRecords;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
     Machine, MachineId, MoveRequest, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit,
@@ -78,6 +79,8 @@ pub struct Cluster {
     pub displaced: BTreeMap<MachineId, Displaced>,
     /// The claims of units with `Fence=yes`.
     pub claims: BTreeMap<UnitName, Claim>,
+    /// Where the data of units is.
+    pub volumes: VolumeRecords,
     /// The state of each unit, as each machine reports it.
     pub unit_states: BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>,
     /// The machine that leads the cluster.
@@ -173,6 +176,7 @@ impl Cluster {
             RecordChange::Reboot(reboot) => self.reboot = reboot.map(|it| *it),
             RecordChange::Displaced(id, record) => set(&mut self.displaced, id, record),
             RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),
+            RecordChange::Volume(change) => self.volumes.apply(*change),
             RecordChange::Leader(machine) => self.leader = machine,
         }
     }
@@ -378,7 +382,7 @@ fn used_templates(unit: &Unit) -> Vec<UnitName> {
 }
 
 /// Inserts the value, or removes the key if there is none.
-fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+pub(crate) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
     match value {
         Some(value) => map.insert(key, value),
         None => map.remove(&key),
@@ -386,7 +390,7 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
 }
 
 /// The same for a map of maps, which keeps no empty inner map.
-fn set_nested<A: Ord, B: Ord, V>(
+pub(crate) fn set_nested<A: Ord, B: Ord, V>(
     map: &mut BTreeMap<A, BTreeMap<B, V>>,
     outer_key: A,
     inner_key: B,

@@ -33,6 +33,10 @@ pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time that systemd needs for its jobs and the inaccuracy of its timers.
 const STOP_OVERHEAD: Duration = Duration::from_secs(2);
 
+/// How long a unit with `VolumeMode=replicate` may take to stop when the lease has ended. It is killed
+/// after that: the next machine continues without its last writes in any case.
+const REPLICATED_STOP_TIME: Duration = Duration::from_secs(1);
+
 /// The longest stop timeout that is accepted, in seconds: 30 years.
 const MAX_STOP_TIMEOUT: u64 = 1_000_000_000;
 
@@ -127,6 +131,9 @@ pub fn max_stop_time(name: &UnitName, file: &UnitFile) -> Result<Duration, Fence
         return Err(FenceError::ProcessesMaySurvive(
             "TimeoutStopFailureMode=abort",
         ));
+    }
+    if crate::requirements::is_replicated(file) {
+        return Ok(REPLICATED_STOP_TIME);
     }
     let commands = ["ExecStop", "ExecStopPost"]
         .iter()

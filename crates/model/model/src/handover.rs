@@ -46,8 +46,8 @@ pub fn handover_state(cluster: &Cluster, unit: &str, old_machine: &MachineId) ->
     }
 }
 
-/// Whether a unit that leaves `old_machine` has another machine, which has not fetched its version yet.
-/// A machine writes the unit file after it has fetched everything else.
+/// Whether a unit that leaves `old_machine` has another machine, which has not fetched its version or
+/// copied its volumes yet. A machine writes the unit file after it has fetched everything else.
 pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> bool {
     let (Some(record), Some(target)) = (cluster.units.get(unit), cluster.targets.get(unit)) else {
         return false;
@@ -56,7 +56,17 @@ pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> b
     let state = cluster.unit_states.get(unit).and_then(|it| it.get(target));
     let has_fetched = state
         .is_some_and(|it| it.hash == record.hash && it.current_state != DesiredState::Inactive);
-    needs_fetch && target != old_machine && !has_fetched
+    let managed = record
+        .requirements
+        .iter()
+        .filter_map(|it| it.managed_volumes());
+    let mut volumes = managed.flat_map(|it| &it.names);
+    let awaits_copy = volumes.any(|name| {
+        let record = cluster.volumes.managed(name);
+        record.is_some_and(|it| it.machine == *old_machine && !it.is_prepared_on(target))
+    });
+    let is_launched = record.desired == DesiredState::Launched;
+    target != old_machine && ((needs_fetch && !has_fetched) || (awaits_copy && is_launched))
 }
 
 /// Whether the unit was started successfully. A unit that has already ended without an error counts

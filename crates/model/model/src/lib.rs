@@ -25,6 +25,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`volume`] | the directories in which units keep data, and their records |
 //! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //!
@@ -74,6 +75,7 @@ mod time_span;
 pub mod unit;
 mod unknown_fields;
 mod versions;
+pub mod volume;
 
 pub use activity::{ActiveState, Activity, Ending, Readiness, Status};
 pub use change::{Change, EvictionReason};

@@ -3,6 +3,8 @@
 //! `web.container` is the unit `web.service`. Its stored text is the source, and `Quadlet=` in its
 //! `[X-Fleet]` section names the source's file. The crate `quadlet` reads the rest.
 
+mod mount;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,8 @@ use unitfile::{UnitFile, UnitName};
 
 use crate::fence::FenceError;
 use crate::requirements::{QUADLET, SECTION};
+
+pub use mount::{Mount, MountSource, normalize};
 
 /// What a Quadlet describes. Each kind may need those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,6 +12,7 @@ use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
 use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
+use crate::volume::VolumeChange;
 use crate::{
     Assignment, Cordon, Losses, LostMachine, Machine, MachineId, MoveRequest, RanOn, Reschedule,
     Rollout, UnitRecord, UnitState,
@@ -70,6 +71,8 @@ pub enum RecordChange {
     Displaced(MachineId, Option<Displaced>),
     /// `claim/<unit>`
     Claim(UnitName, Option<Claim>),
+    /// A record about volumes.
+    Volume(Box<VolumeChange>),
     /// `leader`
     Leader(Option<MachineId>),
 }
@@ -129,6 +132,7 @@ impl RecordChange {
             | RecordChange::Reboot(_)
             | RecordChange::Displaced(..)
             | RecordChange::Claim(..)
+            | RecordChange::Volume(_)
             | RecordChange::Rollout(..)
             | RecordChange::RolloutProgress(..)
             | RecordChange::Set(..)

@@ -7,6 +7,7 @@ use unitfile::UnitName;
 use crate::Resources;
 use crate::address::UnitAddress;
 use crate::quadlet::PodmanVersion;
+use crate::volume::VolumeRefusal;
 
 /// The version of fleetd, which is that of all crates.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -48,6 +49,8 @@ pub enum Refusal {
     NoCarrier(String),
     /// The machine has a unit of its own with this name, from the given file.
     OwnUnit(UnitName, String),
+    /// The machine cannot have a volume of the unit.
+    Volume(Box<VolumeRefusal>),
     /// The machine is about to leave the cluster.
     MachineLeaving,
     /// The machine has not renewed its lease lately.
@@ -171,6 +174,7 @@ impl Refusal {
                     verb("its", "their")
                 )
             }
+            Refusal::Volume(refusal) => refusal.describe(machines),
             Refusal::Witness => verb("is a witness", "are witnesses").to_owned(),
             Refusal::MachineLeaving => format!("{} leaving the cluster", verb("is", "are")),
             Refusal::MachineUnresponsive => format!("{} not responding", verb("is", "are")),

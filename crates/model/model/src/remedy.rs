@@ -31,6 +31,7 @@ impl Refusal {
                 format!("connect {interface} of this machine, or set it up")
             }
             Refusal::OwnUnit(..) => "choose another name for the unit".to_owned(),
+            Refusal::Volume(refusal) => refusal.remedy(),
             Refusal::Witness => "remove witness= from the fleet.conf of this machine".to_owned(),
             Refusal::MachineLeaving => "cancel the shutdown of this machine".to_owned(),
             Refusal::MachineUnresponsive => {
@@ -73,6 +74,7 @@ impl Refusal {
             | Refusal::UnitFilesUnwritable
             | Refusal::NoInterface(_)
             | Refusal::NoCarrier(_)
+            | Refusal::Volume(_)
             | Refusal::NoPodman(..)
             | Refusal::UnsupportedOption(_)
             | Refusal::IncompatibleRelease(_) => 4,

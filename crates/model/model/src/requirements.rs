@@ -19,6 +19,7 @@ mod ties;
 mod update_action;
 mod update_policy;
 mod validate;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,6 +28,7 @@ use crate::Resources;
 use crate::address::UnitAddress;
 use crate::content::Digest;
 use crate::quadlet::PodmanVersion;
+use crate::volume::{VolumeMode, VolumeName, Volumes};
 
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
@@ -37,6 +39,7 @@ pub use option_names::{
     has_placement,
 };
 pub use option_names::{IMAGE_VERSION, PODMAN_VERSION, QUADLET, QUADLET_USES, RESOLVE_NAMES};
+pub use option_names::{VOLUME_BACKUP, VOLUME_MODE, VOLUME_OPTIONS};
 pub use port::Port;
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
@@ -45,6 +48,8 @@ pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
 pub use update_policy::{UpdatePolicy, later_update_option};
 pub use validate::{RequirementsError, validate};
+pub use volumes::VolumeError;
+pub(crate) use volumes::is_replicated;
 
 /// The section's name in a unit file.
 pub const SECTION: &str = "X-Fleet";
@@ -103,6 +108,8 @@ pub struct Requirements {
     pub job_wait: Option<u64>,
     /// `FilesVersion=`: the manifest of the unit's [files](crate::files).
     pub files: Option<Digest>,
+    /// The directories in which the unit keeps data; none if it has no such directory.
+    pub volumes: Option<Box<Volumes>>,
     /// Whether the unit is a [Quadlet](crate::quadlet).
     pub is_quadlet: bool,
     /// The earliest version of podman that can run the unit, if it needs podman.
@@ -116,6 +123,24 @@ pub struct Requirements {
 }
 
 impl Requirements {
+    /// The names of the unit's volumes.
+    pub fn volume_names(&self) -> &[VolumeName] {
+        self.volumes.as_ref().map_or(&[], |volumes| &volumes.names)
+    }
+
+    /// The unit's volumes, if they follow it or are replicated.
+    pub fn managed_volumes(&self) -> Option<&Volumes> {
+        self.volumes.as_deref().filter(|it| it.mode.is_managed())
+    }
+
+    /// The volumes whose data the unit loses sight of when it moves. A global unit never moves.
+    pub fn local_volumes(&self) -> &[VolumeName] {
+        match &self.volumes {
+            Some(volumes) if volumes.mode == VolumeMode::Local && !self.global => &volumes.names,
+            _ => &[],
+        }
+    }
+
     /// Whether a machine must fetch more than the unit file before it can run the unit. The previous
     /// copy keeps running meanwhile.
     pub fn needs_fetch(&self) -> bool {

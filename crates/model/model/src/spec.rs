@@ -137,7 +137,7 @@ impl UnitSpec {
     /// Whether the unit can run on no other machine than its own, and needs no claim to start there.
     pub fn runs_only_on_its_machine(&self) -> bool {
         let it = &self.requirements;
-        (it.global || it.sticky) && !it.fence
+        (it.global || it.sticky) && !it.fence && it.managed_volumes().is_none()
     }
 
     /// Whether systemd may instantiate the template for this unit.

@@ -45,6 +45,7 @@ mod state;
 mod time;
 mod unit;
 mod version;
+mod volumes;
 mod wait;
 
 pub use check::{Check, starting_pause};
@@ -57,4 +58,5 @@ pub use phase::Phase;
 pub use plan::{Action, Note, Plan};
 pub use time::Time;
 pub use version::{FileState, Version};
+pub use volumes::VolumeUser;
 pub use wait::Wait;

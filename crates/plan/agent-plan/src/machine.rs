@@ -240,6 +240,11 @@ impl Machine {
         })
     }
 
+    /// Returns the units that have volumes, or will have with their next version.
+    pub fn volume_users(&self) -> Vec<crate::VolumeUser> {
+        crate::volumes::users(&self.state)
+    }
+
     /// Returns the units that must start if the machine boots alone, and their templates. A unit has
     /// no version while its files are not in place.
     pub fn units_to_start_alone(&self) -> BTreeMap<UnitName, Option<Arc<Version>>> {

@@ -1,9 +1,10 @@
 //! What a machine learns about its units.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::volume::{Access, VolumeName};
 use model::{Ending, Health, Status};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -29,6 +30,8 @@ pub enum Observation {
     LeaseExpired,
     /// The fenced units that this machine has claimed.
     Claims(BTreeSet<UnitName>),
+    /// What the units of each managed volume may do. A volume that is not listed is not examined yet.
+    Volumes(BTreeMap<VolumeName, Access>),
 }
 
 /// A unit as a new agent finds it on the disk.

@@ -39,6 +39,7 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
         Observation::Reloaded => state.has_new_units = true,
         Observation::LeaseExpired => lease_expired(state),
         Observation::Claims(claims) => state.claims = claims,
+        Observation::Volumes(volumes) => crate::volumes::observe(state, volumes),
     }
 }
 

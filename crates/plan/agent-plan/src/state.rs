@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::Status;
+use model::volume::{Access, VolumeName};
 use unitfile::UnitName;
 
 use crate::inquiry::Inquiries;
@@ -23,6 +24,8 @@ pub(crate) struct State {
     pub(crate) dependencies: BTreeMap<UnitName, Status>,
     /// The fenced units that this machine has claimed.
     pub(crate) claims: BTreeSet<UnitName>,
+    /// What the units of each managed volume may do.
+    pub(crate) volumes: BTreeMap<VolumeName, Access>,
     /// Whether systemd may know units that it did not know at the latest plan.
     pub(crate) has_new_units: bool,
     /// The notes that the next plan writes.

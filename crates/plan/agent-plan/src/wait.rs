@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use model::MachineId;
+use model::volume::VolumeName;
 use unitfile::UnitName;
 
 /// A reason to wait. Nothing is wrong with a unit that waits.
@@ -32,6 +33,8 @@ pub enum Wait {
     AddressAfterRollback(IpAddr),
     /// The claim on this address, which has this key, cannot be read.
     MalformedAddressClaim(IpAddr, String),
+    /// The machine lacks the valid directory of this volume, for this reason.
+    Volume(VolumeName, String),
     /// The unit was assigned to another machine before this one could claim it.
     Reassigned,
     /// The stop would end this job, which may continue until the time `until`.
@@ -110,6 +113,7 @@ impl fmt::Display for Wait {
             Wait::MalformedAddressClaim(ip, key) => {
                 write!(f, "malformed claim {key}; delete it once no machine has {ip}")
             }
+            Wait::Volume(volume, reason) => write!(f, "volume {volume}: {reason}"),
             Wait::Reassigned => f.write_str("it is being moved to another machine"),
             Wait::JobRunning { job, .. } => {
                 write!(f, "waiting for the end of a running job, {job} (WaitForJobSec=)")

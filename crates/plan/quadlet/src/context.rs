@@ -2,8 +2,8 @@
 
 use model::glob;
 
-use crate::source::normalize;
 use crate::{Quadlet, QuadletKind};
+use model::quadlet::normalize;
 
 const IGNORE_FILES: [&str; 2] = [".containerignore", ".dockerignore"];
 

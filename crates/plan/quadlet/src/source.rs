@@ -2,6 +2,7 @@
 
 use model::credentials::is_credential_name;
 use model::files::words;
+use model::quadlet::normalize;
 use model::requirements::SECTION;
 use unitfile::{NameError, UnitFile, UnitName};
 
@@ -259,14 +260,4 @@ pub(crate) fn secret_name(secret: &str) -> Option<&str> {
             .or((!it.contains('=')).then_some(it))
     });
     name.filter(|name| is_credential_name(name))
-}
-
-/// A relative path without `.` and empty names; `.` if nothing remains.
-pub(crate) fn normalize(path: &str) -> String {
-    let names = Vec::from_iter(path.split('/').filter(|name| !["", "."].contains(name)));
-    if names.is_empty() {
-        ".".to_owned()
-    } else {
-        names.join("/")
-    }
 }

@@ -12,6 +12,7 @@
 //! - the records and the placements differ for a unit, because a record or the plan has changed it;
 //! - a unit there asks for something else, or appears or disappears and another unit's `MachineOf=all:`
 //!   or `Replaces=` concerns it;
+//! - a unit there waits for a volume;
 //! - the machine is lost or leaving.
 //!
 //! A machine that may accept more than before is offered to all pending and global units.
@@ -68,6 +69,7 @@ impl Cache {
         self.snapshot.update_unstable(cluster);
         let responsive_again = self.snapshot.update_unresponsive(&context.unresponsive);
         self.work.reopened_machines.extend(responsive_again);
+        self.update_volumes(cluster);
         // a pause after a failed attempt may have ended
         for unit in self.snapshot.units_with_failed_attempts.clone() {
             self.look_for_machines(unit);
@@ -150,6 +152,29 @@ impl Cache {
             self.update_unit(cluster, unit, record);
         }
         units
+    }
+
+    /// Looks again at the units that are not with their managed volumes: the records of these may have
+    /// changed.
+    fn update_volumes(&mut self, cluster: &Cluster) {
+        self.snapshot.volumes.records = cluster.volumes.clone();
+        let snapshot = &self.snapshot;
+        let managed = snapshot.volumes.managed_units.iter();
+        let bound = managed.flat_map(|&unit| snapshot.sharers(unit).chain([unit]));
+        let mut running_apart = BTreeSet::new();
+        for unit in BTreeSet::from_iter(bound) {
+            match self.snapshot.units[unit].assigned_target() {
+                Some(machine) if self.snapshot.holds_volumes(unit, machine) => {}
+                Some(machine) => {
+                    self.work.machines.insert(machine);
+                    let states = cluster.unit_states.get(&self.snapshot.units[unit].name);
+                    let state = states.and_then(|it| it.get(&self.snapshot.machines[machine].id));
+                    running_apart.extend(state.filter(|it| it.active == "active").map(|_| unit));
+                }
+                None => self.look_for_machines(unit),
+            }
+        }
+        self.snapshot.volumes.running_apart = running_apart;
     }
 
     /// Notes whether a machine is lost or leaving.

@@ -31,6 +31,7 @@ impl EquivalenceClass {
             || !requirements.addresses.is_empty()
             || own_units.any(|units| units.contains_key(name))
             || !spec.peers.is_empty()
+            || snapshot.has_managed_volume(unit)
             || !spec.replaces.is_empty()
             || !entry.failed_attempts.is_empty()
             || matched_by.any(|&pattern| !snapshot.patterns[pattern].replacers.is_empty());

@@ -162,6 +162,7 @@ impl View<'_> {
             .chain(self.check_acceptance(unit, machine).err())
             .chain(self.check_availability(unit, machine).err())
             .chain(missing_peer)
+            .chain(self.check_volumes(unit, machine, &[]).err())
             .chain(self.check_conflicts(unit, machine).err())
             .chain(self.check_capacity(unit, machine).err())
             .chain(self.check_conditions(unit, machine).err())

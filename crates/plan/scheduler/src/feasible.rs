@@ -9,7 +9,7 @@
 //!    name ([`check_acceptance`](View::check_acceptance))
 //! 2. [`check_availability`](View::check_availability): whether the machine accepts units at all, has a
 //!    network for the addresses of this one and the podman that it needs, and the unit has not failed there lately
-//! 3. [`check_peers`](View::check_peers): `MachineOf=`
+//! 3. [`check_peers`](View::check_peers): `MachineOf=`; [`check_volumes`](View::check_volumes): `VolumeMode=`
 //! 4. [`check_conflicts`](View::check_conflicts): `Conflicts=` and `Replaces=`
 //! 5. [`check_capacity`](View::check_capacity): `MaxPerMachine=` and reservations
 //! 6. [`check_conditions`](View::check_conditions): whether systemd has skipped the unit there lately
@@ -50,6 +50,7 @@ impl<'a> View<'a> {
         self.check_acceptance(unit, machine)?;
         self.check_availability(unit, machine)?;
         self.check_peers(unit, machine, &[])?;
+        self.check_volumes(unit, machine, &[])?;
         self.check_conflicts(unit, machine)?;
         self.check_capacity(unit, machine)
     }
@@ -126,6 +127,7 @@ impl<'a> View<'a> {
         unit: UnitKey,
         machine: MachineKey,
     ) -> Result<(), Refusal> {
+        let has_its_data = self.snapshot.is_source(unit, machine);
         let unit = &self.snapshot.units[unit];
         let machine = &self.snapshot.machines[machine];
         let Some(requirements) = unit.requirements() else {
@@ -155,11 +157,11 @@ impl<'a> View<'a> {
         if !machine.unwritable_units.is_empty() {
             return Err(Refusal::UnitFilesUnwritable);
         }
-        if let Some(cordon) = machine.cordon() {
+        if let Some(cordon) = machine.cordon().filter(|_| !has_its_data) {
             return Err(Refusal::Cordoned(cordon.reason.clone()));
         }
         match self.recent_attempt(unit, &machine.id) {
-            Some(attempt) if attempt.condition.is_empty() => {
+            Some(attempt) if attempt.condition.is_empty() && !has_its_data => {
                 let limit = requirements.reschedule_after;
                 Err(Refusal::FailedRepeatedly(limit.unwrap_or(attempt.count)))
             }

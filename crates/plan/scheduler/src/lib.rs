@@ -37,6 +37,7 @@ mod retain;
 mod score;
 mod simulate;
 mod snapshot;
+mod volumes;
 
 use model::ChangeSet;
 use model::Cluster;

@@ -114,14 +114,21 @@ impl Pass<'_> {
 }
 
 impl View<'_> {
-    /// The feasible machine with the lowest score. One that has skipped the unit is the last resort.
+    /// The feasible machine with the lowest score. One with the unit's data comes first, and one that has
+    /// skipped the unit is the last resort.
     fn best_machine(self, unit: UnitKey) -> Option<MachineKey> {
         let fits = |machine| {
             !self.has_conflict(unit, machine) && self.check_placement(unit, machine).is_ok()
         };
-        let best = self.best_machine_where(unit, |machine| {
-            fits(machine) && self.check_conditions(unit, machine).is_ok()
-        });
+        let with_data = self.snapshot.machines_with_data(unit).into_iter();
+        let with_data = with_data.filter(|&machine| self.check(unit, machine).is_ok());
+        let best = with_data
+            .min_by_key(|&machine| self.score(unit, machine))
+            .or_else(|| {
+                self.best_machine_where(unit, |machine| {
+                    fits(machine) && self.check_conditions(unit, machine).is_ok()
+                })
+            });
         if best.is_some() || self.snapshot.units[unit].failed_attempts.is_empty() {
             return best;
         }

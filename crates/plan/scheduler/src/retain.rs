@@ -149,6 +149,9 @@ impl View<'_> {
         self.check_machine(unit, machine)?;
         self.check_acceptance(unit, machine)?;
         self.check_conflicts(unit, machine)?;
+        if !self.snapshot.volumes.running_apart.contains(&unit) {
+            self.check_transfers(unit, machine)?;
+        }
         self.check_leaving(unit, machine)
     }
 

@@ -46,6 +46,7 @@ pub(crate) struct Snapshot {
     pub(crate) patterns: Patterns,
     pub(crate) selectors: Selectors,
     pub(crate) departures: Departures,
+    pub(crate) volumes: crate::volumes::VolumeIndex,
     /// Units that run on every feasible machine.
     pub(crate) global_units: BTreeSet<UnitKey>,
     /// Units that failed on their target as often as `RescheduleAfter=` allows.

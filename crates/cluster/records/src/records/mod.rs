@@ -36,6 +36,10 @@
 //! | `state/<unit>/<machine>` | state of the unit on the machine | that machine |
 //! | `run/<unit>/<machine>` | last runs of a job; stamp of a timer | that machine |
 //! | `copy/<manifest>/<machine>` | whether the machine has the files of a version | that machine |
+//! | `volume/<volume>` | machine with the valid directory of a managed volume | that machine; the next one |
+//! | `replica/<machine>/<volume>` | snapshot of a replicated volume on the machine | that machine |
+//! | `inventory/<machine>` | volumes on the machine's disks | that machine; API, once it is gone |
+//! | `backup/<unit>` | latest and next backup of the unit's volumes | their machine |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
@@ -76,6 +80,7 @@ mod target;
 mod text;
 mod unit;
 mod unit_state;
+mod volume;
 
 use etcd_client::KeyValue;
 use model::encoding::is_default;
@@ -141,6 +146,10 @@ const KINDS: &[Kind] = &[
     Kind::of::<Target>(),
     Kind::of::<Unit>(),
     Kind::of::<UnitState>(),
+    Kind::of::<model::volume::BackupRecord>(),
+    Kind::of::<model::volume::Inventory>(),
+    Kind::of::<model::volume::Replica>(),
+    Kind::of::<model::volume::VolumeRecord>(),
 ];
 
 /// Why a record is malformed.

@@ -2,6 +2,7 @@
 
 use model::MachineId;
 use model::content::Digest;
+use model::volume::VolumeName;
 use unitfile::{Hash, UnitName};
 
 use super::DecodeError;
@@ -29,7 +30,7 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display!(UnitName, MachineId, Hash, Digest, String, u32);
+text_by_display!(UnitName, MachineId, Hash, Digest, VolumeName, String, u32);
 
 /// The id of a record that exists once.
 impl Text for () {

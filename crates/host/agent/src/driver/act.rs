@@ -34,7 +34,10 @@ impl<S: Systemd> Driver<S> {
     /// Plans, and starts the actions. Returns whether the machine has come as far as it can.
     pub(crate) fn act(&mut self, intents: &Intents) -> bool {
         let has_lease_expired = self.observe_fence();
+        let access = self.volume_access.borrow_and_update().clone();
+        self.observe(Observation::Volumes(access));
         let plan = self.machine.plan(intents, self.clock.now());
+        self.agent.volumes.set_users(self.machine.volume_users());
         let mut work = Work::default();
         for (name, action) in plan.actions {
             self.sort(name, action, &mut work);

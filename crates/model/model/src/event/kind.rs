@@ -84,6 +84,16 @@ pub enum EventKind {
     AddressAdded,
     /// A machine was without an address of a unit, because its lease was not renewed in time.
     AddressLost,
+    /// A unit was placed on a machine that lacks its latest data.
+    DataLeftBehind,
+    /// Another directory has become the valid one of a volume.
+    VolumeChanged,
+    /// A machine has failed to get a copy of a volume.
+    VolumeCopyFailed,
+    /// The volumes of a unit were backed up.
+    BackedUp,
+    /// A backup of the volumes of a unit has failed.
+    BackupFailed,
     /// fleetd started on a machine whose units were already running.
     Adopted,
     /// A lost machine is off: `fence_command` has succeeded, or an operator has said so.
@@ -112,7 +122,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 47] = [
+    pub const ALL: [EventKind; 52] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -151,6 +161,11 @@ impl EventKind {
         EventKind::Pending,
         EventKind::AddressAdded,
         EventKind::AddressLost,
+        EventKind::DataLeftBehind,
+        EventKind::VolumeChanged,
+        EventKind::VolumeCopyFailed,
+        EventKind::BackedUp,
+        EventKind::BackupFailed,
         EventKind::Adopted,
         EventKind::MachineFenced,
         EventKind::FenceFailed,
@@ -203,6 +218,11 @@ impl EventKind {
             EventKind::Pending => "pending",
             EventKind::AddressAdded => "address-added",
             EventKind::AddressLost => "address-lost",
+            EventKind::DataLeftBehind => "data-left-behind",
+            EventKind::VolumeChanged => "volume-changed",
+            EventKind::VolumeCopyFailed => "volume-copy-failed",
+            EventKind::BackedUp => "backed-up",
+            EventKind::BackupFailed => "backup-failed",
             EventKind::Adopted => "adopted",
             EventKind::MachineFenced => "machine-fenced",
             EventKind::FenceFailed => "fence-failed",

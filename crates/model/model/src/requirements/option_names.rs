@@ -48,6 +48,16 @@ pub(super) const UPDATE_TIMEOUT: &str = "UpdateTimeoutSec";
 pub(super) const UPDATE_PARALLELISM: &str = "UpdateParallelism";
 pub(super) const UPDATE_SETTLE: &str = "UpdateSettleSec";
 pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
+/// See [`volume`](crate::volume).
+pub const VOLUME_MODE: &str = "VolumeMode";
+pub(super) const VOLUME_PATH: &str = "VolumePath";
+pub(super) const VOLUME_SIZE: &str = "VolumeSize";
+pub(super) const VOLUME_MAX_LOSS: &str = "VolumeMaxLossSec";
+/// When the volumes of a unit are backed up.
+pub const VOLUME_BACKUP: &str = "VolumeBackup";
+pub(super) const VOLUME_DUMP: &str = "VolumeDump";
+/// The options that all units of a volume have in common.
+pub const VOLUME_OPTIONS: [&str; 3] = [VOLUME_MODE, VOLUME_SIZE, VOLUME_MAX_LOSS];
 /// See [`files`](crate::files).
 pub const FILES: &str = "Files";
 /// Written by fleetctl; see [`files`](crate::files).
@@ -67,7 +77,7 @@ pub const QUADLET_USES: &str = "QuadletUses";
 pub const IMAGE_VERSION: &str = "ImageVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 47] = [
+pub const ALL: [&str; 53] = [
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -107,6 +117,12 @@ pub const ALL: [&str; 47] = [
     UPDATE_PARALLELISM,
     UPDATE_SETTLE,
     WAIT_FOR_JOB,
+    VOLUME_MODE,
+    VOLUME_PATH,
+    VOLUME_SIZE,
+    VOLUME_MAX_LOSS,
+    VOLUME_BACKUP,
+    VOLUME_DUMP,
     CREDENTIAL_VERSION,
     FILES,
     FILES_VERSION,
@@ -134,7 +150,13 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 21] = [
+const WITHOUT_PLACEMENT: [&str; 27] = [
+    VOLUME_MODE,
+    VOLUME_PATH,
+    VOLUME_SIZE,
+    VOLUME_MAX_LOSS,
+    VOLUME_BACKUP,
+    VOLUME_DUMP,
     PORT,
     STOP_DELAY,
     HEALTH_CHECK,
@@ -165,7 +187,8 @@ pub fn has_placement(file: &UnitFile) -> bool {
 }
 
 /// The options that take effect when a unit starts.
-const READ_AT_START: [&str; 9] = [
+const READ_AT_START: [&str; 10] = [
+    VOLUME_MODE,
     FENCE,
     ADDRESS,
     CREDENTIAL_VERSION,

@@ -48,6 +48,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     };
     let requirements = Requirements::from_section(&section);
     check_peers(&requirements)?;
+    super::volumes::validate(unit, &section, &requirements)?;
     check_combinations(&requirements)?;
     check_option_names(file)?;
     check_metadata(&section)?;
@@ -139,6 +140,9 @@ pub enum RequirementsError {
     /// `Files=` that the unit cannot have.
     #[error(transparent)]
     Files(#[from] super::FilesError),
+    /// Options about volumes that do not fit the unit.
+    #[error(transparent)]
+    Volume(#[from] super::VolumeError),
     /// A value that the option does not accept.
     #[error("invalid {option} {}: expected {expected}", quoted(value))]
     Value {
@@ -354,7 +358,7 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(CREDENTIAL_VERSION, &is_credential_version, "NAME:VERSION")
 }
 
-fn check_values(
+pub(super) fn check_values(
     values: impl IntoIterator<Item = String>,
     option: &'static str,
     is_valid: impl Fn(&str) -> bool,

@@ -84,7 +84,8 @@ impl<'a> Leaving<'a> {
     }
 
     fn awaits_fetch(&self, draft: &mut Draft<'_>) -> bool {
-        self.spec.requirements.needs_fetch()
+        let requirements = &self.spec.requirements;
+        (requirements.needs_fetch() || requirements.managed_volumes().is_some())
             && !matches!(
                 draft.ask(self.name, Question::Fetch),
                 Some((Answer::AwaitsFetch(false), _))

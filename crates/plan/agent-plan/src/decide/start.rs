@@ -57,7 +57,8 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
 
 fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
     let spec = starting_spec(&draft.state.units, name);
-    if let Some(wait) = spec.and_then(|spec| local_wait(stopping, name, spec)) {
+    let volume_wait = spec.and_then(|spec| crate::volumes::start_wait(draft.state, spec));
+    if let Some(wait) = volume_wait.or_else(|| local_wait(stopping, name, spec?)) {
         return Gate::Closed(wait);
     }
     if draft.state.basis == Basis::Alone || spec.is_some_and(may_overlap) {

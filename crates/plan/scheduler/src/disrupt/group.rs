@@ -5,7 +5,7 @@ use model::{Refusal, Resources};
 use crate::feasible::View;
 use crate::snapshot::{MachineKey, UnitKey};
 
-/// Units on one machine that `MachineOf=` ties together, in order of name.
+/// Units on one machine that `MachineOf=` or a managed volume ties together, in order of name.
 pub(crate) type AffinityGroup = Vec<UnitKey>;
 
 impl View<'_> {
@@ -51,6 +51,7 @@ impl View<'_> {
         let snapshot = self.snapshot;
         let mut members = group.iter();
         members.any(|&member| snapshot.follows(unit, member) || snapshot.follows(member, unit))
+            || snapshot.sharers(unit).any(|other| group.contains(&other))
     }
 
     /// The best machine for the whole group, other than `excluded`.
@@ -111,6 +112,7 @@ impl View<'_> {
         self.check_acceptance(unit, machine)?;
         self.check_availability(unit, machine)?;
         self.check_peers(unit, machine, group)?;
+        self.check_volumes(unit, machine, group)?;
         self.check_conflicts(unit, machine)?;
         self.check_max_per_machine(unit, machine, self.count_siblings(unit, group))?;
         let units = &self.snapshot.units;

@@ -111,8 +111,11 @@ impl View<'_> {
     /// A machine that the group's first unit prefers, or that is less loaded even with the group.
     fn better_machine(self, group: &[UnitKey], from: MachineKey) -> Option<MachineKey> {
         let units = &self.snapshot.units;
-        let must_stay =
-            |&unit: &UnitKey| units[unit].requirements().is_none() || units[unit].is_sticky();
+        let must_stay = |&unit: &UnitKey| {
+            units[unit].requirements().is_none()
+                || units[unit].is_sticky()
+                || self.snapshot.has_managed_volume(unit)
+        };
         if group.iter().any(must_stay) {
             return None;
         }

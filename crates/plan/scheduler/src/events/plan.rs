@@ -51,7 +51,13 @@ impl<'a> PlanEvents<'a> {
         }
         let changes = indices.iter().filter_map(|&at| self.plan.changes.get(at));
         let mut events: Vec<Event> = changes
-            .filter_map(|change| change_event(self.cluster, change))
+            .flat_map(|change| {
+                [
+                    change_event(self.cluster, change),
+                    data_event(self.cluster, change),
+                ]
+            })
+            .flatten()
             .collect();
         if let Some((at, event)) = &self.mass_failure
             && *at == index
@@ -144,6 +150,31 @@ fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
         | Change::ClearReschedule { .. }
         | Change::DeleteFile { .. } => None,
     }
+}
+
+/// The event that a unit comes to a machine although another one has its latest data.
+fn data_event(cluster: &Cluster, change: &Change) -> Option<Event> {
+    let (unit, to) = match change {
+        Change::Move { unit, to, .. } => (unit, to),
+        Change::Assign { unit, machine, .. } if !cluster.targets.contains_key(unit) => {
+            (unit, machine)
+        }
+        _ => return None,
+    };
+    let requirements = cluster.units.get(unit)?.requirements.as_ref()?;
+    let is_common = requirements.volumes.as_ref()?.is_common_to_instances;
+    let left = requirements.local_volumes().iter().filter_map(|name| {
+        let machines = match change {
+            Change::Move { from, .. } => vec![from],
+            _ if is_common => return None,
+            _ => cluster.volumes.last_used_on(name),
+        };
+        let machine = machines.first().filter(|_| !machines.contains(&to))?;
+        Some(format!("{name} stays on machine {}", machine.short()))
+    });
+    let left = Vec::from_iter(left).join(", ");
+    let event = Event::new(EventKind::DataLeftBehind).for_unit(unit);
+    (!left.is_empty()).then(|| event.on_machine(to).with_reason(left))
 }
 
 /// None if only the order has changed: its request and its effect have events of their own.

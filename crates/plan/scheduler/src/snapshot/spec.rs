@@ -78,6 +78,7 @@ impl Snapshot {
     ) -> Spec {
         let (selector, is_new) = self.selectors.acquire(&requirements.selector);
         change.added_selector = is_new.then_some(selector);
+        self.volumes.add(unit, &requirements);
         let mut acquire = |text: &str| self.acquire_pattern(text, change);
         let conflicts = requirements
             .conflicts
@@ -128,6 +129,9 @@ impl Snapshot {
             return;
         };
         self.global_units.remove(&unit);
+        if let Some(requirements) = &spec.requirements {
+            self.volumes.remove(unit, requirements);
+        }
         self.replacing_units.remove(&unit);
         for &pattern in &spec.matched_by {
             self.patterns.get_mut(pattern).matching_units -= 1;

@@ -1,0 +1,196 @@
+//! Following and writing the records about volumes.
+
+use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
+use etcd_client::{Compare, Txn, TxnOp};
+use model::volume::{BackupRecord, Inventory, Replica, VolumeName, VolumeRecord, VolumeRecords};
+use model::{Cluster, Event, MachineId};
+use unitfile::UnitName;
+
+use crate::{Membership, Registry, compare, records};
+
+/// The records of the managed volumes and one machine's inventory, as of the last
+/// [`changed`](VolumeWatch::changed). Keeps its content while etcd is unreachable.
+pub struct VolumeWatch {
+    registry: Registry,
+    cluster: Cluster,
+    volumes: RangeWatch,
+    inventory: RangeWatch,
+}
+
+impl Registry {
+    /// Watches the managed volumes. Waits for their current records, through any outage.
+    pub async fn watch_volumes(&self, machine: &MachineId) -> VolumeWatch {
+        let small = |range| RangeWatch::small(self.etcd.clone(), range);
+        let mut watch = VolumeWatch {
+            registry: self.clone(),
+            cluster: Cluster::default(),
+            volumes: small(self.keyspace.range::<VolumeRecord>()),
+            inventory: small(self.key_range::<Inventory>(machine)),
+        };
+        for update in [watch.volumes.next().await, watch.inventory.next().await] {
+            watch.apply(&update);
+        }
+        watch
+    }
+
+    /// Reads the record of a volume, the registration of its holder, and the replicas of these machines.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn volume(
+        &self,
+        name: &VolumeName,
+        holder: &MachineId,
+        replicas: &[&MachineId],
+    ) -> Result<Cluster, Error> {
+        let replica = |&it: &&MachineId| self.key_range::<Replica>(&(it.clone(), name.clone()));
+        let mut ranges: Vec<Range> = replicas.iter().map(replica).collect();
+        ranges.push(self.key_range::<VolumeRecord>(name));
+        ranges.push(self.key_range::<records::Machine>(holder));
+        let (revision, found) = self.read_ranges("reading a volume", 0, &ranges).await?;
+        Ok(self.to_cluster(revision, &found))
+    }
+
+    /// Reads the record about the backups of a unit.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn backup_record(&self, unit: &UnitName) -> Result<BackupRecord, Error> {
+        let ranges = [self.key_range::<BackupRecord>(unit)];
+        let (revision, found) = self.read_ranges("reading backups", 0, &ranges).await?;
+        let backups = self.to_cluster(revision, &found).volumes.backups;
+        Ok(backups.get(unit).cloned().unwrap_or_default())
+    }
+
+    /// Writes the inventory of a machine.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn put_inventory(
+        &self,
+        machine: &MachineId,
+        inventory: &Inventory,
+    ) -> Result<(), Error> {
+        let txn = Txn::new().and_then([self.keyspace.put(machine, inventory)]);
+        self.etcd.txn("writing an inventory", txn).await.map(drop)
+    }
+}
+
+impl VolumeWatch {
+    /// Returns the records.
+    pub fn records(&self) -> &VolumeRecords {
+        &self.cluster.volumes
+    }
+
+    /// Waits for changes and applies all that have arrived. Cancel safe.
+    pub async fn changed(&mut self) {
+        let mut next = tokio::select! {
+            update = self.volumes.next() => Some(update),
+            update = self.inventory.next() => {
+                self.cluster.volumes.inventories = Default::default();
+                return self.apply(&update);
+            }
+        };
+        while let Some(update) = next {
+            if matches!(update, RangeUpdate::Snapshot { .. }) {
+                self.cluster.volumes.all = Default::default();
+            }
+            self.apply(&update);
+            next = self.volumes.try_next();
+        }
+    }
+
+    fn apply(&mut self, update: &RangeUpdate) {
+        let keyspace = &self.registry.keyspace;
+        let written = |record| keyspace.written(record).ok().flatten();
+        let changes: Vec<_> = match update {
+            RangeUpdate::Snapshot { records, .. } => records.iter().filter_map(written).collect(),
+            RangeUpdate::Changes { changes, .. } => changes
+                .iter()
+                .filter_map(|change| {
+                    if change.deleted {
+                        keyspace.deleted(change.record.key())
+                    } else {
+                        written(&change.record)
+                    }
+                })
+                .collect(),
+        };
+        changes.into_iter().for_each(|it| self.cluster.apply(it));
+    }
+}
+
+impl Membership {
+    /// Writes the record of a volume. Returns false if it has changed since `record.revision`, or the
+    /// membership has ended.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn put_volume(
+        &self,
+        name: &VolumeName,
+        record: &VolumeRecord,
+        event: Option<Event>,
+    ) -> Result<bool, Error> {
+        let keyspace = &self.registry.keyspace;
+        let unchanged = compare::written_at(keyspace.key::<VolumeRecord>(name), record.revision);
+        self.write_as_member(
+            "writing a volume",
+            Some(unchanged),
+            keyspace.put(name, record),
+            event,
+        )
+        .await
+    }
+
+    /// Publishes or withdraws this machine's replica of a volume.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn put_replica(
+        &self,
+        name: &VolumeName,
+        replica: Option<&Replica>,
+    ) -> Result<bool, Error> {
+        let (keyspace, id) = (
+            &self.registry.keyspace,
+            (self.machine.id.clone(), name.clone()),
+        );
+        let write = match replica {
+            Some(replica) => keyspace.put_on_lease(&id, replica, self.lease),
+            None => keyspace.delete::<Replica>(&id),
+        };
+        self.write_as_member("publishing a replica", None, write, None)
+            .await
+    }
+
+    /// Writes the record about the backups of a unit.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn put_backup_record(
+        &self,
+        unit: &UnitName,
+        record: &BackupRecord,
+        event: Option<Event>,
+    ) -> Result<bool, Error> {
+        let write = self.registry.keyspace.put(unit, record);
+        self.write_as_member("recording a backup", None, write, event)
+            .await
+    }
+
+    async fn write_as_member(
+        &self,
+        operation: &'static str,
+        condition: Option<Compare>,
+        write: TxnOp,
+        event: Option<Event>,
+    ) -> Result<bool, Error> {
+        let conditions = Vec::from_iter(condition.into_iter().chain([self.is_registered()]));
+        let events = self.event_batch(Vec::from_iter(event));
+        let events = events.map(|batch| batch.put(&self.registry));
+        let writes = Vec::from_iter(events.into_iter().chain([write]));
+        let txn = Txn::new().when(conditions).and_then(writes);
+        Ok(self.registry.etcd.txn(operation, txn).await?.succeeded())
+    }
+}

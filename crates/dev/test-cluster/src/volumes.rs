@@ -1,0 +1,70 @@
+//! The lines about volumes, which stand for what the machines write.
+
+use std::time::Duration;
+
+use model::RecordChange;
+use model::volume::{CopyFailure, InventoryEntry, Replica, VolumeChange, VolumeName, VolumeRecord};
+
+use crate::{TestCluster, machine_id};
+
+impl TestCluster {
+    /// Carries out `volume NAME ...`.
+    pub(crate) fn volume(&mut self, name: &str, words: &[&str]) {
+        let (name, records): (VolumeName, _) = (name.parse().unwrap(), &self.cluster.volumes);
+        let record = records.all.get(&name).cloned();
+        let change = match *words {
+            ["held-by", machine] => {
+                let generation = record.map_or(1, |it| it.generation + 1);
+                VolumeChange::Volume(
+                    name,
+                    Some(VolumeRecord::new(machine_id(machine), 1, generation)),
+                )
+            }
+            ["fails-on", machine] => {
+                let mut record = record.unwrap();
+                let failure = CopyFailure {
+                    problem: "disk full".to_owned(),
+                    until: Duration::MAX,
+                };
+                record.failures.insert(machine_id(machine), failure);
+                VolumeChange::Volume(name, Some(record))
+            }
+            ["replica-on", machine, time] => {
+                let replica = Replica {
+                    generation: record.unwrap().generation,
+                    snapshot: time.parse().unwrap(),
+                    complete_until: Duration::from_secs(time.parse().unwrap()),
+                    ..Replica::default()
+                };
+                VolumeChange::Replica(name, machine_id(machine), Some(replica))
+            }
+            ["used-on", machine, time] => {
+                let mut inventory = records
+                    .inventories
+                    .get(machine)
+                    .map(|it| (**it).clone())
+                    .unwrap_or_default();
+                let entry = InventoryEntry {
+                    used: time.parse().unwrap(),
+                    ..InventoryEntry::default()
+                };
+                inventory.volumes.insert(name, entry);
+                VolumeChange::Inventory(machine_id(machine), Some(inventory))
+            }
+            _ => panic!("no such line: volume {words:?}"),
+        };
+        self.apply(RecordChange::Volume(Box::new(change)));
+    }
+
+    /// Carries out `btrfs MACHINE...`.
+    pub(crate) fn btrfs(&mut self, machines: &[&str]) {
+        for machine in machines {
+            let inventory = model::volume::Inventory {
+                can_replicate: true,
+                ..Default::default()
+            };
+            let change = VolumeChange::Inventory(machine_id(machine), Some(inventory));
+            self.apply(RecordChange::Volume(Box::new(change)));
+        }
+    }
+}

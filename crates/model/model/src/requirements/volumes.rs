@@ -1,0 +1,336 @@
+//! Reads and validates the [volumes](crate::volume) of a unit.
+
+use std::time::Duration;
+
+use unitfile::{UnitFile, UnitName};
+
+use super::option_names::{
+    QUADLET_USES, STICKY, VOLUME_BACKUP, VOLUME_DUMP, VOLUME_MAX_LOSS, VOLUME_MODE, VOLUME_PATH,
+    VOLUME_SIZE,
+};
+use super::section::Section;
+use super::{Requirements, RequirementsError, SECTION};
+use crate::files::words;
+use crate::parse_time_span;
+use crate::quadlet::{Mount, MountSource, QuadletName};
+use crate::resources::parse_memory;
+use crate::volume::{
+    DATA_DIRECTORY, DEFAULT_MAX_LOSS, STATE_DIRECTORY, VolumeMode, VolumeName, Volumes,
+};
+
+const REPLICATE: &str = "replicate";
+
+/// The value of `VolumeBackup=` that is no calendar time.
+const BEFORE_DEPLOYMENT: &str = "deployment";
+
+/// The smallest `VolumeSize=`: btrfs needs a part of it for itself.
+const MIN_SIZE: u64 = 256 << 20;
+
+/// Options about volumes that do not fit the unit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum VolumeError {
+    /// The unit has no volume.
+    #[error(
+        "{0}= needs a volume: StateDirectory=, VolumePath=, or a container's named volume or relative \
+         directory"
+    )]
+    NoVolume(&'static str),
+    /// The instances of a template would share a managed volume.
+    #[error("all instances would share one volume and its machine: add %i to its name")]
+    CommonToInstances,
+    /// An option that needs another one.
+    #[error("{0}= needs {1}")]
+    Needs(&'static str, &'static str),
+    /// The replicas of several volumes would be of different times.
+    #[error("VolumeMode=replicate takes one volume, and the unit has {0}: put its data into one")]
+    SeveralVolumes(usize),
+}
+
+pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
+    let written = written_names(section);
+    let expanded = written.iter().map(|name| section.expand(name));
+    let mut all = Vec::from_iter(expanded.filter_map(|name| name.parse::<VolumeName>().ok()));
+    all.sort();
+    all.dedup();
+    let is_outermost = |name: &&VolumeName| !all.iter().any(|it| it != *name && name.is_within(it));
+    let names = Vec::from_iter(all.iter().filter(is_outermost).cloned());
+    if names.is_empty() {
+        return None;
+    }
+    let (before_deployment, backup_times): (Vec<_>, _) =
+        backups(section).partition(|value| value == BEFORE_DEPLOYMENT);
+    Some(Box::new(Volumes {
+        names,
+        mode: mode(section),
+        is_common_to_instances: section.unit.is_some_and(|unit| unit.instance().is_some())
+            && !written.iter().all(|name| names_instance(name)),
+        is_private: section.file.is_enabled("Service", "DynamicUser"),
+        backup_times,
+        backup_before_deployment: !before_deployment.is_empty(),
+        dump: section.last_value(VOLUME_DUMP).filter(|it| !it.is_empty()),
+    }))
+}
+
+/// Whether a unit has `VolumeMode=replicate`.
+pub(crate) fn is_replicated(file: &UnitFile) -> bool {
+    file.values(SECTION, VOLUME_MODE).last().map(str::trim) == Some(REPLICATE)
+}
+
+fn names_instance(name: &str) -> bool {
+    ["%i", "%I", "%n", "%N"].iter().any(|it| name.contains(it))
+}
+
+fn backups<'a>(section: &'a Section<'a>) -> impl Iterator<Item = String> + 'a {
+    since_reset(section.file, SECTION, VOLUME_BACKUP).map(str::to_owned)
+}
+
+fn mode(section: &Section<'_>) -> VolumeMode {
+    let is_cache = section.last_value(STICKY).is_some() && !section.is_enabled(STICKY);
+    match section.last_value(VOLUME_MODE).as_deref() {
+        Some(REPLICATE) => VolumeMode::Replicate {
+            size: size(section).unwrap_or(MIN_SIZE),
+            max_loss: section
+                .last_value(VOLUME_MAX_LOSS)
+                .and_then(|it| parse_time_span(&it))
+                .map_or(DEFAULT_MAX_LOSS, Duration::from_secs),
+        },
+        Some("follow") => VolumeMode::Follow,
+        Some("scratch") => VolumeMode::Scratch,
+        _ if backups(section).next().is_some() => VolumeMode::Follow,
+        _ if is_cache => VolumeMode::Scratch,
+        _ => VolumeMode::Local,
+    }
+}
+
+fn size(section: &Section<'_>) -> Option<u64> {
+    parse_memory(&section.last_value(VOLUME_SIZE)?)
+}
+
+/// The values of a list after its last empty line.
+fn since_reset<'a>(
+    file: &'a UnitFile,
+    section: &'a str,
+    option: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let lines = Vec::from_iter(file.values(section, option).map(str::trim));
+    let reset = lines.iter().rposition(|line| line.is_empty());
+    lines.into_iter().skip(reset.map_or(0, |index| index + 1))
+}
+
+/// The names of the volumes, with their specifiers.
+fn written_names(section: &Section<'_>) -> Vec<String> {
+    let file = section.file;
+    let states = since_reset(file, "Service", "StateDirectory").flat_map(words);
+    // a link to the directory may follow a colon
+    let states =
+        states.filter_map(|it| Some(format!("{STATE_DIRECTORY}/{}", it.split(':').next()?)));
+    let paths = since_reset(file, SECTION, VOLUME_PATH).map(str::to_owned);
+    states.chain(paths).chain(mounted_names(file)).collect()
+}
+
+fn mounted_names(file: &UnitFile) -> Vec<String> {
+    let Some(kind) = QuadletName::of(file).map(|name| name.kind.section()) else {
+        return Vec::new();
+    };
+    let volumes = since_reset(file, kind, "Volume");
+    let volumes = volumes.filter_map(|it| Mount::of_volume(it.trim_matches('"')));
+    let mounts = since_reset(file, kind, "Mount").flat_map(words);
+    let name = |mount: Mount| match &mount.source {
+        MountSource::Volume(name) => Some(format!("podman:{name}")),
+        MountSource::Quadlet(used) if used.kind.suffix() == "volume" => {
+            let mut uses = file.values(SECTION, QUADLET_USES).map(words);
+            let found = uses.find(|it| it.first() == Some(&used.to_string()))?;
+            Some(format!("podman:{}", found.get(2)?))
+        }
+        MountSource::Relative(path) if mount.is_writable && !is_shipped_file(file, path) => {
+            Some(format!("{DATA_DIRECTORY}/%N"))
+        }
+        _ => None,
+    };
+    let mounts = volumes.chain(mounts.filter_map(|it| Mount::of_mount(&it)));
+    mounts.filter_map(name).collect()
+}
+
+/// A directory that takes writes ends with a slash in `Files=`.
+fn is_shipped_file(file: &UnitFile, path: &str) -> bool {
+    let mut files = file.values(SECTION, super::FILES).flat_map(words);
+    path == "." || files.any(|it| it == path)
+}
+
+pub(super) fn validate(
+    unit: &UnitName,
+    section: &Section<'_>,
+    requirements: &Requirements,
+) -> Result<(), RequirementsError> {
+    check_values(section)?;
+    let has = |option| section.last_value(option).is_some_and(|it| !it.is_empty());
+    let (mode, written) = (mode(section), written_names(section));
+    let is_replicated = mode.size().is_some();
+    let needs = [
+        (
+            VOLUME_BACKUP,
+            mode.is_managed(),
+            "VolumeMode=follow or replicate",
+        ),
+        (
+            VOLUME_DUMP,
+            mode.is_managed(),
+            "VolumeMode=follow or replicate",
+        ),
+        (VOLUME_SIZE, is_replicated, "VolumeMode=replicate"),
+        (VOLUME_MAX_LOSS, is_replicated, "VolumeMode=replicate"),
+    ];
+    if let Some((option, _, other)) = needs.iter().find(|(it, is_met, _)| has(*it) && !is_met) {
+        return Err(VolumeError::Needs(option, other).into());
+    }
+    if !mode.is_managed() {
+        return Ok(());
+    }
+    let count = match &requirements.volumes {
+        _ if unit.is_template() => written.len(),
+        volumes => volumes.as_ref().map_or(0, |it| it.names.len()),
+    };
+    let error = if count == 0 {
+        let option = [VOLUME_BACKUP, VOLUME_MODE][usize::from(has(VOLUME_MODE))];
+        VolumeError::NoVolume(option)
+    } else if unit.is_template() && !written.iter().all(|name| names_instance(name)) {
+        VolumeError::CommonToInstances
+    } else if is_replicated && !has(VOLUME_SIZE) {
+        VolumeError::Needs("VolumeMode", "VolumeSize= with \"replicate\", such as 20G")
+    } else if is_replicated && count > 1 {
+        VolumeError::SeveralVolumes(count)
+    } else if requirements.global {
+        return Err(RequirementsError::Combination("Global", VOLUME_MODE));
+    } else if requirements.start_first {
+        return Err(RequirementsError::Combination(
+            VOLUME_MODE,
+            "MoveOrder=start-first",
+        ));
+    } else {
+        return Ok(());
+    };
+    Err(error.into())
+}
+
+fn check_values(section: &Section<'_>) -> Result<(), RequirementsError> {
+    let check = |option, is_valid: &dyn Fn(&str) -> bool, expected| {
+        let has_specifier = |value: &String| section.unit.is_none() && value.contains('%');
+        let values = section.values(option);
+        let values = values.filter(|value| !value.is_empty() && !has_specifier(value));
+        super::validate::check_values(values, option, is_valid, expected)
+    };
+    let is_mode = |value: &str| ["local", "scratch", "follow", REPLICATE].contains(&value);
+    check(VOLUME_MODE, &is_mode, "local, scratch, follow or replicate")?;
+    let is_path = |value: &str| VolumeName::path(value).is_some();
+    check(
+        VOLUME_PATH,
+        &is_path,
+        "a directory that holds only the unit's data, such as /srv/db",
+    )?;
+    let is_size = |value: &str| parse_memory(value).is_some_and(|size| size >= MIN_SIZE);
+    check(VOLUME_SIZE, &is_size, "a size of 256M or more")?;
+    let is_time_span = |value: &str| parse_time_span(value).is_some();
+    check(
+        VOLUME_MAX_LOSS,
+        &is_time_span,
+        "a time span such as 30 or 5min",
+    )?;
+    let is_backup = |value: &str| value == BEFORE_DEPLOYMENT || looks_like_calendar_time(value);
+    check(
+        VOLUME_BACKUP,
+        &is_backup,
+        "a calendar time such as daily or 03:30, or deployment",
+    )
+}
+
+/// Only systemd knows the whole syntax; see systemd.time(7).
+fn looks_like_calendar_time(value: &str) -> bool {
+    const WORDS: &str =
+        "minutely hourly daily weekly monthly quarterly semiannually yearly annually";
+    const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+    let first = value.split(' ').next().unwrap_or(value).to_lowercase();
+    let is_numeric = first.starts_with(|c: char| c.is_ascii_digit() || c == '*');
+    WORDS.split(' ').any(|word| word == first)
+        || DAYS.iter().any(|day| first.starts_with(day))
+        || (is_numeric && first.contains([':', '-']))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volume::list;
+
+    fn parse(name: &str, text: &str) -> (UnitName, UnitFile) {
+        (
+            name.parse().unwrap(),
+            UnitFile::parse(text.as_bytes()).unwrap(),
+        )
+    }
+
+    fn names(name: &str, text: &str) -> String {
+        let (name, file) = parse(name, text);
+        let volumes = Requirements::from_unit_file(&name, &file).volumes;
+        volumes.map(|it| list(&it.names)).unwrap_or_default()
+    }
+
+    #[test]
+    fn state_directories_and_paths_are_volumes() {
+        let text = "[Service]\nStateDirectory=old\nStateDirectory=\nStateDirectory=db/%i db/%i/wal a:b \
+                    fleet\n[X-Fleet]\nVolumePath=/srv/%p/";
+        assert_eq!(
+            names("db@1.service", text),
+            "/srv/db, /var/lib/a, /var/lib/db/1"
+        );
+    }
+
+    #[test]
+    fn containers_have_named_volumes_and_relative_directories() {
+        let text = "[Container]\nVolume=rows.volume:/a\nVolume=plain:/b:ro\nVolume=./data:/c\n\
+                    Volume=/srv/x:/d\n[X-Fleet]\nQuadlet=db.container\n\
+                    QuadletUses=rows.volume rows-volume.service systemd-rows";
+        let expected = "/var/opt/fleet/db, podman:plain, podman:systemd-rows";
+        assert_eq!(names("db.service", text), expected);
+        let text = "[Container]\nVolume=./a.conf:/a\n[X-Fleet]\nQuadlet=db.container\nFiles=a.conf";
+        assert_eq!(names("db.service", text), "");
+    }
+
+    #[test]
+    fn options_that_do_not_fit_are_named() {
+        let cases = [
+            ("a.service", "", "VolumeMode=follow", "needs a volume"),
+            ("a@.service", "a", "VolumeBackup=daily", "add %i"),
+            ("a.service", "a", "VolumeBackup=nightly", "a calendar time"),
+            (
+                "a.service",
+                "a",
+                "VolumeMode=scratch\nVolumeBackup=daily",
+                "needs VolumeMode",
+            ),
+            ("a.service", "a", "VolumeMode=replicate", "VolumeSize="),
+            (
+                "a.service",
+                "a b",
+                "VolumeMode=replicate\nVolumeSize=1G",
+                "one volume",
+            ),
+            (
+                "a.service",
+                "a",
+                "VolumePath=/var/log",
+                "only the unit's data",
+            ),
+            (
+                "a.service",
+                "a",
+                "VolumeMode=follow\nGlobal=yes",
+                "Global cannot",
+            ),
+        ];
+        for (name, directories, options, expected) in cases {
+            let text = format!("[Service]\nStateDirectory={directories}\n[X-Fleet]\n{options}");
+            let (name, file) = parse(name, &text);
+            let error = crate::requirements::validate(&name, &file).unwrap_err();
+            assert!(error.to_string().contains(expected), "{options}: {error}");
+        }
+    }
+}

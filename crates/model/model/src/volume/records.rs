@@ -1,0 +1,318 @@
+//! The records about volumes. Machines write all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use unitfile::UnitName;
+
+use super::VolumeName;
+use crate::encoding::{is_default, millis};
+use crate::{MachineId, UnknownFields};
+
+/// How long after its time a backup counts as overdue.
+const BACKUP_PATIENCE: u64 = 3600;
+
+/// The record `volume/<volume>`: which machine has the valid directory of a managed volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeRecord {
+    /// The holder: the only machine on which units may use the volume.
+    pub machine: MachineId,
+    /// When the first generation began, in milliseconds since the Unix epoch. It tells the volume from one
+    /// with the same name that a machine has held in another cluster.
+    pub origin: u64,
+    /// Grows whenever another directory becomes the valid one. The holder has the same number on its
+    /// disk.
+    pub generation: u64,
+    /// Whether this generation began as a complete copy of the previous one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_copy: bool,
+    /// Whether the holder has stopped using this generation, so that a copy of it is complete.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub released: bool,
+    /// Whether the volume is no longer managed. The record stays, so that a machine which was off
+    /// cannot take an earlier generation for the latest.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ended: bool,
+    /// The copy to the next machine.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transfer: Option<Transfer>,
+    /// The machines that have failed to get a copy lately.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failures: BTreeMap<MachineId, CopyFailure>,
+    /// The size of a replicated volume in bytes; none for a plain directory.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub size: Option<u64>,
+    /// The machines that the holder has chosen to keep replicas.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replicas: BTreeSet<MachineId>,
+    /// The revision of the record's last write.
+    #[serde(skip)]
+    pub revision: i64,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+impl VolumeRecord {
+    /// Creates the record of a generation that begins on a machine.
+    pub fn new(machine: MachineId, origin: u64, generation: u64) -> Self {
+        VolumeRecord {
+            machine,
+            origin,
+            generation,
+            is_copy: false,
+            released: false,
+            ended: false,
+            transfer: None,
+            failures: BTreeMap::new(),
+            size: None,
+            replicas: BTreeSet::new(),
+            revision: 0,
+            unknown_fields: UnknownFields::default(),
+        }
+    }
+
+    /// Whether a machine needs no more than the latest changes before it can run the units.
+    pub fn is_prepared_on(&self, machine: &MachineId) -> bool {
+        let mut transfer = self.transfer.iter();
+        self.machine == *machine || transfer.any(|it| it.to == *machine && it.copied)
+    }
+}
+
+/// The copy of a volume to the next machine of its units.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// The next machine.
+    pub to: MachineId,
+    /// Whether it has all but the latest changes, so that the units may stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copied: bool,
+}
+
+/// Why a machine did not get a copy of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyFailure {
+    /// The cause, in one line.
+    pub problem: String,
+    /// When the machine may be tried again, since the Unix epoch.
+    #[serde(with = "millis")]
+    pub until: Duration,
+}
+
+/// The record `replica/<machine>/<volume>`: a snapshot that is on the machine's disk. It exists while
+/// the machine is registered.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Replica {
+    /// The generation of the snapshot; 0 if the machine has none.
+    pub generation: u64,
+    /// The number of the snapshot. A later one has a higher number.
+    pub snapshot: u64,
+    /// The replica has all writes before this time, since the Unix epoch.
+    #[serde(with = "millis")]
+    pub complete_until: Duration,
+    /// Whether the holder keeps confirming that nothing was written since.
+    #[serde(skip_serializing_if = "is_default")]
+    pub current: bool,
+    /// Why the machine gets no further snapshots.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problem: String,
+}
+
+impl Replica {
+    /// For how long writes may be missing.
+    pub fn age(&self, now: Duration) -> Duration {
+        if self.current {
+            Duration::ZERO
+        } else {
+            now.saturating_sub(self.complete_until)
+        }
+    }
+}
+
+/// The record `inventory/<machine>`: the volumes on a machine's disks. It outlives the registration.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inventory {
+    /// The directories that units have used, and those that a unit could name.
+    pub volumes: BTreeMap<VolumeName, InventoryEntry>,
+    /// Whether the machine has btrfs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub can_replicate: bool,
+}
+
+/// What a machine has of one volume.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InventoryEntry {
+    /// The unit that has used the directory last; none if no unit of the cluster has.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unit: Option<UnitName>,
+    /// When that unit came to the machine, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "is_default")]
+    pub used: u64,
+    /// Whether the machine has only old directories.
+    #[serde(skip_serializing_if = "is_default")]
+    pub absent: bool,
+    /// The directories that were set aside.
+    #[serde(skip_serializing_if = "is_default")]
+    pub old: Vec<OldDirectory>,
+}
+
+/// An earlier state of a volume that a machine has set aside.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldDirectory {
+    /// Where it is.
+    pub path: String,
+    /// Why it was set aside.
+    pub kind: OldKind,
+    /// When it was set aside, in seconds since the Unix epoch.
+    pub since: u64,
+}
+
+/// Why a directory was set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OldKind {
+    /// All of it was copied. It is deleted after [`KEEP_MOVED`](super::KEEP_MOVED).
+    Moved,
+    /// It may have data that the valid directory lacks. Only an operator deletes it.
+    #[serde(other)]
+    Replaced,
+}
+
+impl OldKind {
+    /// The name in records and in the directory's name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            OldKind::Moved => "moved",
+            OldKind::Replaced => "replaced",
+        }
+    }
+}
+
+/// The record `backup/<unit>`: the backups of a unit's volumes. Times are seconds since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupRecord {
+    /// The time of the latest backup; 0 if there is none.
+    pub time: u64,
+    /// When the next one is due; 0 without a schedule.
+    pub due: u64,
+    /// The calendar times from which `due` was computed.
+    pub schedule: Vec<String>,
+    /// Why the latest attempt has failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problem: String,
+    /// The machines that have backups of the unit, the latest first.
+    pub machines: Vec<MachineId>,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+impl BackupRecord {
+    /// Why the unit lacks a backup that it should have.
+    pub fn fault(&self, now: u64) -> Option<String> {
+        if !self.problem.is_empty() {
+            return Some(format!("has failed: {}", self.problem));
+        }
+        (self.due > 0 && now > self.due + BACKUP_PATIENCE).then(|| "is overdue".to_owned())
+    }
+}
+
+/// A record about volumes that was written or, with `None`, deleted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeChange {
+    /// `volume/<volume>`
+    Volume(VolumeName, Option<VolumeRecord>),
+    /// `replica/<machine>/<volume>`
+    Replica(VolumeName, MachineId, Option<Replica>),
+    /// `inventory/<machine>`
+    Inventory(MachineId, Option<Inventory>),
+    /// `backup/<unit>`
+    Backup(UnitName, Option<BackupRecord>),
+}
+
+/// All records about volumes. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeRecords {
+    /// The managed volumes, including those that have ended.
+    pub all: Arc<BTreeMap<VolumeName, VolumeRecord>>,
+    /// The replicas on registered machines.
+    pub replicas: Arc<BTreeMap<VolumeName, BTreeMap<MachineId, Replica>>>,
+    /// What each machine has on its disks.
+    pub inventories: Arc<BTreeMap<MachineId, Arc<Inventory>>>,
+    /// The backups of each unit.
+    pub backups: Arc<BTreeMap<UnitName, BackupRecord>>,
+}
+
+impl VolumeRecords {
+    /// Applies a record change.
+    pub fn apply(&mut self, change: VolumeChange) {
+        use crate::cluster::{set, set_nested};
+        match change {
+            VolumeChange::Volume(name, record) => set(Arc::make_mut(&mut self.all), name, record),
+            VolumeChange::Replica(name, machine, replica) => {
+                set_nested(Arc::make_mut(&mut self.replicas), name, machine, replica);
+            }
+            VolumeChange::Inventory(machine, inventory) => {
+                let inventory = inventory.map(Arc::new);
+                set(Arc::make_mut(&mut self.inventories), machine, inventory);
+            }
+            VolumeChange::Backup(unit, record) => {
+                set(Arc::make_mut(&mut self.backups), unit, record);
+            }
+        }
+    }
+
+    /// The record of a volume that is managed.
+    pub fn managed(&self, name: &VolumeName) -> Option<&VolumeRecord> {
+        self.all.get(name).filter(|record| !record.ended)
+    }
+
+    /// The machines whose directory of a volume was used last. There are several if no unit has used any.
+    pub fn last_used_on(&self, name: &VolumeName) -> Vec<&MachineId> {
+        let entries = self.inventories.iter().filter_map(|(machine, inventory)| {
+            let entry = inventory.volumes.get(name).filter(|it| !it.absent)?;
+            Some((entry.used, machine))
+        });
+        with_highest(entries)
+    }
+
+    /// The replicas of the present generation of a volume.
+    pub fn replicas_of(&self, name: &VolumeName) -> impl Iterator<Item = (&MachineId, &Replica)> {
+        let generation = self.managed(name).map(|record| record.generation);
+        let replicas = self.replicas.get(name).into_iter().flatten();
+        replicas.filter(move |(_, replica)| Some(replica.generation) == generation)
+    }
+
+    /// The machines that may continue when the holder is lost: they have the newest replica, and it
+    /// lacks no more than `max_loss`.
+    pub fn successors(
+        &self,
+        name: &VolumeName,
+        max_loss: Duration,
+        now: Duration,
+    ) -> Vec<&MachineId> {
+        let replicas = self.replicas_of(name);
+        let mut newest = with_highest(replicas.map(|it| (it.1.snapshot, it)));
+        newest.retain(|(_, replica)| replica.age(now) <= max_loss);
+        newest.into_iter().map(|(machine, _)| machine).collect()
+    }
+
+    /// Whether a machine has said that it has btrfs.
+    pub fn can_replicate(&self, machine: &MachineId) -> bool {
+        let inventory = self.inventories.get(machine);
+        inventory.is_some_and(|it| it.can_replicate)
+    }
+}
+
+fn with_highest<T>(items: impl Iterator<Item = (u64, T)>) -> Vec<T> {
+    let items = Vec::from_iter(items);
+    let highest = items.iter().map(|(key, _)| *key).max();
+    let items = items.into_iter().filter(|(key, _)| Some(*key) == highest);
+    items.map(|(_, item)| item).collect()
+}

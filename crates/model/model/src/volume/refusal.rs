@@ -1,0 +1,86 @@
+//! Why a volume keeps a unit from a machine.
+
+use unitfile::UnitName;
+
+use super::VolumeName;
+use crate::MachineId;
+
+/// Why a volume keeps a unit from a machine.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeRefusal {
+    /// The machine with the volume of this unit is offline, and no replica here is recent enough.
+    HolderOffline(UnitName, VolumeName, MachineId),
+    /// The volume of this unit is not managed yet, and its data is on that machine.
+    DataElsewhere(UnitName, VolumeName, MachineId),
+    /// Another machine has a newer replica.
+    NewerReplica(VolumeName),
+    /// This unit has the same volume, and is on another machine.
+    SharedWith(UnitName),
+    /// This unit has no `VolumeMode=`, and shares a managed volume that is on another machine.
+    CannotFollow(UnitName, VolumeName),
+    /// The machine has failed to get a copy, for this reason.
+    CopyFailed(VolumeName, String),
+    /// The machine has no btrfs.
+    NoBtrfs,
+}
+
+impl VolumeRefusal {
+    /// Completes a sentence about the machines that refuse the unit.
+    pub(crate) fn describe(&self, machines: usize) -> String {
+        let verb = |singular: &'static str, plural| if machines == 1 { singular } else { plural };
+        let (lacks, has) = (verb("lacks", "lack"), verb("has", "have"));
+        match self {
+            VolumeRefusal::HolderOffline(_, volume, holder) => {
+                let holder = holder.short();
+                format!("{lacks} {volume}, which is on the offline machine {holder}")
+            }
+            VolumeRefusal::DataElsewhere(_, volume, machine) => {
+                format!("{lacks} {volume}, which is on machine {}", machine.short())
+            }
+            VolumeRefusal::NewerReplica(volume) => {
+                format!("{lacks} the newest replica of {volume}")
+            }
+            VolumeRefusal::SharedWith(unit) => {
+                let does = verb("does", "do");
+                format!("{does} not run {unit}, which has the same volume")
+            }
+            VolumeRefusal::CannotFollow(unit, volume) => {
+                format!("{lacks} {volume}, which {unit} uses without VolumeMode=")
+            }
+            VolumeRefusal::CopyFailed(volume, problem) => {
+                format!("{has} failed to copy {volume}: {problem}")
+            }
+            VolumeRefusal::NoBtrfs => format!("{has} no btrfs (VolumeMode=replicate)"),
+        }
+    }
+
+    /// What an operator can do about the refusal, in the imperative.
+    pub(crate) fn remedy(&self) -> String {
+        match self {
+            VolumeRefusal::HolderOffline(unit, _, holder) => format!(
+                "start machine {}, or continue with a backup (\"fleetctl volume restore {unit}\"), \
+                 with an older replica (\"fleetctl volume adopt {unit}\") or without data \
+                 (\"fleetctl volume adopt --empty {unit}\")",
+                holder.short()
+            ),
+            VolumeRefusal::DataElsewhere(unit, _, machine) => format!(
+                "use that data (\"fleetctl volume adopt --machine {} {unit}\"), or start without it \
+                 (\"fleetctl volume adopt --empty {unit}\")",
+                machine.short()
+            ),
+            VolumeRefusal::NewerReplica(_) => {
+                "let the machine with the newest replica run the unit".to_owned()
+            }
+            VolumeRefusal::SharedWith(unit) => format!("move {unit} to this machine"),
+            VolumeRefusal::CannotFollow(unit, _) => {
+                format!("give {unit} the VolumeMode= of the other units of the volume")
+            }
+            VolumeRefusal::CopyFailed(..) => {
+                "remove the cause; the machine is tried again after a pause".to_owned()
+            }
+            VolumeRefusal::NoBtrfs => {
+                "install btrfs-progs and a kernel with btrfs on this machine".to_owned()
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Units run only while the machine has the valid directories of their managed volumes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use model::UnitSpec;
+use model::volume::{Access, VolumeName};
+
+use crate::state::State;
+use crate::version::Version;
+use crate::wait::Wait;
+
+/// A unit on this machine that has volumes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeUser {
+    /// Its version. A unit is listed twice while its next version has other volumes.
+    pub version: Arc<Version>,
+    /// Whether the schedule assigns this version to the machine.
+    pub is_assigned: bool,
+    /// Whether it may have processes.
+    pub is_up: bool,
+}
+
+pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
+    let mut users = Vec::new();
+    for (_, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
+        let intent = unit.order.intent;
+        let next = unit
+            .next_version
+            .iter()
+            .filter(|it| Some(it.hash) != unit.file.present_hash());
+        let present = unit
+            .file
+            .version()
+            .map(|it| (it, unit.may_be_up() || unit.attempt.leads_to_start()));
+        let versions = present.into_iter().chain(next.map(|it| (it, false)));
+        let with_volumes = versions.filter(|(it, _)| it.spec.requirements.volumes.is_some());
+        users.extend(with_volumes.map(|(version, is_up)| VolumeUser {
+            version: Arc::clone(version),
+            is_assigned: intent.hash() == Some(version.hash),
+            is_up,
+        }));
+    }
+    users
+}
+
+pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
+    let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
+    for unit in state.units.values_mut().filter(|it| it.may_be_up()) {
+        let spec = unit.file.version().map(|it| &it.spec);
+        if spec.is_some_and(|it| it.requirements.volume_names().iter().any(is_revoked)) {
+            unit.origin.has_lost_claim = true;
+        }
+    }
+    state.volumes = volumes;
+}
+
+/// Why a unit must not start because of its volumes.
+pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
+    let is_managed = spec.requirements.managed_volumes().is_some();
+    let mut names = spec.requirements.volume_names().iter();
+    names.find_map(|name| {
+        let reason = match state.volumes.get(name) {
+            Some(Access::Granted) => return None,
+            Some(Access::Waiting(reason) | Access::Revoked(reason)) => reason.as_str(),
+            None if is_managed => "looking for its data",
+            None => return None,
+        };
+        Some(Wait::Volume(name.clone(), reason.to_owned()))
+    })
+}

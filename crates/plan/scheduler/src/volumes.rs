@@ -1,0 +1,245 @@
+//! Where the data of a unit is, and which machines can get it.
+//!
+//! A managed volume decides which machines are feasible. Any other volume only attracts its unit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::requirements::VOLUME_MODE;
+use model::volume::{VolumeMode, VolumeName, VolumeRecords, VolumeRefusal, Volumes};
+use model::{MachineId, Refusal, Requirements, protocol};
+
+use crate::feasible::View;
+use crate::snapshot::{MachineKey, Snapshot, UnitKey};
+
+/// The volumes of a snapshot.
+#[derive(Default)]
+pub(crate) struct VolumeIndex {
+    pub(crate) records: VolumeRecords,
+    /// The units that name each volume, apart from global ones.
+    users: BTreeMap<VolumeName, BTreeSet<UnitKey>>,
+    /// The units with `VolumeMode=follow` or `replicate`.
+    pub(crate) managed_units: BTreeSet<UnitKey>,
+    /// The units that are up although the records have their volumes elsewhere. Their machines correct the
+    /// records, or stop them.
+    pub(crate) running_apart: BTreeSet<UnitKey>,
+}
+
+impl VolumeIndex {
+    pub(crate) fn add(&mut self, unit: UnitKey, requirements: &Requirements) {
+        for name in requirements
+            .volume_names()
+            .iter()
+            .filter(|_| !requirements.global)
+        {
+            self.users.entry(name.clone()).or_default().insert(unit);
+        }
+        self.managed_units
+            .extend(requirements.managed_volumes().map(|_| unit));
+    }
+
+    pub(crate) fn remove(&mut self, unit: UnitKey, requirements: &Requirements) {
+        for name in requirements.volume_names() {
+            let users = self.users.entry(name.clone()).or_default();
+            users.remove(&unit);
+            if users.is_empty() {
+                self.users.remove(name);
+            }
+        }
+        self.managed_units.remove(&unit);
+    }
+}
+
+impl Snapshot {
+    fn volumes_of(&self, unit: UnitKey) -> Option<&Volumes> {
+        let requirements = self.units[unit].requirements().filter(|it| !it.global)?;
+        requirements.volumes.as_deref()
+    }
+
+    /// The unit's volumes that it or another unit has managed, each with all its units.
+    fn managed_volumes(
+        &self,
+        unit: UnitKey,
+    ) -> impl Iterator<Item = (&VolumeName, &BTreeSet<UnitKey>)> {
+        let index = &self.volumes;
+        let volumes = self
+            .volumes_of(unit)
+            .filter(|_| !index.managed_units.is_empty());
+        let names = volumes.into_iter().flat_map(|it| &it.names);
+        let users = names.filter_map(|name| index.users.get_key_value(name));
+        users.filter(|(_, users)| !users.is_disjoint(&index.managed_units))
+    }
+
+    /// Whether a managed volume limits the machines of a unit.
+    pub(crate) fn has_managed_volume(&self, unit: UnitKey) -> bool {
+        self.managed_volumes(unit).next().is_some()
+    }
+
+    /// The other units that must share a machine with a unit because of a managed volume.
+    pub(crate) fn sharers(&self, unit: UnitKey) -> impl Iterator<Item = UnitKey> {
+        let users = self.managed_volumes(unit).flat_map(|(_, users)| users);
+        users.copied().filter(move |&other| other != unit)
+    }
+
+    /// Whether a machine is the holder of all managed volumes of a unit.
+    pub(crate) fn holds_volumes(&self, unit: UnitKey, machine: MachineKey) -> bool {
+        self.managed_volumes(unit).all(|(name, _)| {
+            let record = self.volumes.records.managed(name);
+            record.is_some_and(|it| it.machine == self.machines[machine].id)
+        })
+    }
+
+    /// Whether a holder can send its volume. One that shuts down has time only for the rest of a replica.
+    fn can_send(&self, id: &MachineId, mode: VolumeMode) -> bool {
+        let machine = self.machines.find(id).map(|it| &self.machines[it]);
+        machine.is_some_and(|it| it.is_member() && (!it.is_leaving() || mode.size().is_some()))
+    }
+
+    /// The machines with the latest data of a volume that the unit can start on without a copy.
+    fn sources(&self, name: &VolumeName, mode: VolumeMode) -> Vec<&MachineId> {
+        let records = &self.volumes.records;
+        match (records.managed(name), mode) {
+            (None, _) => records.last_used_on(name),
+            (Some(record), VolumeMode::Replicate { max_loss, .. })
+                if !self.can_send(&record.machine, mode) =>
+            {
+                records.successors(name, max_loss, self.departures.now)
+            }
+            (Some(record), _) => vec![&record.machine],
+        }
+    }
+
+    /// Whether a machine has the data of a managed volume of the unit. It takes the unit in spite of a
+    /// cordon; a drain then moves the unit if it can.
+    pub(crate) fn is_source(&self, unit: UnitKey, machine: MachineKey) -> bool {
+        let mode = self
+            .volumes_of(unit)
+            .map_or(VolumeMode::Local, |it| it.mode);
+        let mut volumes = self.managed_volumes(unit);
+        volumes.any(|(name, _)| {
+            self.sources(name, mode)
+                .contains(&&self.machines[machine].id)
+        })
+    }
+
+    /// The members that have data of a unit or, if it has none, of the units that follow it.
+    pub(crate) fn machines_with_data(&self, unit: UnitKey) -> Vec<MachineKey> {
+        let patterns = self.units[unit].spec.iter().flat_map(|it| &it.matched_by);
+        let followers = patterns.flat_map(|&it| &self.patterns[it].followers);
+        let followers = self.units.sorted_by_name(followers.copied());
+        let volumes = [unit]
+            .into_iter()
+            .chain(followers)
+            .filter_map(|it| self.volumes_of(it));
+        let is_own = |it: &&Volumes| it.mode.is_managed() || !it.is_common_to_instances;
+        let mut sources = volumes
+            .filter(|it| is_own(it) && it.mode != VolumeMode::Scratch)
+            .flat_map(|it| it.names.iter().map(|name| self.sources(name, it.mode)));
+        let ids = sources.find(|ids| !ids.is_empty()).unwrap_or_default();
+        let machines = ids.into_iter().filter_map(|id| self.machines.find(id));
+        machines
+            .filter(|&it| self.machines[it].is_member())
+            .collect()
+    }
+}
+
+fn refuse(refusal: VolumeRefusal) -> Result<(), Refusal> {
+    Err(Refusal::Volume(Box::new(refusal)))
+}
+
+impl View<'_> {
+    /// Whether a machine has the managed volumes of a unit or can get them, and runs their other units.
+    /// `companions` come to the machine as well.
+    pub(crate) fn check_volumes(
+        self,
+        unit: UnitKey,
+        machine: MachineKey,
+        companions: &[UnitKey],
+    ) -> Result<(), Refusal> {
+        let snapshot = self.snapshot;
+        let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
+        for (volume, _) in snapshot.managed_volumes(unit) {
+            let records = &snapshot.volumes.records;
+            let with_data = records.last_used_on(volume);
+            if let Some(&other) = with_data.first()
+                && records.managed(volume).is_none()
+                && !with_data.contains(&id)
+            {
+                return refuse(VolumeRefusal::DataElsewhere(
+                    name.clone(),
+                    volume.clone(),
+                    other.clone(),
+                ));
+            }
+        }
+        self.check_transfers(unit, machine)?;
+        self.check_volume_support(unit, machine)?;
+        let is_apart = |&other: &UnitKey| {
+            self.placements
+                .machine_of(other)
+                .is_some_and(|it| it != machine)
+                && !companions.contains(&other)
+        };
+        let apart = snapshot.sharers(unit).filter(is_apart);
+        match apart.map(|other| &snapshot.units[other].name).min() {
+            Some(other) => refuse(VolumeRefusal::SharedWith(other.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn check_volume_support(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+        let Some(volumes) = self
+            .snapshot
+            .volumes_of(unit)
+            .filter(|it| it.mode.is_managed())
+        else {
+            return Ok(());
+        };
+        let machine = &self.snapshot.machines[machine];
+        if machine
+            .member
+            .iter()
+            .any(|it| !it.protocols.include(protocol::VOLUMES))
+        {
+            return Err(Refusal::UnsupportedOption(VOLUME_MODE));
+        }
+        if volumes.mode.size().is_some()
+            && !self.snapshot.volumes.records.can_replicate(&machine.id)
+        {
+            return refuse(VolumeRefusal::NoBtrfs);
+        }
+        Ok(())
+    }
+
+    /// Whether the volumes that have another holder can reach a machine. A placed unit that waits for them
+    /// must keep fulfilling this.
+    pub(crate) fn check_transfers(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+        let snapshot = self.snapshot;
+        let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
+        let mode = snapshot
+            .volumes_of(unit)
+            .map_or(VolumeMode::Local, |it| it.mode);
+        for (volume, _) in snapshot.managed_volumes(unit) {
+            let record = snapshot.volumes.records.managed(volume);
+            let Some(record) = record.filter(|it| it.machine != *id) else {
+                continue;
+            };
+            let (sources, volume) = (snapshot.sources(volume, mode), volume.clone());
+            if !mode.is_managed() {
+                return refuse(VolumeRefusal::CannotFollow(name.clone(), volume));
+            } else if snapshot.can_send(&record.machine, mode) {
+                if let Some(failure) = record.failures.get(id) {
+                    return refuse(VolumeRefusal::CopyFailed(volume, failure.problem.clone()));
+                }
+            } else if sources.iter().all(|it| **it == record.machine) {
+                return refuse(VolumeRefusal::HolderOffline(
+                    name.clone(),
+                    volume,
+                    record.machine.clone(),
+                ));
+            } else if !sources.contains(&id) {
+                return refuse(VolumeRefusal::NewerReplica(volume));
+            }
+        }
+        Ok(())
+    }
+}

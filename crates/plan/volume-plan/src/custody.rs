@@ -1,0 +1,139 @@
+//! What a machine keeps on its disk about a volume.
+
+use std::time::Duration;
+
+use model::volume::VolumeRecord;
+use serde::{Deserialize, Serialize};
+
+use crate::Step;
+
+/// A machine's own knowledge of its directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Custody {
+    /// The generation that the directory has. It is noted only after the record has named it.
+    pub held: Option<Stamp>,
+    /// Whether another machine may have taken a complete copy of that generation.
+    pub released: bool,
+    /// The generation that the machine is about to hold.
+    pub claim: Option<Claim>,
+    /// The size of the image that contains the directory; none for a plain directory.
+    pub size: Option<u64>,
+}
+
+/// One generation of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// See [`VolumeRecord::origin`].
+    pub origin: u64,
+    /// See [`VolumeRecord::generation`].
+    pub generation: u64,
+}
+
+/// A complete directory that becomes the valid one, unless another machine is faster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The generation that it would be.
+    pub stamp: Stamp,
+    /// Where it is.
+    pub source: Source,
+    /// Whether it is a complete copy of the previous generation.
+    pub is_copy: bool,
+}
+
+/// Where a claimed directory is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    /// At the volume's path, if it exists at all.
+    InPlace,
+    /// Beside it, copied from the previous holder.
+    Incoming,
+    /// Beside it, from a backup or empty.
+    Restored,
+    /// It is the newest snapshot in the machine's image.
+    Replica {
+        /// The size of the image.
+        size: u64,
+    },
+    /// In the machine's image, from a backup or empty.
+    Subvolume {
+        /// The size of the image.
+        size: u64,
+    },
+}
+
+impl Stamp {
+    /// The generation that a record names.
+    pub fn of(record: &VolumeRecord) -> Stamp {
+        Stamp {
+            origin: record.origin,
+            generation: record.generation,
+        }
+    }
+
+    pub(crate) fn is_after(self, record: &VolumeRecord) -> bool {
+        self.origin == record.origin && self.generation > record.generation
+    }
+}
+
+impl Custody {
+    /// Adds a claim on the generation after all that the machine knows of.
+    pub fn claiming(self, source: Source, record: Option<&VolumeRecord>, now: Duration) -> Custody {
+        let later = self
+            .held
+            .filter(|held| record.is_none_or(|it| held.is_after(it)));
+        let latest = later.or(record.map(Stamp::of)).unwrap_or(Stamp {
+            origin: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+            generation: 0,
+        });
+        let stamp = Stamp {
+            generation: latest.generation + 1,
+            ..latest
+        };
+        Custody {
+            claim: Some(Claim {
+                stamp,
+                source,
+                is_copy: false,
+            }),
+            ..self
+        }
+    }
+
+    /// Marks the claimed directory as a complete copy of the previous generation.
+    pub(crate) fn as_copy(self) -> Custody {
+        Custody {
+            claim: self.claim.map(|it| Claim {
+                is_copy: true,
+                ..it
+            }),
+            ..self
+        }
+    }
+
+    /// The custody to note when a step has succeeded. A step can be repeated until that is on the disk.
+    pub fn after(self, step: &Step, record: Option<&VolumeRecord>, now: Duration) -> Custody {
+        match *step {
+            Step::Note(custody) => custody,
+            Step::Install(Claim { stamp, source, .. }) => Custody {
+                held: Some(stamp),
+                size: match source {
+                    Source::InPlace => self.size,
+                    Source::Replica { size } | Source::Subvolume { size } => Some(size),
+                    Source::Incoming | Source::Restored => None,
+                },
+                ..Custody::default()
+            },
+            Step::SetAside(_) => Custody {
+                claim: self.claim,
+                ..Custody::default()
+            },
+            Step::Pack(size) | Step::Mount(size) => Custody {
+                size: Some(size),
+                ..self
+            },
+            Step::Unpack => self.claiming(Source::Restored, record, now).as_copy(),
+            Step::Write(_) | Step::Pull(_) | Step::Discard => self,
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Plans what one machine does with one managed volume. The crate `volumes` observes and acts; this
+//! crate has no clock and no I/O.
+//!
+//! One directory of a volume is valid. The record names its machine and its generation, and that machine
+//! has the same generation in its [`Custody`], on its disk. Units start only while both agree.
+//!
+//! A move, a failover, a restore and the first start all end in the same way. The machine gets a complete
+//! directory, notes a claim on the next generation, writes the record, and installs the directory. The
+//! write of the record decides. A move has these steps before it:
+//!
+//! ```text
+//! next machine   copies ─▶ writes "copied"                        ─▶ copies the rest ─▶ claims
+//! holder                                   ─▶ stops the units ─▶ writes "released"
+//! ```
+//!
+//! A holder that wants a released volume back claims the next generation too, so only one of the two
+//! succeeds. The disks outrank restored records: a holder with a later generation writes the record again,
+//! and one that has released its generation does not use it again.
+
+mod custody;
+mod holder;
+mod other;
+mod replicas;
+mod situation;
+mod step;
+
+pub use custody::{Claim, Custody, Source, Stamp};
+pub use replicas::{Candidate, choose_replicas};
+pub use situation::{Copied, Demand, Directory, Situation, Succession};
+pub use step::{Pass, Plan, Pull, Step};
+
+use model::volume::{Access, VolumeRecord};
+
+/// Returns what the units of the volume may do, and the machine's next step.
+pub fn plan(situation: &Situation<'_>) -> Plan {
+    match (situation.custody.claim, situation.custody.held) {
+        (Some(claim), _) => finish_claim(situation, claim),
+        (None, Some(held)) => holder::plan(situation, held),
+        (None, None) => other::plan(situation),
+    }
+}
+
+fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
+    let Situation {
+        machine, record, ..
+    } = *situation;
+    let reason = "taking over its data".to_owned();
+    let (waiting, revoked) = (Access::Waiting(reason.clone()), Access::Revoked(reason));
+    match record {
+        Some(record) if record.machine == *machine && Stamp::of(record) == claim.stamp => {
+            if claim.source == Source::InPlace {
+                Plan::new(waiting, Step::Install(claim))
+            } else {
+                situation.when_down(revoked, Step::Install(claim))
+            }
+        }
+        Some(record) if !claim.stamp.is_after(record) => {
+            let custody = Custody {
+                claim: None,
+                ..*situation.custody
+            };
+            Plan::new(waiting, Step::Note(custody))
+        }
+        _ => {
+            let mut next = situation.record_for(claim.stamp);
+            next.is_copy = claim.is_copy;
+            Plan::new(waiting, Step::Write(next))
+        }
+    }
+}
+
+impl Situation<'_> {
+    /// The record with which this machine holds a generation. The previous holder keeps a replica.
+    fn record_for(&self, stamp: Stamp) -> VolumeRecord {
+        let mut next = VolumeRecord::new(self.machine.clone(), stamp.origin, stamp.generation);
+        if let Some(record) = self.record {
+            next.revision = record.revision;
+            next.unknown_fields = record.unknown_fields.clone();
+            next.size = record.size;
+            next.replicas = record.replicas.clone();
+            next.replicas
+                .extend(record.size.map(|_| record.machine.clone()));
+            next.replicas.remove(self.machine);
+        }
+        next
+    }
+
+    /// Takes a step that replaces the directory, once no unit has it open.
+    fn when_down(&self, access: Access, step: Step) -> Plan {
+        Plan {
+            access: Some(access),
+            step: (!self.demand.is_up).then_some(step),
+        }
+    }
+
+    fn claim(&self, source: Source) -> Step {
+        Step::Note(self.custody.claiming(source, self.record, self.now))
+    }
+}

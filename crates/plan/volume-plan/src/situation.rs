@@ -1,0 +1,76 @@
+//! All that a plan depends on.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::MachineId;
+use model::volume::{VolumeMode, VolumeRecord};
+
+use crate::{Custody, Pass};
+
+/// One volume as one machine sees it.
+#[derive(Debug, Clone, Copy)]
+pub struct Situation<'a> {
+    /// This machine.
+    pub machine: &'a MachineId,
+    /// The time since the Unix epoch.
+    pub now: Duration,
+    /// The volume's record, as last seen.
+    pub record: Option<&'a VolumeRecord>,
+    /// Whether the records were restored a moment ago. Other machines may be about to correct them.
+    pub is_after_rollback: bool,
+    /// What the machine has noted.
+    pub custody: &'a Custody,
+    /// What is at the volume's path.
+    pub directory: Directory,
+    /// What the machine's units need.
+    pub demand: Demand,
+    /// What the machine has of another machine's directory.
+    pub copied: Copied,
+    /// Whether the holder can send its directory.
+    pub succession: Succession,
+    /// The machines that should keep replicas of this machine's directory, if that is known.
+    pub replicas: Option<&'a BTreeSet<MachineId>>,
+}
+
+/// What is at the path of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Directory {
+    /// The directory, or nothing if no unit has created it yet.
+    Present,
+    /// The directory has disappeared, or its file system is not mounted.
+    Missing,
+}
+
+/// What the units of a machine need of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Demand {
+    /// The mode of the units that are assigned to the machine; none without such units.
+    pub mode: Option<VolumeMode>,
+    /// Whether the machine has the file of any of the volume's units, so that systemd could start it.
+    pub has_units: bool,
+    /// Whether any of them may have processes.
+    pub is_up: bool,
+}
+
+/// What a machine has of another machine's directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Copied {
+    /// Nothing.
+    Nothing,
+    /// Parts, or a state of unknown age.
+    Leftovers,
+    /// The result of this pass over this generation.
+    Generation(u64, Pass),
+}
+
+/// Whether the holder of a volume can send its directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Succession {
+    /// It is registered, or that is not known.
+    HolderOnline,
+    /// It is lost. This machine has the newest replica of this generation, which is recent enough.
+    Successor(u64),
+    /// It is lost, and this machine cannot take its place.
+    HolderOffline,
+}

@@ -1,0 +1,77 @@
+//! What a machine does next with a volume.
+
+use model::MachineId;
+use model::volume::{Access, OldKind, VolumeRecord};
+use serde::{Deserialize, Serialize};
+
+use crate::{Claim, Custody};
+
+/// The result of planning.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Plan {
+    /// What the units may do; it takes effect before the step. None if the volume is not managed here.
+    pub access: Option<Access>,
+    /// The next step; none if the machine waits or has nothing to do.
+    pub step: Option<Step>,
+}
+
+impl Plan {
+    pub(crate) fn new(access: Access, step: Step) -> Plan {
+        Plan {
+            access: Some(access),
+            step: Some(step),
+        }
+    }
+
+    pub(crate) fn waiting(reason: impl Into<String>) -> Plan {
+        Plan {
+            access: Some(Access::Waiting(reason.into())),
+            step: None,
+        }
+    }
+}
+
+/// Something to do with a volume. [`Custody::after`] has the note that follows each.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Write this custody to the disk.
+    Note(Custody),
+    /// Write the record, unless it has changed.
+    Write(VolumeRecord),
+    /// Copy from the holder. It is abandoned when the plan has another step.
+    Pull(Pull),
+    /// Put the claimed directory in place, and set the present one aside.
+    Install(Claim),
+    /// Take the directory away from the volume's path.
+    SetAside(OldKind),
+    /// Delete what was copied from another machine.
+    Discard,
+    /// Copy the plain directory into an image of this size.
+    Pack(u64),
+    /// Grow the image to this size, and mount its directory at the volume's path.
+    Mount(u64),
+    /// Copy the directory out of its image.
+    Unpack,
+}
+
+/// A copy from the holder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pull {
+    /// The holder.
+    pub from: MachineId,
+    /// The generation that it holds.
+    pub generation: u64,
+    /// The size of a replicated volume. Its live pass continues until it is abandoned.
+    pub size: Option<u64>,
+    /// Whether the directory may change meanwhile.
+    pub pass: Pass,
+}
+
+/// Whether a directory may change while it is copied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pass {
+    /// The units are running.
+    Live,
+    /// The holder has released the volume.
+    Final,
+}

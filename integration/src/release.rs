@@ -18,8 +18,8 @@ const PACKAGES: &str = "systemd,systemd-sysv,dbus,iproute2,procps";
 /// The release with podman, and the packages that it has beside those. A registry and the programs of
 /// images come from it too.
 pub(crate) const WITH_PODMAN: &str = "trixie-podman";
-const PODMAN_PACKAGES: &str =
-    "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry";
+const PODMAN_PACKAGES: &str = "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry,\
+     rsync,restic,btrfs-progs,openssh-sftp-server";
 
 /// The directory on a machine with the host's C library, for programs that need a newer one than the
 /// release has.

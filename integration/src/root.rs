@@ -115,7 +115,23 @@ pub(crate) fn make(
         "etc/systemd/system/systemd-logind.service.d/lab.conf",
         LOGIND,
     )?;
+    add_loop_devices(root)?;
     set_units(root, release)
+}
+
+/// A machine has no devtmpfs. Loop devices belong to the whole host, so it may get one with any number.
+fn add_loop_devices(root: &Path) -> Result<()> {
+    let devices = (0..128).map(|it| format!("b /dev/loop{it} 0600 - - - 7:{it}\n"));
+    let control = "c /dev/loop-control 0600 - - - 10:237\n".to_owned();
+    write(
+        root,
+        "etc/loop-devices.conf",
+        &String::from_iter(devices.chain([control])),
+    )?;
+    let directory = "etc/systemd/system/systemd-tmpfiles-setup.service.d";
+    make_folder(&root.join(directory), 0o755)?;
+    let command = "[Service]\nExecStartPost=-systemd-tmpfiles --create /etc/loop-devices.conf\n";
+    write(root, &format!("{directory}/lab.conf"), command)
 }
 
 /// Creates the overlay layer that hides the host's `/usr/local`.

@@ -78,5 +78,6 @@ mod unit_syntax;
 mod unit_types;
 mod unmet_needs;
 mod upgrades;
+mod volumes;
 mod web_page;
 mod wrong_clock;

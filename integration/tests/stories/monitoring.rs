@@ -108,6 +108,11 @@ fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<
 fn deploy(cluster: &Cluster) -> Result<()> {
     let m1 = cluster.machine("m1")?;
     cluster.fleetctl("cordon m2 m3")?;
+    let volume = "StateDirectory=data\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=256M\n";
+    cluster.start(
+        "data.service",
+        &format!("{}{volume}", crate::support::SLEEP),
+    )?;
     m1.write_file("/root/receiver.py", RECEIVER)?;
     let shop = "[Service]\nExecStart=/usr/bin/python3 /root/receiver.py\n[X-Fleet]\nPort=metrics:808%i\nPort=80\nHealthCheck=tcp://localhost:808%i\n";
     cluster.start("shop@1.service", shop)?;

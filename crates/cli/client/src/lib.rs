@@ -47,6 +47,7 @@ mod unit_watch;
 mod v1;
 mod v1_status;
 mod v2;
+mod volumes;
 mod watch;
 
 pub use client::{Client, ClientOptions};
@@ -67,6 +68,7 @@ pub use tls::{Credentials, TlsError, TlsOptions};
 pub use undo::{Undo, UndoError};
 pub use unit_file::{is_global, unit_file, unit_options, version_file};
 pub use unit_watch::UnitWatch;
+pub use volumes::VolumeReplies;
 pub use watch::Watch;
 
 /// Number of requests to send concurrently where API v1 needs one per unit.

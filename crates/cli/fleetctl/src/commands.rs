@@ -46,6 +46,7 @@ mod uncordon;
 mod undo;
 mod verify;
 mod version;
+mod volume;
 mod what_if;
 mod why;
 
@@ -82,6 +83,7 @@ pub(crate) enum Command {
     Diff(diff::Options),
     Undo(undo::Options),
     Credential(credential::Options),
+    Volume(volume::Options),
     Status(status::Options),
     Journal(journal::Options),
     Exec(exec::Options),
@@ -206,6 +208,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Promote(options) => promote::run(&client().await?, options).await,
         Command::Undo(options) => undo::run(&client().await?, options).await,
         Command::Credential(options) => credential::run(&client().await?, options).await,
+        Command::Volume(options) => volume::run(&client().await?, options).await,
         Command::Status(options) => status::run(&cluster().await?, options).await,
         Command::Journal(options) => journal::run(&cluster().await?, options).await,
         Command::Exec(options) => exec::run(&client().await?, options).await,

@@ -37,6 +37,7 @@ mod transfer;
 mod unit_argument;
 mod unit_changes;
 mod variables;
+mod volumes;
 mod wait;
 
 use std::io::IsTerminal;

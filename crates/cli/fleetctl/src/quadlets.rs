@@ -12,6 +12,7 @@ mod images;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::Context;
@@ -59,6 +60,7 @@ impl Quadlets {
         }
         let around = Surroundings {
             look: &|path| look(&Path::new(".").join(root), path),
+            is_used: &|path| is_used(&Path::new(".").join(root).join(path)),
             present: &quadlets.present,
         };
         quadlets.report = translate_quadlets(files, &around);
@@ -216,6 +218,11 @@ async fn present_units(client: &Client) -> Result<BTreeMap<UnitName, PresentUnit
         Some((UnitName::parse(&unit.name).ok()?, present))
     });
     Ok(units.collect())
+}
+
+fn is_used(directory: &Path) -> bool {
+    let (own, outer) = (fs::metadata(directory), fs::metadata(directory.join("..")));
+    own.is_ok_and(|own| own.mode() & 0o004 == 0 && outer.is_ok_and(|it| it.uid() != own.uid()))
 }
 
 fn look(root: &Path, path: &Path) -> Found {

@@ -197,15 +197,7 @@ impl VariableOptions {
     pub(crate) fn read(&self) -> anyhow::Result<Substitution> {
         let (mut variables, mut expected) = (Variables::default(), BTreeSet::new());
         for path in &self.variable_files {
-            let name = path.display();
-            let bytes = local_file::read(path, MAX_SOURCE_BYTES);
-            let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
-            let text = unitfile::decode(&bytes).with_context(|| name.to_string())?;
-            let result = variables.set_from_file(&text);
-            let warnings = result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
-            for (line, warning) in warnings {
-                output::eprint(&format!("WARNING: {name}:{line}: {warning}"));
-            }
+            read_file(path, &mut variables)?;
         }
         for assignment in &self.assignments {
             expected.insert(
@@ -225,6 +217,23 @@ impl VariableOptions {
             too_large: Vec::new(),
         })
     }
+}
+
+/// Adds the variables of a file, and prints its warnings.
+///
+/// # Errors
+/// The file cannot be read, or a line is invalid.
+pub(crate) fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
+    let name = path.display();
+    let bytes = local_file::read(path, MAX_SOURCE_BYTES);
+    let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
+    let text = unitfile::decode(&bytes).with_context(|| name.to_string())?;
+    let result = variables.set_from_file(&text);
+    let warnings = result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
+    for (line, warning) in warnings {
+        output::eprint(&format!("WARNING: {name}:{line}: {warning}"));
+    }
+    Ok(())
 }
 
 impl Substitution {

@@ -157,6 +157,7 @@ impl SimMachine {
             tools: Tools::new(Bus::System),
             directories: self.disk.directories(),
             content_dir: None,
+            keeps_volumes: false,
             listeners: Vec::new(),
             cluster: None,
         };

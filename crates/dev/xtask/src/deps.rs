@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-const PACKAGES: [&str; 14] = [
+const PACKAGES: [&str; 17] = [
     // the build
     "gcc",
     "libc6-dev",
@@ -20,6 +20,9 @@ const PACKAGES: [&str; 14] = [
     "openssh-server",
     "curl",
     "age",
+    "btrfs-progs",
+    "restic",
+    "rsync",
     "python3-venv",
 ];
 

@@ -29,6 +29,7 @@ mod sticky;
 mod timers;
 mod unit;
 mod usage;
+mod volume;
 
 pub use ca_replacement::{
     CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
@@ -71,6 +72,10 @@ pub use unit::{
     UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
+pub use volume::{
+    BackupTarget, Volume, VolumeAction, VolumeBackup, VolumeReplica, VolumeReply, VolumeRequest,
+    VolumeState, Volumes,
+};
 
 /// The message of status 503 while the embedded store does not answer.
 pub const STORE_UNAVAILABLE: &str = "the cluster's store does not answer";

@@ -30,6 +30,7 @@
 
 mod activation;
 mod credentials;
+mod data;
 mod dependents;
 mod describe;
 mod desired;

@@ -17,7 +17,7 @@ use crate::other_directory::other_directory;
 use crate::separated::separated_units;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_compose, check_pruning, unused_files};
-use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, desired_units};
+use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, data, desired_units};
 
 /// What a request changes in a cluster.
 #[derive(Debug)]
@@ -27,6 +27,7 @@ pub struct Plan {
     /// The unit that starts each unit which is only loaded.
     pub started_by: BTreeMap<UnitName, UnitName>,
     warnings: Vec<String>,
+    backups: Vec<String>,
 }
 
 impl Plan {
@@ -78,6 +79,7 @@ impl Plan {
             unused_files(directory, &plan.deployment.content, cluster),
             lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),
+            data::warnings(&desired, &plan.deployment.content, cluster),
             manual_jobs(&desired).iter().map(not_run).collect(),
             misspelt_order(&desired, cluster),
             unknown_names(&desired, &plan.deployment.content, cluster),
@@ -85,6 +87,7 @@ impl Plan {
             Vec::from_iter(not_compared(&uncompared)),
         ]
         .concat();
+        plan.backups = data::units_to_back_up(&desired, &plan.deployment.content, cluster);
         let activated = desired.into_values();
         let activated = activated.filter_map(|unit| Some((unit.name, unit.started_by?)));
         plan.started_by = activated.collect();
@@ -129,6 +132,7 @@ impl Plan {
             deployment: deployment_plan::plan(cluster, &request).map_err(Refusal::of_all)?,
             started_by: BTreeMap::new(),
             warnings: Vec::new(),
+            backups: Vec::new(),
         })
     }
 
@@ -158,6 +162,7 @@ impl Plan {
             changes: plan.has_changes(),
             joined: matches!(plan.effect, Effect::Join(_)),
             warnings: self.warnings.clone(),
+            backups: self.backups.clone(),
             skipped: plan.skipped.iter().map(ToString::to_string).collect(),
         }
     }

@@ -49,6 +49,8 @@ pub struct PresentUnit {
 pub struct Surroundings<'a> {
     /// Tells what is at a path below the directory.
     pub look: &'a dyn Fn(&Path) -> Found,
+    /// Tells whether a directory is private to another user, as after a container has used it.
+    pub is_used: &'a dyn Fn(&Path) -> bool,
     /// The units of the cluster.
     pub present: &'a BTreeMap<UnitName, PresentUnit>,
 }

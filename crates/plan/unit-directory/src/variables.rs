@@ -60,6 +60,11 @@ pub struct Substituted {
 }
 
 impl Variables {
+    /// The values by name.
+    pub fn into_values(self) -> BTreeMap<String, String> {
+        self.0
+    }
+
     /// Sets a variable from `NAME=VALUE`, and returns its name. It replaces an earlier value.
     ///
     /// # Errors

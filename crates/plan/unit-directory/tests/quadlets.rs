@@ -89,6 +89,7 @@ impl Player {
             files.push(file);
         }
         let around = Surroundings {
+            is_used: &|path| path.ends_with("used"),
             look: &|path| self.look(path),
             present: &self.present,
         };

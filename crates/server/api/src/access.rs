@@ -13,6 +13,9 @@ const CREDENTIALS: &str = "/fleet/v2/credentials";
 const CREDENTIAL: &str = "/fleet/v2/credentials/{name}";
 /// A command can read the credentials of its unit.
 const EXEC: &str = "/fleet/v2/units/{name}/exec";
+/// A request can fetch a backup.
+const VOLUMES: &str = "/fleet/v2/volumes";
+
 /// The only request that needs no certificate. Its join token is checked instead.
 const JOIN: &str = "/fleet/v2/cluster/join";
 
@@ -44,7 +47,7 @@ impl AccessRules {
                 Some(CLUSTER) if *method == Method::GET => Ok(()),
                 Some(route) if route.starts_with(CLUSTER) => Err(Denied::Unencrypted),
                 Some(CREDENTIAL | EXEC) => Err(Denied::Unencrypted),
-                Some(CREDENTIALS) if *method != Method::GET => Err(Denied::Unencrypted),
+                Some(CREDENTIALS | VOLUMES) if *method != Method::GET => Err(Denied::Unencrypted),
                 _ => Ok(()),
             },
             Caller::Anonymous => match route {

@@ -69,6 +69,8 @@ pub struct Api {
     pub(super) containers: Option<Arc<Containers>>,
     /// Runs commands as the units of this machine run.
     pub(super) executor: Option<Arc<dyn Executor>>,
+    /// The volumes of this machine. `None` for the fleetd of a user.
+    pub(super) volumes: Option<volumes::Volumes>,
     /// Which units of the cluster this machine has and had.
     pub(super) unit_history: UnitHistory,
     /// What is wrong with an external etcd.
@@ -109,6 +111,7 @@ impl Api {
             this_machine: None,
             containers: None,
             executor: None,
+            volumes: None,
             unit_history: UnitHistory::default(),
             etcd_problems: watch::Sender::default().subscribe(),
             request_metrics: Arc::default(),
@@ -162,6 +165,12 @@ impl Api {
     /// Sets what runs the commands of `fleetctl exec`.
     pub fn with_executor(mut self, executor: Arc<dyn Executor>) -> Self {
         self.executor = Some(executor);
+        self
+    }
+
+    /// Sets what carries out requests about this machine's volumes.
+    pub fn with_volumes(mut self, volumes: Option<volumes::Volumes>) -> Self {
+        self.volumes = volumes;
         self
     }
 

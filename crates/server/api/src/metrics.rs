@@ -7,6 +7,7 @@ mod cluster;
 mod page;
 mod requests;
 mod sets;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -153,6 +153,12 @@ fn v2() -> Vec<Route> {
         /// contents of the manifest, as parts: `[{"digest":"...","size":812}]`
         POST "/contents/{id}/download" Viewer => v2::contents::download;
 
+        /// the directories of all [volumes](#volumes) on all machines; `sizes=1` measures them
+        GET "/volumes" Viewer => v2::volumes::list;
+        /// backs up, restores, adopts or removes [volumes](#volumes); a stream
+        POST "/volumes" Operator => v2::volumes::post;
+        /// carries data of volumes and backups between two machines; only for members
+        POST "/volumes/session" Admin => v2::volumes::session;
         /// all sets, each with the number of its units and its latest deployment
         GET "/sets" Viewer => sets::list;
         /// deletes a set that has no units, with its deployments
@@ -244,6 +250,10 @@ fn v2() -> Vec<Route> {
         GET "/cluster/backup" Admin => cluster::store::backup;
         /// the time, units, sets and members of the backup in the body
         POST "/cluster/inspect-backup" Admin => cluster::store::inspect;
+        /// where the backups of volumes go, and their key
+        GET "/cluster/backup-target" Admin => v2::volumes::target::get;
+        /// tests and sets that: `{"repository":"s3:...","environment":{},"key":"..."}`
+        PUT "/cluster/backup-target" Admin => v2::volumes::target::put;
         /// replaces all records with those of a backup
         POST "/cluster/restore" Admin => cluster::store::restore;
         /// what would be lost if this machine continued alone

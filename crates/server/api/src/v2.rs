@@ -36,5 +36,6 @@ mod unit_status;
 pub(super) mod units;
 pub(super) mod usage;
 pub(super) mod versions;
+pub(super) mod volumes;
 pub(super) mod watch;
 pub(super) mod why;

@@ -32,6 +32,8 @@ pub enum Command {
         /// What becomes of queries for other names.
         role: Role,
     },
+    /// Work on a volume. Only fleetd runs this command, with these arguments.
+    Volume(Vec<String>),
     /// Print the version.
     Version,
     /// Print the usage.
@@ -103,6 +105,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
         let Some((flag, value)) = split_flag(&argument) else {
             return match argument.as_str() {
                 "version" => Ok(Command::Version),
+                "volume" => Ok(Command::Volume(arguments.collect())),
                 "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
                 "serve-names" => serve_names(arguments.next(), Role::Authority)
                     .ok_or(UsageError::Argument(program)),

@@ -32,6 +32,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
+use volumes::Volumes;
 
 use self::agent::{release_stopped_units, run_agent};
 use self::contents::AgentContents;
@@ -72,6 +73,8 @@ pub struct Parts<S> {
     pub directories: Directories,
     /// The directory for the contents of files. `None` for a simulated machine, which keeps none.
     pub content_dir: Option<PathBuf>,
+    /// Whether the daemon looks after volumes. That needs the systemd of a real machine.
+    pub keeps_volumes: bool,
     /// The sockets of the API.
     pub listeners: Vec<Listener>,
     /// The cluster that gave this machine its certificate. `None` if the machine has none.
@@ -105,6 +108,7 @@ pub enum Shutdown {
 /// A running daemon.
 pub struct Daemon<S> {
     agent: Arc<Agent<S>>,
+    volumes: Option<Volumes>,
     registry: Registry,
     registration: watch::Sender<Registration>,
     memberships: MembershipReceiver,
@@ -153,6 +157,7 @@ impl<S: Systemd> Daemon<S> {
             tools,
             directories,
             content_dir,
+            keeps_volumes,
             listeners,
             cluster,
         } = parts;
@@ -168,7 +173,25 @@ impl<S: Systemd> Daemon<S> {
             })
         });
         let source = contents.clone().map(|it| Arc::new(AgentContents(it)) as _);
-        let agent = Agent::new(registry.clone(), systemd, directories, credentials, source).await?;
+        let agent = Agent::new(
+            registry.clone(),
+            systemd,
+            directories,
+            credentials.clone(),
+            source,
+        )
+        .await?;
+        let volumes = keeps_volumes.then(|| {
+            Volumes::new(volumes::Options {
+                machine: machine.id.clone(),
+                registry: registry.clone(),
+                memberships: membership.subscribe(),
+                cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
+                credentials,
+                link: agent.volumes().clone(),
+                executor: agent.clone(),
+            })
+        });
         let components = Components::default();
         let liveness = Liveness {
             agent: agent.clone(),
@@ -180,6 +203,7 @@ impl<S: Systemd> Daemon<S> {
         let registration = Registration::new(machine, config.agent_ttl, &registry);
         let daemon = Daemon {
             agent,
+            volumes,
             registration: watch::Sender::new(registration),
             registry: registry.clone(),
             memberships: membership.subscribe(),
@@ -206,6 +230,7 @@ impl<S: Systemd> Daemon<S> {
         }
         daemon.start_membership(&config, membership);
         daemon.start_agent();
+        daemon.start_volumes();
         daemon.start_engine(&config, handle);
         Ok(daemon)
     }
@@ -265,6 +290,9 @@ impl<S: Systemd> Daemon<S> {
             Some(limits) => self.hand_over_units(limits).await,
             None => false,
         };
+        if let Some(volumes) = self.volumes.as_ref().filter(|_| may_leave) {
+            volumes.hand_over().await;
+        }
         self.components.membership.stop().await;
         if may_leave {
             self.leave_cluster().await;
@@ -355,6 +383,7 @@ impl<S: Systemd> Daemon<S> {
         .with_tools(machine_id, tools, self.agent.unit_history())
         .with_containers(self.agent.containers().clone())
         .with_executor(self.agent.clone())
+        .with_volumes(self.volumes.clone())
         .with_leadership(move || engine.borrow().leader_since_time.is_some())
         .with_metrics(move |page| metrics.write(page))
     }
@@ -454,6 +483,15 @@ impl<S: Systemd> Daemon<S> {
         let memberships = self.memberships.clone();
         let run = move || contents.clone().run(memberships.clone()).map(Err::<(), _>);
         self.components.membership.spawn_supervised("contents", run);
+    }
+
+    /// The volumes outlast the agent: a machine that leaves hands them over after its units have stopped.
+    fn start_volumes(&self) {
+        if let Some(volumes) = self.volumes.clone() {
+            self.components
+                .membership
+                .spawn_supervised("volumes", move || volumes.clone().run());
+        }
     }
 
     fn start_agent(&self) {

@@ -30,6 +30,7 @@ fn main() -> ExitCode {
         Ok(args::Command::ServeNames { directory, role }) => {
             return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
         }
+        Ok(args::Command::Volume(arguments)) => return volumes::task::main(&arguments),
         Ok(args::Command::Version) => println!("fleetd version {VERSION}"),
         Ok(args::Command::Help) => println!("{}", args::usage("fleetd")),
         Err(error) => {

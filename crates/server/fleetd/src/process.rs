@@ -230,6 +230,7 @@ impl Process {
                 resolv_conf,
             },
             content_dir: Some(config.content_dir.clone()),
+            keeps_volumes: !config.systemd_user,
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,
         };

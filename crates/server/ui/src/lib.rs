@@ -66,6 +66,7 @@ pub fn router() -> Router {
         .route("/machines/{name}", get(machine::get))
         .route("/machines/{name}/what-if", get(machine::what_if))
         .route("/machines/{name}/{action}", machine_action)
+        .route("/volumes", get(pages::volumes::get))
         .route("/jobs", get(jobs::get))
         .route("/rollouts", get(rollouts::get))
         .route("/events", get(events::get))

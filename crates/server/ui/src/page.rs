@@ -12,6 +12,7 @@ pub(crate) enum Section {
     Applications,
     Units,
     Machines,
+    Volumes,
     Jobs,
     Rollouts,
     Events,

@@ -12,3 +12,4 @@ pub(crate) mod sets;
 pub(crate) mod store;
 pub(crate) mod unit;
 pub(crate) mod units;
+pub(crate) mod volumes;

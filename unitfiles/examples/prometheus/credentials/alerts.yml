@@ -47,6 +47,22 @@ groups:
           summary: "Many machines were lost at once, and their units wait"
           command: "fleetctl list-machines"
 
+      - alert: FleetVolumeProblem
+        expr: max by (unit) (fleet_volume_problems) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A backup or a replica of {{ $labels.unit }} fails"
+          command: "fleetctl why {{ $labels.unit }}"
+
+      - alert: FleetVolumeUnprotected
+        expr: max by (unit) (fleet_volume_survives_machine) == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.unit }} has no recent replica"
+          command: "fleetctl volume list {{ $labels.unit }}"
+
       - alert: FleetJobFailed
         expr: |
           max by (unit) (fleet_job_last_run_failed) == 1

@@ -8,6 +8,7 @@ use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
 use model::limits;
+use model::requirements::VOLUME_BACKUP;
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
@@ -17,7 +18,7 @@ use crate::files::DirectoryFiles;
 use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
 use crate::variables::{UsedVariables, VariableOptions, remembered_variables};
-use crate::{deployment, output};
+use crate::{deployment, output, volumes};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
@@ -50,6 +51,9 @@ pub(crate) struct Options {
     /// Pause when one instance of each changed template runs the new version
     #[arg(long)]
     canary: bool,
+    /// Skip the backups of VolumeBackup=deployment
+    #[arg(long)]
+    no_backup: bool,
     /// Describe the deployment for "fleetctl history"
     #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
@@ -200,6 +204,15 @@ async fn send(
     if options.dry_run {
         let plan = deployment::preview(client, set, request).await?;
         return deployment::report_dry_run(client, &plan).await;
+    }
+    let mut texts = request.files.iter().flat_map(|it| &it.text);
+    if !options.no_backup && texts.any(|it| it.contains(VOLUME_BACKUP)) {
+        for unit in deployment::preview(client, set, request).await?.backups {
+            let saved = volumes::back_up(client, &unit).await;
+            output::eprint(
+                &saved.context("Nothing was changed; --no-backup deploys without a backup")?,
+            );
+        }
     }
     let succeeded = deployment::apply(client, set, request, &options.blocking).await?;
     Ok(exit_code(succeeded))

@@ -69,6 +69,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let selection = select(client, &options.machines, "drain", machines::find_live).await?;
     let mut succeeded = selection.complete;
     let mut drains = Vec::new();
+    let is_drained = |_: &str, id: &str| selection.machines.iter().any(|it| it.id == id);
+    crate::volumes::warn_of_local_data(client, is_drained).await;
     // start all drains before waiting: units must not move from one of the machines to another
     for machine in selection.machines {
         match report_failure(Drain::start(client, machine, options).await)? {

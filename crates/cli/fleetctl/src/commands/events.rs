@@ -64,9 +64,10 @@ Kinds: scheduled, updated, moved, unscheduled, machine-joined, machine-lost, mac
 machine-returned, machine-forgotten, machine-unstable, machine-stable, mass-failure,
 mass-failure-over, drained, returning, reboot-started, reboot-finished, reboot-failed,
 leader-elected, rollout-started, rollout-finished, rollout-failed, rollout-restored,
-deployment-started, deployment-finished, deployment-failed, started, exited, stopped, restarted,
-unhealthy, ready, skipped, failed, pending, address-added, address-lost, adopted, machine-fenced,
-fence-failed, requested, cordoned, draining, uncordoned, ca-replacing, ca-replaced
+deployment-started, deployment-paused, deployment-finished, deployment-failed, started, exited,
+stopped, restarted, unhealthy, ready, skipped, failed, pending, address-added, address-lost,
+data-left-behind, volume-changed, volume-copy-failed, backed-up, backup-failed, adopted,
+machine-fenced, fence-failed, requested, cordoned, draining, uncordoned, ca-replacing, ca-replaced
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -60,6 +60,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let machine = machines::find_live(client, &options.machine)
         .await
         .context("Unable to move")?;
+    crate::volumes::warn_of_local_data(client, |it, id| it == unit && id != machine.id).await;
     let is_attended = !options.sticky && std::io::stderr().is_terminal();
     if warn_about_data(client, &unit, &machine.id).await? && is_attended {
         output::eprint(&format!(

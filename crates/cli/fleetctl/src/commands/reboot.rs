@@ -90,6 +90,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             timeout_seconds: options.timeout.as_secs(),
             force: options.force,
         };
+        let is_rebooted = |_: &str, id: &str| request.machine_ids.iter().any(|it| it == id);
+        crate::volumes::warn_of_local_data(client, is_rebooted).await;
         client
             .begin_reboot(&request)
             .await

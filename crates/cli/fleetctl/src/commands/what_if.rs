@@ -86,6 +86,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             output::print(&format_simulation(&simulation, &addresses, options.full))
         }
     }
+    let moves = |unit: &str, id: &str| {
+        simulation
+            .moves
+            .iter()
+            .any(|it| it.unit == unit && it.from == id)
+    };
+    crate::volumes::warn_of_local_data(client, moves).await;
     let mut pending = simulation.pending.keys();
     let any_newly_pending = pending.any(|unit| !simulation.already_pending.contains(unit));
     Ok(exit_code(!any_newly_pending))

@@ -57,7 +57,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         OutputFormat::Json => serde_json::to_string_pretty(&explanation)? + "\n",
         OutputFormat::Text => {
             let overrides = overrides::describe(client, &name, options.full).await;
-            let text = format_explanation(&explanation, options.full) + &overrides;
+            let volumes = crate::volumes::describe(client, &name, options.full).await;
+            let text = format_explanation(&explanation, options.full) + &volumes + &overrides;
             format::with_names(&text, options.full)
         }
     });

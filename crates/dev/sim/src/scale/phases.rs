@@ -194,6 +194,7 @@ impl Measured {
                 tools: Tools::new(Bus::System),
                 directories,
                 content_dir: Some(disk.join("contents")),
+                keeps_volumes: false,
                 listeners: Vec::new(),
                 cluster: None,
             };

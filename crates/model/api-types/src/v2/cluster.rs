@@ -171,6 +171,9 @@ pub struct ClusterStatus {
     /// The files of units that are on too few machines; only if the request asks for a diagnosis.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_copies: Vec<ManifestCopies>,
+    /// The volumes that have problems, or whose units would wait for a lost machine; only with `diagnose`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes_at_risk: Vec<super::Volume>,
     /// What the reports and the missing copies show to be wrong, one sentence each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,

@@ -109,6 +109,9 @@ pub struct Plan {
     /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
+    /// The units whose volumes a client backs up first (`VolumeBackup=deployment`).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<String>,
 }
 
 /// The units that `fleetctl apply` has created from one directory.

@@ -53,6 +53,11 @@ impl ClusterStatus {
         }));
         problems.extend(self.clock_problems(&name));
         problems.extend(describe_missing_copies(&self.missing_copies, &name));
+        problems.extend(
+            self.volumes_at_risk
+                .iter()
+                .flat_map(|it| it.problems.clone()),
+        );
         problems
     }
 

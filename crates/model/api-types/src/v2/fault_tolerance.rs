@@ -27,7 +27,29 @@ impl ClusterStatus {
     /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
     /// call the machine with an ID.
     pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
-        describe(self, &name)
+        let text = describe(self, &name);
+        let volumes = self
+            .volumes_at_risk
+            .iter()
+            .filter(|it| it.waits_for_its_machine());
+        let mut units = Vec::from_iter(volumes.flat_map(|it| &it.units).map(String::as_str));
+        units.dedup();
+        let (units, verb) = (
+            model::text::names(&units),
+            if units.len() == 1 {
+                "has its"
+            } else {
+                "have their"
+            },
+        );
+        match text.strip_suffix(" may fail.") {
+            Some(begin) if !units.is_empty() => {
+                format!(
+                    "{begin} may fail, except that {units} {verb} data on one machine, and would wait for it."
+                )
+            }
+            _ => text,
+        }
     }
 }
 

@@ -257,6 +257,8 @@ fn looks_like_calendar_time(value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
     use crate::volume::list;
 

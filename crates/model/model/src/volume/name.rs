@@ -138,6 +138,8 @@ unitfile::serde_as_text!(VolumeName);
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     #[test]

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use model::Requirements;
-use model::requirements::{MACHINE_CHOICE, PODMAN_VERSION, SECTION, stop_dependencies};
+use model::requirements::{
+    MACHINE_CHOICE, PODMAN_VERSION, SECTION, VOLUME_BACKUP, VOLUME_MODE, stop_dependencies,
+};
 use quadlet::{MountSource, PodmanVersion, Quadlet, QuadletKind, Used};
 use unitfile::{UnitFile, UnitName};
 
@@ -78,6 +80,11 @@ fn spread_global(members: &mut [Member]) {
 /// Returns a note unless the unit is sticky already.
 fn make_sticky(member: &mut Member, around: &Surroundings<'_>) -> Option<String> {
     if member.data.is_empty() || is_global(member) || member.quadlet.has_fleet_option("Sticky") {
+        return None;
+    }
+    if member.quadlet.has_fleet_option(VOLUME_MODE)
+        || member.quadlet.has_fleet_option(VOLUME_BACKUP)
+    {
         return None;
     }
     member.implied.add_fleet("Sticky", "yes");

@@ -44,6 +44,9 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
             with_names.extend(member.quadlet.pod());
         }
     }
+    for member in members.iter_mut() {
+        warn_of_unseen_writes(member, &writers);
+    }
     for member in members
         .iter_mut()
         .filter(|it| with_names.contains(&it.quadlet.name))
@@ -85,6 +88,14 @@ fn sort_mounts(
             MountSource::Relative(path) if !mount.is_writable => paths.push(path.clone()),
             MountSource::Relative(path) => match content_of(member, path, around) {
                 Found::Missing => keep_data(member, path, writers),
+                Found::Directory(_) if (around.is_used)(&beside(member, path)) => {
+                    let data = format!("{DATA_DIRECTORY}/{}/{path}", member.service.stem());
+                    let message = format!(
+                        "./{path} is private to another user, so it has a container's data, which would lose its \
+                         owner and become public; move it to {data} on one machine"
+                    );
+                    member.refuse(path, message);
+                }
                 Found::Directory(_) if mount.can_be_layered() => {
                     keep_data(member, path, writers);
                     paths.push(format!("{path}/"));
@@ -106,6 +117,25 @@ fn sort_mounts(
             .push("the volumes that its manifest may have".to_owned());
     }
     paths
+}
+
+/// On one machine, a container that reads a directory sees what another one writes there.
+fn warn_of_unseen_writes(member: &mut Member, writers: &BTreeMap<PathBuf, UnitName>) {
+    let service = member.service.template().unwrap_or(member.service.clone());
+    for mount in member.quadlet.mounts().iter().filter(|it| !it.is_writable) {
+        if let MountSource::Relative(path) = &mount.source
+            && let Some(writer) = writers
+                .get(&beside(member, path))
+                .filter(|it| **it != service)
+        {
+            member.warn(
+                path,
+                format!(
+                    "./{path} does not show what {writer} writes to it; share a .volume instead"
+                ),
+            );
+        }
+    }
 }
 
 fn beside(member: &Member, path: &str) -> PathBuf {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::v2::ManifestCopies;
+use api_types::v2::{ManifestCopies, Volume};
 use model::run::{Run, RunResult};
 use model::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
@@ -26,6 +26,7 @@ pub(super) struct ClusterMetrics {
     jobs: Vec<JobHistory>,
     manifests: Vec<ManifestCopies>,
     sets: SetMetrics,
+    volumes: Vec<Volume>,
 }
 
 impl ClusterMetrics {
@@ -47,6 +48,7 @@ impl ClusterMetrics {
                 jobs,
                 manifests,
                 sets: SetMetrics::new(cluster),
+                volumes: Volume::all(cluster, clock::unix_time()),
             }
         })
         .await
@@ -86,6 +88,7 @@ impl ClusterMetrics {
             manifests.filter(|it| it.machines.is_empty()).count() as f64,
         );
         self.sets.write(page);
+        super::volumes::write(&self.volumes, page);
         let with_runs = self.jobs.iter().filter(|job| last_run(job).is_some());
         let with_runs: BTreeSet<&UnitName> = with_runs.map(|job| &job.unit).collect();
         page.gauges(

@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use model::Cluster;
 use model::credentials::{UsedCredential, is_credential_name, used_credentials};
 use model::limits::{check_credential, check_credentials};
+use model::volume::{BACKUP_KEY, BACKUP_TARGET};
 use records::RecordKind;
 
 use super::units::parse_set;
@@ -88,6 +89,11 @@ fn decode(credentials: Vec<NewCredential>) -> Result<Vec<(String, Vec<u8>)>, Api
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {
+    if [BACKUP_KEY, BACKUP_TARGET].contains(&name) {
+        return Err(ApiError::conflict(format!(
+            "only \"fleetctl volume target\" changes {name}"
+        )));
+    }
     if is_credential_name(name) {
         return Ok(());
     }
@@ -102,6 +108,9 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     let credentials = api.credentials()?;
+    if is_credential_name(&name) {
+        check_name(&name)?;
+    }
     let mut users = api.credential_users().await?;
     if let Some(units) = users.remove(&name) {
         let message = format!("it is used by {}", units.join(", "));

@@ -118,6 +118,10 @@ fn assert_documented(page: &str) {
         "| `fleet_set_last_deployment_timestamp_seconds` | gauge |",
         "| `fleet_store_backup_age_seconds` | gauge |",
         "| `fleet_store_tolerated_failures` | gauge |",
+        "| `fleet_volume_last_backup_timestamp_seconds` | gauge |",
+        "| `fleet_volume_problems` | gauge |",
+        "| `fleet_volume_replica_age_seconds` | gauge |",
+        "| `fleet_volume_survives_machine` | gauge |",
     ];
     assert_eq!(differences, without_rows);
 }

@@ -242,7 +242,7 @@ fn add_cluster_problems(
     let name = |id: &str| machines.name(id).to_owned();
     let diagnosis = status.iter().flat_map(|status| status.diagnose(name));
     problems.add(diagnosis, None, |problem| {
-        html! { (Health::Bad.badge("member")) " " (problem) }
+        html! { (Health::Bad.badge("cluster")) " " (problem) }
     });
     let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
     problems.add(orphans.iter().take(1), None, |_| {

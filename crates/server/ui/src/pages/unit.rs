@@ -14,7 +14,7 @@ use model::resources::format_size;
 use model::run::{MAX_RUNS, RunResult};
 use model::text::{duration, shell_word};
 
-use super::{events, jobs, journal, rollouts};
+use super::{events, jobs, journal, rollouts, volumes};
 use crate::error::Result;
 use crate::links::{unit_link, unit_path, with_query};
 use crate::live::Update;
@@ -46,10 +46,11 @@ pub(crate) async fn get(
     let selected = [unit.name().to_owned()];
     let runs = client.runs(&selected, MAX_RUNS).await?;
     let its_timer = [format!("{}.timer", unit.unit.stem())];
-    let (timers, journal, resources) = tokio::join!(
+    let (timers, journal, resources, volumes) = tokio::join!(
         client.timers(&its_timer),
         journal::latest(&visit, &unit, JOURNAL_LINES, &update),
-        resources(client, unit.status())
+        resources(client, unit.status()),
+        volumes::of_unit(&visit, unit.name(), &unit.machines)
     );
     let (rows, path) = (unit.rows(*now), unit_path(unit.name()));
     let rollout = rollouts
@@ -93,6 +94,7 @@ pub(crate) async fn get(
                     (more(rows.len(), LISTED, Some(&with_query("/units", &[("q", &pattern(&unit.unit))]))))
                 }
             }
+            (volumes)
             (jobs::next_runs(&timers.unwrap_or_default().timers, &unit.machines))
             @if !runs.is_empty() {
                 section #runs {

@@ -38,6 +38,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let found = options.machines.iter().map(|text| find(&members, text));
     for machine_id in found.collect::<anyhow::Result<BTreeSet<_>>>()? {
         let id = format::machine_id(&machine_id, false);
+        crate::volumes::warn_of_data_on(client, &machine_id).await;
         client
             .remove_member(&machine_id, options.force)
             .await

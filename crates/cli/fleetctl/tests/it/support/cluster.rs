@@ -111,6 +111,7 @@ impl TestCluster {
             tools: Tools::in_directory(&root),
             directories: Directories::in_directory(&root),
             content_dir: None,
+            keeps_volumes: false,
             listeners: Vec::new(),
         };
         let daemon = Daemon::start(parts).await.unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member};
+use api_types::v2::{ClusterStatus, Instability, LeaseBound, ManifestCopies, Member, Volume};
 use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::{OptionFuture, join_all};
@@ -52,11 +52,14 @@ pub(crate) async fn get(
     };
     let missing = async {
         let is_asked = diagnosis.is_some() && can_read_records(&known);
-        OptionFuture::from(is_asked.then(|| missing_copies(&api))).await
+        let read = async { tokio::join!(missing_copies(&api), volumes_at_risk(&api)) };
+        OptionFuture::from(is_asked.then_some(read)).await
     };
     let (reports, missing, ()) =
         tokio::join!(reports, missing, complete(&api, cluster, &mut status));
-    status.missing_copies = missing.flatten().unwrap_or_default();
+    let (copies, volumes) = missing.unwrap_or_default();
+    status.missing_copies = copies.unwrap_or_default();
+    status.volumes_at_risk = volumes.unwrap_or_default();
     if let Some(reports) = reports {
         status.add_reports(reports);
     }
@@ -98,6 +101,16 @@ async fn missing_copies(api: &Api) -> Option<Vec<ManifestCopies>> {
     let mut manifests = read.await.ok()?.ok()?;
     manifests.retain(ManifestCopies::lacks_copies);
     Some(manifests)
+}
+
+/// The volumes that have problems, or whose units would wait for their machines.
+async fn volumes_at_risk(api: &Api) -> Option<Vec<Volume>> {
+    let mut volumes = timeout(CONNECT_TIMEOUT, api.all_volumes())
+        .await
+        .ok()?
+        .ok()?;
+    volumes.retain(|it| it.waits_for_its_machine() || !it.problems.is_empty());
+    Some(volumes)
 }
 
 /// Adds what needs the records or other members.

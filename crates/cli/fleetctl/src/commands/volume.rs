@@ -1,0 +1,57 @@
+//! `fleetctl volume ...`: lists, backs up, restores and removes the data of units.
+
+mod backups;
+mod list;
+mod remove;
+mod replace;
+mod target;
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use client::Client;
+
+/// List, back up and restore the data of units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl lists the volumes.
+    #[command(subcommand)]
+    command: Option<VolumeCommand>,
+}
+
+/// The commands below `volume`.
+#[derive(Debug, Subcommand)]
+enum VolumeCommand {
+    List(list::Options),
+    Backup(backups::Backup),
+    Backups(backups::List),
+    Restore(replace::Restore),
+    Adopt(replace::Adopt),
+    Remove(remove::Options),
+    Target(target::Options),
+}
+
+const HELP: &str = "\
+A volume is a StateDirectory=, a VolumePath=, or a container's named volume or relative directory.
+With VolumeMode=follow in [X-Fleet], it moves with its unit. With VolumeMode=replicate, it also
+survives its machine.
+
+Examples:
+  fleetctl volume list
+  fleetctl volume backup db
+  fleetctl volume restore db";
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    match &options.command {
+        None => list::run(client, &list::Options::default()).await,
+        Some(VolumeCommand::List(options)) => list::run(client, options).await,
+        Some(VolumeCommand::Backup(options)) => backups::back_up(client, options).await,
+        Some(VolumeCommand::Backups(options)) => backups::list(client, options).await,
+        Some(VolumeCommand::Restore(options)) => replace::restore(client, options).await,
+        Some(VolumeCommand::Adopt(options)) => replace::adopt(client, options).await,
+        Some(VolumeCommand::Remove(options)) => remove::run(client, options).await,
+        Some(VolumeCommand::Target(options)) => target::run(client, options).await,
+    }
+    .map(|()| ExitCode::SUCCESS)
+}

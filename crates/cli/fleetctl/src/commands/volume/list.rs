@@ -1,0 +1,63 @@
+//! `fleetctl volume list`: the volumes on all machines.
+
+use api_types::v2::Volume;
+use clap::Args;
+use client::Client;
+use model::resources::format_size;
+
+use crate::args::OutputFormat;
+use crate::format::{self, or_dash};
+use crate::unit_argument::{find_arguments, is_selected};
+use crate::{output, table, timestamp, volumes};
+
+/// List the volumes with their machines, sizes, replicas and backups
+#[derive(Debug, Default, Args)]
+pub(super) struct Options {
+    /// Only the volumes of these units
+    #[arg(value_name = "UNIT")]
+    units: Vec<String>,
+    /// Output format
+    #[arg(short = 'o', long, value_enum)]
+    output: Option<OutputFormat>,
+    /// Do not shorten machine IDs
+    #[arg(short = 'l', long)]
+    full: bool,
+}
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let mut listed = volumes::list(client, true).await?;
+    let units = find_arguments(client, &options.units).await;
+    listed
+        .volumes
+        .retain(|it| units.is_empty() || it.units.iter().any(|unit| is_selected(&units, unit)));
+    if matches!(options.output, Some(OutputFormat::Json)) {
+        return Ok(output::print_json(&listed.volumes)?);
+    }
+    let header = [
+        "UNIT", "VOLUME", "MACHINE", "STATE", "MODE", "SIZE", "REPLICAS", "BACKUP",
+    ];
+    let rows = listed.volumes.iter().map(|it| row(it, options.full));
+    output::print(&table::with_header(header, rows));
+    for problem in listed.volumes.iter().flat_map(|it| &it.problems) {
+        output::eprint(&format!("WARNING: {problem}"));
+    }
+    for (machine, error) in &listed.errors {
+        output::eprint(&format!("No sizes from machine {machine:.8}: {error}"));
+    }
+    Ok(())
+}
+
+fn row(volume: &Volume, full: bool) -> [String; 8] {
+    let machine = |id: &str| format::machine_id(id, full);
+    let time = |seconds: u64| timestamp::format(seconds.saturating_mul(1000), false);
+    [
+        or_dash(&volume.units.join(",")),
+        volume.directory().to_owned(),
+        machine(&volume.machine_id),
+        volume.describe_state(machine, time),
+        or_dash(&volume.mode),
+        or_dash(&volume.size_bytes.map(format_size).unwrap_or_default()),
+        or_dash(&volume.describe_replicas(machine)),
+        or_dash(&volume.backup_time.map(time).unwrap_or_default()),
+    ]
+}

@@ -1,0 +1,124 @@
+//! `fleetctl volume remove`: the one command that deletes data.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, bail, ensure};
+use api_types::v2::{Volume, VolumeAction, VolumeState};
+use clap::Args;
+use client::Client;
+use model::resources::format_size;
+
+use crate::{confirm, format, machines, output, volumes};
+
+/// Delete a volume that no unit uses
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(super) struct Options {
+    /// Path or podman:NAME, as in "fleetctl volume list"
+    volume: String,
+    /// Only on this machine
+    #[arg(long)]
+    machine: Option<String>,
+    /// Delete only what moves, restores and failovers have set aside
+    #[arg(long)]
+    old: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+const HELP: &str = "\
+Names each directory before it is deleted. The backups of the volume stay.
+
+Examples:
+  fleetctl volume remove /var/lib/wiki
+  fleetctl volume remove --old /var/lib/db";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let failed = || format!("Unable to remove {}", options.volume);
+    let (selected, only_old) = select(client, options).await.with_context(failed)?;
+    for it in &selected {
+        let size = it
+            .size_bytes
+            .map(|it| format!(", {}", format_size(it)))
+            .unwrap_or_default();
+        let unit = it
+            .units
+            .first()
+            .map(|it| format!(", of {it}"))
+            .unwrap_or_default();
+        output::eprint(&format!(
+            "{} on machine {:.8}: {}{size}{unit}",
+            it.directory(),
+            it.machine_id,
+            it.state.as_str()
+        ));
+    }
+    if !options.yes {
+        confirm::ask("Delete this data for good?")?;
+    }
+    for (volume, machine) in
+        BTreeSet::from_iter(selected.iter().map(|it| (&it.name, &it.machine_id)))
+    {
+        let action = VolumeAction::Remove {
+            volume: volume.clone(),
+            old: only_old,
+        };
+        let note = volumes::request(client, action, machine)
+            .await
+            .with_context(failed)?;
+        let what = if only_old {
+            "Old directories of"
+        } else {
+            "Volume"
+        };
+        output::print(&format!(
+            "{what} {volume} removed from {}",
+            format::machine_id(machine, false)
+        ));
+        output::eprint(&note);
+    }
+    Ok(())
+}
+
+/// Returns the directories, and whether these are only old ones.
+async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volume>, bool)> {
+    let (text, mut all) = (
+        options.volume.trim_end_matches('/'),
+        volumes::list(client, true).await?.volumes,
+    );
+    if let Some(old) = all.iter().find(|it| it.path == text) {
+        bail!(
+            "it was set aside; use \"fleetctl volume remove --old {}\"",
+            old.name
+        );
+    }
+    all.retain(|it| it.name == text && (!options.old || !it.path.is_empty()));
+    if let Some(machine) = &options.machine {
+        // a machine that was removed is only in the list
+        let found = machines::find_known(client, machine).await.map(|it| it.id);
+        let is_listed =
+            |_: &_| !machine.is_empty() && all.iter().any(|it| it.machine_id.starts_with(machine));
+        let id = found.or_else(|error| {
+            if is_listed(&error) {
+                Ok(machine.clone())
+            } else {
+                Err(error)
+            }
+        })?;
+        all.retain(|it| it.machine_id.starts_with(&id));
+    }
+    let missing = if options.old {
+        "nothing of it was set aside"
+    } else {
+        "no such volume"
+    };
+    ensure!(!all.is_empty(), "{missing}; see \"fleetctl volume list\"");
+    if let Some(used) = all.iter().find(|it| it.state == VolumeState::InUse) {
+        let (units, machine) = (used.units.join(", "), &used.machine_id);
+        bail!(
+            "{units} uses it on machine {machine:.8}; destroy that first, or select others with --old or --machine"
+        );
+    }
+    Ok((all, options.old))
+}

@@ -1,0 +1,80 @@
+//! `fleetctl volume target`: where backups go, and their key.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use api_types::v2::BackupTarget;
+use clap::Args;
+use client::Client;
+use model::limits::CREDENTIAL;
+
+use crate::{local_file, output};
+
+/// Send backups to a place outside of the cluster, or show that place and the key
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(super) struct Options {
+    /// Location in restic's syntax, or "cluster" for other machines
+    location: Option<String>,
+    /// File with lines such as AWS_ACCESS_KEY_ID=..., for restic
+    #[arg(long, value_name = "FILE", requires = "location")]
+    env_file: Option<PathBuf>,
+    /// File with the key of backups that are there already
+    #[arg(long, value_name = "FILE", requires = "location")]
+    key_file: Option<PathBuf>,
+}
+
+const HELP: &str = "\
+Each unit gets a restic repository below the location, named as the unit. A path must be mounted on
+every machine; for sftp, root of every machine needs an SSH key that the server accepts.
+
+The command prints the key, which is restic's password. Keep it outside of the cluster.
+
+Examples:
+  fleetctl volume target s3:s3.example.com/backups --env-file s3.env > backup.key
+  fleetctl volume target /mnt/nas/fleet --key-file backup.key";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let wanted = options
+        .location
+        .as_deref()
+        .map(|it| wanted(it, options))
+        .transpose()?;
+    let verb = if wanted.is_some() { "set" } else { "read" };
+    let target = client.backup_target(wanted.as_ref()).await;
+    let target = target.with_context(|| format!("Unable to {verb} the backup target"))?;
+    let place = if target.repository.is_empty() {
+        "other machines of the cluster"
+    } else {
+        &target.repository
+    };
+    output::eprint(&format!(
+        "Backups go to {place}. Keep their key outside of the cluster:"
+    ));
+    output::print(&target.key);
+    Ok(())
+}
+
+fn wanted(location: &str, options: &Options) -> anyhow::Result<BackupTarget> {
+    let mut target = BackupTarget::default();
+    if location != "cluster" {
+        location.clone_into(&mut target.repository);
+    }
+    if let Some(path) = &options.key_file {
+        read(path)?.trim().clone_into(&mut target.key);
+        anyhow::ensure!(!target.key.is_empty(), "{} is empty", path.display());
+    }
+    if let Some(path) = &options.env_file {
+        let mut variables = unit_directory::Variables::default();
+        crate::variables::read_file(path, &mut variables)?;
+        target.environment = variables.into_values();
+    }
+    Ok(target)
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    let bytes = local_file::read(path, CREDENTIAL.max).map_err(anyhow::Error::from);
+    bytes
+        .and_then(|it| Ok(String::from_utf8(it)?))
+        .with_context(|| format!("cannot read {}", path.display()))
+}

@@ -1,0 +1,169 @@
+//! What several commands ask and say about volumes.
+
+use anyhow::{Context, bail};
+use api_types::v2::{Volume, VolumeAction, VolumeReply, VolumeRequest, VolumeState, Volumes};
+use client::Client;
+
+use crate::{format, output, timestamp};
+
+/// # Errors
+/// If the request fails, or the server has an earlier release.
+pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Volumes> {
+    let listed = client
+        .volumes(with_sizes)
+        .await
+        .context("Unable to list the volumes")?;
+    listed.context("Unable to list the volumes: that needs fleetd 1.3.0")
+}
+
+/// The volumes that units use, for a remark. A failure must not end the command.
+async fn in_use(client: &Client) -> Vec<Volume> {
+    let mut volumes = client
+        .volumes(false)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+        .volumes;
+    volumes.retain(|it| it.state == VolumeState::InUse);
+    volumes
+}
+
+/// Sends a request, prints its progress, and returns its result.
+///
+/// # Errors
+/// If the request fails.
+pub(crate) async fn request(
+    client: &Client,
+    action: VolumeAction,
+    machine: &str,
+) -> anyhow::Result<String> {
+    request_with(client, action, machine, |_| Ok(())).await
+}
+
+/// As [`request`], and passes backups and data to `receive`.
+///
+/// # Errors
+/// If the request or `receive` fails.
+pub(crate) async fn request_with(
+    client: &Client,
+    action: VolumeAction,
+    machine: &str,
+    mut receive: impl FnMut(VolumeReply) -> anyhow::Result<()>,
+) -> anyhow::Result<String> {
+    let request = VolumeRequest {
+        action,
+        machine_id: machine.to_owned(),
+    };
+    let mut replies = client.request_volumes(&request).await?;
+    loop {
+        match replies.next().await {
+            Some(VolumeReply::Progress(text)) => output::eprint(&text),
+            Some(VolumeReply::Done(result)) => return Ok(result),
+            Some(VolumeReply::Error(problem)) => bail!(problem),
+            Some(reply) => receive(reply)?,
+            None => bail!(
+                "the connection was lost; \"fleetctl events\" shows whether the cluster has finished"
+            ),
+        }
+    }
+}
+
+/// Makes a backup, and returns the result for people.
+///
+/// # Errors
+/// If the backup fails.
+pub(crate) async fn back_up(client: &Client, unit: &str) -> anyhow::Result<String> {
+    let result = request(
+        client,
+        VolumeAction::Backup {
+            unit: unit.to_owned(),
+        },
+        "",
+    )
+    .await;
+    Ok(format!(
+        "Unit {unit} saved in {}",
+        result.with_context(|| format!("Unable to back up {unit}"))?
+    ))
+}
+
+/// Names the data that stays behind when the selected units leave their machines. Sticky units have a
+/// warning of their own.
+pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &str) -> bool) {
+    for volume in in_use(client)
+        .await
+        .iter()
+        .filter(|it| it.stays_behind() && !it.sticky)
+    {
+        if let Some(unit) = volume
+            .units
+            .iter()
+            .find(|unit| leaves(unit, &volume.machine_id))
+        {
+            let (name, machine) = (&volume.name, &volume.machine_id);
+            output::eprint(&format!(
+                "WARNING: {unit} leaves its data in {name} behind on machine {machine:.8}; VolumeMode=follow takes it along"
+            ));
+        }
+    }
+}
+
+/// Names the data on a machine that the cluster gives up.
+pub(crate) async fn warn_of_data_on(client: &Client, machine: &str) {
+    for volume in in_use(client)
+        .await
+        .iter()
+        .filter(|it| it.machine_id == machine && it.mode != "scratch")
+    {
+        let (name, units) = (&volume.name, volume.units.join(", "));
+        if volume.is_managed() && !volume.survives {
+            output::eprint(&format!(
+                "WARNING: machine {machine:.8} has the only valid {name}: {units} waits for \"fleetctl volume restore\" or \"adopt\""
+            ));
+        } else if volume.stays_behind() && !volume.sticky {
+            output::eprint(&format!(
+                "WARNING: the data of {units} in {name} stays on machine {machine:.8}"
+            ));
+        }
+    }
+}
+
+/// The lines of `fleetctl why` about the volumes of a unit.
+pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
+    let volumes = client
+        .volumes(false)
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+        .volumes;
+    let machine = |id: &str| format::machine_id(id, full);
+    let time = |seconds: u64| timestamp::format(seconds.saturating_mul(1000), false);
+    let line = |it: &Volume| {
+        let mut details = vec![it.describe_state(machine, time)];
+        details.extend(it.is_managed().then(|| format!("VolumeMode={}", it.mode)));
+        details.extend(
+            (it.stays_behind() && !it.sticky).then(|| "stays behind if the unit moves".to_owned()),
+        );
+        details.extend(it.is_replicated().then(|| {
+            format!(
+                "replicas: {}",
+                format::or_dash(&it.describe_replicas(machine))
+            )
+        }));
+        details.extend(it.backup_time.map(|it| format!("backup of {}", time(it))));
+        let problems = String::from_iter(it.problems.iter().map(|it| format!("WARNING: {it}\n")));
+        format!(
+            "Volume {} on {}: {}.\n{problems}",
+            it.name,
+            machine(&it.machine_id),
+            details.join("; ")
+        )
+    };
+    volumes
+        .iter()
+        .filter(|it| it.path.is_empty() && it.units.iter().any(|it| it == unit))
+        .map(line)
+        .collect()
+}

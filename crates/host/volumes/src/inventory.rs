@@ -1,0 +1,219 @@
+//! Finds the volumes on the machine's disks, and publishes them.
+//!
+//! A unit may come for data that is older than the cluster. So the inventory also has the directories
+//! that a unit could name. inotify reports new ones; at rest nothing is read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use address::Readable;
+use model::volume::{DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::files::{has_entries, size};
+use crate::ledger::Entries;
+use crate::place::{Layout, Place, Volume, podman_volumes};
+use crate::task::{Task, Upkeep, has_expired, is_installed};
+use crate::{Volumes, unix_time};
+
+/// The most directories that are listed although no unit of the cluster has used them.
+const MAX_UNUSED: usize = 500;
+
+/// Collects the changes of a moment, and limits the work if a directory changes all the time.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// For what inotify does not report: programs that were installed, and the age of old directories.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// A machine must answer a request within two seconds.
+const MEASURING_TIME: Duration = Duration::from_millis(1500);
+
+impl Volumes {
+    pub(crate) async fn keep_inventory(&self) -> Infallible {
+        let (mut changes, mut can_replicate) = (self.changes(), None);
+        loop {
+            if can_replicate.is_none()
+                && ["btrfs", "mkfs.btrfs", "rsync"]
+                    .into_iter()
+                    .all(is_installed)
+            {
+                can_replicate = Some(Task::ProbeBtrfs.run().await.is_ok());
+            }
+            let (inotify, delay) = match self.publish_inventory(can_replicate == Some(true)).await {
+                Ok(inotify) => (inotify, INTERVAL),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot publish the volumes of this machine");
+                    (None, RETRY_DELAY)
+                }
+            };
+            tokio::select! {
+                () = changes.next() => {}
+                () = self.disks_changed.notified() => {}
+                Some(()) = has_event(inotify.as_ref()) => {}
+                () = sleep(delay) => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns what reports the next change.
+    async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<Inotify>> {
+        self.note_users().await?;
+        let entries = self.ledger.entries.borrow().clone();
+        let (volumes, inotify) = spawn_blocking(move || scan(&entries)).await?;
+        let is_known = |name: &VolumeName| volumes.contains_key(name);
+        let forget = |all: &mut Entries| {
+            all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
+        };
+        self.ledger.update_all(forget).await?;
+        for (name, _) in volumes
+            .iter()
+            .filter(|(_, it)| it.old.iter().any(has_expired))
+        {
+            if let Err(error) = Task::Upkeep(self.ledger.volume(name), Upkeep::Expire)
+                .run()
+                .await
+            {
+                tracing::warn!(volume = %name, %error, "cannot delete an old directory");
+            }
+        }
+        let inventory = Inventory {
+            volumes,
+            can_replicate,
+        };
+        let published = self
+            .records
+            .borrow()
+            .inventories
+            .get(&self.machine)
+            .cloned();
+        if published.as_deref() != Some(&inventory) {
+            // a copy of this machine, which is kept out, must not speak for it
+            self.membership()?;
+            self.registry
+                .put_inventory(&self.machine, &inventory)
+                .await?;
+        }
+        Ok(inotify)
+    }
+
+    /// Notes which unit uses each volume.
+    pub(crate) async fn note_users(&self) -> io::Result<()> {
+        let Some(users) = self.link.users.borrow().clone() else {
+            return Ok(());
+        };
+        let note = |all: &mut Entries| {
+            let mut in_use = BTreeSet::new();
+            for user in users.iter().filter(|it| it.is_assigned || it.is_up) {
+                let spec = &user.version.spec;
+                for name in spec
+                    .requirements
+                    .volume_names()
+                    .iter()
+                    .filter(|it| in_use.insert(*it))
+                {
+                    let entry = all.entry(name.clone()).or_default();
+                    if !entry.is_in_use {
+                        entry.used = unix_time().as_secs();
+                    }
+                    entry.unit = Some(spec.names.record.clone());
+                    entry.layout = Layout::of(&spec.requirements);
+                }
+            }
+            all.iter_mut()
+                .for_each(|(name, entry)| entry.is_in_use = in_use.contains(name));
+        };
+        self.ledger.update_all(note).await
+    }
+
+    /// Measures directories of this machine: a volume, or what was set aside at a path.
+    pub async fn sizes(&self, wanted: Vec<(VolumeName, String)>) -> Vec<Option<u64>> {
+        let deadline = Instant::now() + MEASURING_TIME;
+        let measure = |(name, path): (VolumeName, String)| {
+            let volume = self.ledger.volume(&name);
+            let size = spawn_blocking(move || {
+                let place = Place::find(&volume).ok()?;
+                size(
+                    if path.is_empty() {
+                        &place.directory
+                    } else {
+                        Path::new(&path)
+                    },
+                    deadline,
+                )
+            });
+            async { size.await.ok().flatten() }
+        };
+        futures_util::future::join_all(wanted.into_iter().map(measure)).await
+    }
+}
+
+async fn has_event(inotify: Option<&Inotify>) -> Option<()> {
+    Readable::new(inotify?).ok()?.read(|| Ok(())).await.ok()
+}
+
+/// Lists the volumes. Each directory is watched before it is read.
+fn scan(entries: &Entries) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inotify>) {
+    let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok();
+    let watch = |path: &Path| {
+        let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
+        // the nearest directory that exists reports the next one
+        let _ = path
+            .ancestors()
+            .find(|path| inotify.iter().all(|it| it.add_watch(*path, flags).is_ok()));
+    };
+    let mut names = BTreeSet::from_iter(possible_names(&watch).take(MAX_UNUSED));
+    names.extend(entries.keys().cloned());
+    let volumes = names.into_iter().filter_map(|name| {
+        let entry = entries.get(&name).cloned().unwrap_or_default();
+        let place = Place::find(&Volume {
+            name: name.clone(),
+            layout: entry.layout,
+        })
+        .ok()?;
+        let has_data =
+            || has_entries(&place.directory) || (entry.is_in_use && place.directory.is_dir());
+        let absent = !has_data() && {
+            watch(&place.directory);
+            !has_data()
+        };
+        let old = place.old_directories();
+        let found = InventoryEntry {
+            unit: entry.unit,
+            used: entry.used,
+            absent,
+            old,
+        };
+        (!absent || !found.old.is_empty()).then_some((name, found))
+    });
+    (volumes.collect(), inotify)
+}
+
+fn possible_names(watch: &impl Fn(&Path)) -> impl Iterator<Item = VolumeName> {
+    let children = |directory: PathBuf| {
+        watch(&directory);
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let directories = entries.filter(|it| it.path().is_dir());
+        let names = directories.filter_map(|it| it.file_name().into_string().ok());
+        names.filter(|it| !it.starts_with('.'))
+    };
+    let paths = [DATA_DIRECTORY, "/srv", STATE_DIRECTORY].map(|root| {
+        children(root.into()).filter_map(move |it| VolumeName::path(&format!("{root}/{it}")))
+    });
+    let named = children(podman_volumes()).filter_map(|it| VolumeName::podman(&it));
+    // podman names an anonymous volume with 64 digits
+    let is_anonymous = |name: &str| {
+        name.len() > 64 && name.bytes().rev().take(64).all(|it| it.is_ascii_hexdigit())
+    };
+    named
+        .filter(move |it| !is_anonymous(&it.to_string()))
+        .chain(paths.into_iter().flatten())
+}

@@ -1,0 +1,286 @@
+//! Follows the plan for one managed volume: observes, plans, and takes one step at a time.
+
+mod events;
+mod peers;
+mod pulling;
+
+use std::time::Duration;
+
+use anyhow::Result;
+use model::volume::{Access, CopyFailure, VolumeName, VolumeRecord};
+use records::Backoff;
+use tokio::time::{Instant, sleep_until, timeout};
+use volume_plan::{Directory, Plan, Pull, Situation, Step, Succession};
+
+use self::peers::Peers;
+use self::pulling::Pulling;
+use crate::machine::Lock;
+use crate::place::Place;
+use crate::task::{Change, Task};
+use crate::{Volumes, unix_time};
+
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(15)];
+
+/// The number of failed attempts after which a machine gives up a move.
+const MAX_ATTEMPTS: u32 = 4;
+
+/// For how long the units of a volume then stay away from the machine.
+const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+
+/// For how long after a restore of the records other machines may be about to correct them.
+const ROLLBACK_TIME: Duration = Duration::from_secs(10);
+
+/// How often a keeper looks at its volume without any news.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) struct Keeper {
+    volumes: Volumes,
+    name: VolumeName,
+    peers: Peers,
+    pulling: Pulling,
+    failure: Option<Failure>,
+}
+
+/// A step that has failed.
+struct Failure {
+    step: Step,
+    problem: String,
+    attempts: u32,
+    backoff: Backoff,
+    retry_at: Instant,
+}
+
+impl Keeper {
+    pub(crate) fn new(volumes: Volumes, name: VolumeName) -> Keeper {
+        let pulling = Pulling::new(volumes.ledger.get(&name).has_copy);
+        Keeper {
+            volumes,
+            name,
+            peers: Peers::default(),
+            pulling,
+            failure: None,
+        }
+    }
+
+    /// Returns the name when the volume no longer concerns this machine.
+    pub(crate) async fn run(mut self) -> VolumeName {
+        let mut changes = self.volumes.changes();
+        loop {
+            self.pulling.publish(&self.volumes, &self.name).await;
+            self.peers.look(&self.volumes, &self.name).await;
+            if self.advance().await {
+                continue;
+            }
+            if !self.volumes.managed_names().contains(&self.name) {
+                self.volumes.set_access(&self.name, None);
+                return self.name;
+            }
+            let retry = self
+                .failure
+                .as_ref()
+                .map(|it| it.retry_at)
+                .filter(|it| *it > Instant::now());
+            let times = [retry, self.peers.next_look(), self.pulling.next_check()];
+            let wake_at = times
+                .into_iter()
+                .flatten()
+                .fold(Instant::now() + IDLE_INTERVAL, Instant::min);
+            tokio::select! {
+                () = changes.next() => {}
+                () = sleep_until(wake_at) => {}
+                (pull, result) = self.pulling.next_news() => self.pulled(pull, result).await,
+            }
+        }
+    }
+
+    /// Plans, and takes the step unless that has to wait. Returns whether to plan again at once.
+    async fn advance(&mut self) -> bool {
+        let _custody = self.volumes.lock([Lock::Custody(self.name.clone())]).await;
+        let record = self.volumes.record(&self.name);
+        let Plan { access, step } = self.plan(record.as_ref());
+        self.failure.take_if(|it| Some(&it.step) != step.as_ref());
+        // a unit may have started until now, so the step needs another look
+        if self
+            .volumes
+            .set_access(&self.name, access.map(|it| self.with_details(it)).as_ref())
+        {
+            return true;
+        }
+        if !matches!(step, Some(Step::Write(_) | Step::Pull(_))) {
+            self.pulling.abandon();
+        }
+        let is_due = self
+            .failure
+            .as_ref()
+            .is_none_or(|it| it.retry_at <= Instant::now());
+        let Some(step) = step.filter(|_| is_due) else {
+            return false;
+        };
+        match self.carry_out(&step, record.as_ref()).await {
+            Ok(()) if matches!(step, Step::Pull(_)) => return false,
+            Ok(()) => self.failure = None,
+            Err(error) => self.note_failure(step, &error),
+        }
+        true
+    }
+
+    fn plan(&self, record: Option<&VolumeRecord>) -> Plan {
+        let (volumes, name) = (&self.volumes, &self.name);
+        let custody = volumes.ledger.get(name).custody;
+        let is_present = |place: Place| match custody.size {
+            Some(_) => place.has_subvolume(),
+            None => place.directory.is_dir(),
+        };
+        let is_present = Place::find(&volumes.ledger.volume(name)).is_ok_and(is_present);
+        let rollback = volumes.registry.last_rollback();
+        volume_plan::plan(&Situation {
+            machine: &volumes.machine,
+            now: unix_time(),
+            record,
+            is_after_rollback: rollback.is_some_and(|it| it.elapsed() < ROLLBACK_TIME),
+            custody: &custody,
+            directory: if is_present {
+                Directory::Present
+            } else {
+                Directory::Missing
+            },
+            demand: volumes.demand(name),
+            copied: self.pulling.copied,
+            succession: self.peers.succession(),
+            replicas: self.peers.replicas(),
+        })
+    }
+
+    fn with_details(&self, mut access: Access) -> Access {
+        if let Access::Waiting(reason) | Access::Revoked(reason) = &mut access {
+            let is_online = self.peers.succession() == Succession::HolderOnline;
+            match (&self.failure, self.pulling.progress()) {
+                (Some(failure), _) if is_online || !matches!(failure.step, Step::Pull(_)) => {
+                    *reason += &format!(": {}", failure.problem);
+                }
+                (_, Some(progress)) => *reason += &format!(" ({progress})"),
+                _ => {}
+            }
+        }
+        access
+    }
+
+    async fn carry_out(&mut self, step: &Step, record: Option<&VolumeRecord>) -> Result<()> {
+        let (volumes, name) = (&self.volumes, &self.name);
+        if matches!(step, Step::Pull(_) | Step::Pack(_)) {
+            volumes.ledger.update(name, |it| it.has_copy = true).await?;
+        }
+        volumes.note_users().await?;
+        let volume = volumes.ledger.volume(name);
+        let change = match *step {
+            Step::Pull(ref pull) => {
+                self.pulling.start(volume, pull);
+                return Ok(());
+            }
+            Step::Write(ref next) => {
+                let claim = volumes.ledger.get(name).custody.claim;
+                let event = events::of_claim(volumes, name, record, claim, self.pulling.replica());
+                return self.write(next, event).await;
+            }
+            Step::Note(_) => None,
+            Step::Install(claim) => Some(Change::Install(claim)),
+            Step::SetAside(kind) => Some(Change::SetAside(kind)),
+            Step::Discard => Some(Change::Discard),
+            Step::Pack(size) => Some(Change::Pack(size)),
+            Step::Mount(size) => Some(Change::Mount(size)),
+            Step::Unpack => Some(Change::Unpack),
+        };
+        let has_changed_files = change.is_some();
+        if let Some(change) = change {
+            tracing::info!(volume = %name, ?change, "changing a volume");
+            Task::Change(volume, change).run().await?;
+        }
+        let noted = volumes.ledger.update(name, |entry| {
+            entry.custody = entry.custody.after(step, record, unix_time());
+            entry.has_copy &= *step != Step::Discard;
+        });
+        noted.await?;
+        if has_changed_files {
+            self.pulling.forget(volumes.ledger.get(name).has_copy);
+            volumes.disks_changed.notify_one();
+        }
+        // the next plan would repeat the step without a pause
+        let is_in_vain =
+            matches!(step, Step::Mount(_)) && self.plan(record).step.as_ref() == Some(step);
+        anyhow::ensure!(
+            !is_in_vain,
+            "fleetd cannot see the mount: / must be a shared mount"
+        );
+        Ok(())
+    }
+
+    /// Writes the record, and waits until the watch has this change or the one that came first.
+    async fn write(&self, next: &VolumeRecord, event: Option<model::Event>) -> Result<()> {
+        self.volumes
+            .membership()?
+            .put_volume(&self.name, next, event)
+            .await?;
+        let mut records = self.volumes.records.subscribe();
+        let changed = records
+            .wait_for(|it| it.all.get(&self.name).map_or(0, |it| it.revision) != next.revision);
+        let is_seen = timeout(IDLE_INTERVAL, changed).await.is_ok();
+        anyhow::ensure!(is_seen, "the cluster's store has not taken its record");
+        Ok(())
+    }
+
+    fn note_failure(&mut self, step: Step, error: &anyhow::Error) {
+        let problem = format!("{error:#}");
+        if self.failure.as_ref().is_none_or(|it| it.problem != problem) {
+            tracing::warn!(volume = %self.name, problem, "a step for a volume has failed: retrying");
+        }
+        let [shortest, longest] = RETRY_DELAYS;
+        let earlier = self.failure.take().filter(|it| it.step == step);
+        let (attempts, mut backoff) = earlier.map_or((0, Backoff::new(shortest, longest)), |it| {
+            (it.attempts, it.backoff)
+        });
+        let retry_at = Instant::now() + backoff.next_delay();
+        self.failure = Some(Failure {
+            step,
+            problem,
+            attempts: attempts + 1,
+            backoff,
+            retry_at,
+        });
+    }
+
+    /// Takes the news of a pull. A move that keeps failing is given up, so that the units return.
+    async fn pulled(&mut self, pull: Pull, result: Result<bool>) {
+        let error = match result {
+            Ok(has_data) => return drop(self.failure.take_if(|_| has_data)),
+            Err(error) => error,
+        };
+        self.note_failure(Step::Pull(pull), &error);
+        let is_hopeless = self
+            .failure
+            .as_ref()
+            .is_some_and(|it| it.attempts >= MAX_ATTEMPTS)
+            && self.peers.succession() == Succession::HolderOnline;
+        let machine = &self.volumes.machine;
+        let is_moving =
+            |it: &VolumeRecord| it.transfer.as_ref().is_some_and(|it| it.to == *machine);
+        if let Some(mut record) = self
+            .volumes
+            .record(&self.name)
+            .filter(|it| is_hopeless && is_moving(it))
+        {
+            let problem = format!("{error:#}");
+            let event = events::of_failure(&self.volumes, &self.name, &problem);
+            record.transfer = None;
+            record.failures.insert(
+                machine.clone(),
+                CopyFailure {
+                    problem,
+                    until: unix_time() + FAILURE_PAUSE,
+                },
+            );
+            if let Err(error) = self.write(&record, Some(event)).await {
+                tracing::debug!(%error, "cannot record a failed copy");
+            }
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The events that a keeper records.
+
+use model::event::{Event, EventKind};
+use model::volume::{Replica, VolumeName, VolumeRecord};
+use volume_plan::{Claim, Source};
+
+use crate::{Volumes, unix_time};
+
+fn event(kind: EventKind, volumes: &Volumes, name: &VolumeName, reason: &str) -> Event {
+    let event = Event::new(kind)
+        .on_machine(&volumes.machine)
+        .with_reason(format!("{name} {reason}"));
+    match volumes.ledger.get(name).unit {
+        Some(unit) => event.for_unit(&unit),
+        None => event,
+    }
+}
+
+/// The event for a claim that follows `record`, if the units get other data or another machine's.
+pub(super) fn of_claim(
+    volumes: &Volumes,
+    name: &VolumeName,
+    record: Option<&VolumeRecord>,
+    claim: Option<Claim>,
+    replica: Option<&Replica>,
+) -> Option<Event> {
+    let previous = record
+        .map(|it| &it.machine)
+        .filter(|it| **it != volumes.machine);
+    let reason = match (claim?.source, claim?.is_copy, previous) {
+        (_, true, Some(previous)) => format!("has moved from machine {}", previous.short()),
+        (Source::Replica { .. }, false, _) => {
+            let age = replica.map(|it| unix_time().saturating_sub(it.complete_until).as_secs() + 1);
+            let missing = age.map_or("later writes".to_owned(), |it| {
+                format!("what was written in the last {it} s")
+            });
+            format!("continues with its replica, which lacks {missing}")
+        }
+        (Source::Restored | Source::Subvolume { .. }, false, _) => {
+            "was replaced by an operator".to_owned()
+        }
+        (Source::InPlace, _, Some(_)) if record.is_some_and(|it| !it.ended) => {
+            "continues with what this machine has".to_owned()
+        }
+        _ => return None,
+    };
+    Some(event(EventKind::VolumeChanged, volumes, name, &reason))
+}
+
+pub(super) fn of_failure(volumes: &Volumes, name: &VolumeName, problem: &str) -> Event {
+    event(
+        EventKind::VolumeCopyFailed,
+        volumes,
+        name,
+        &format!("cannot be copied: {problem}"),
+    )
+}

@@ -1,0 +1,198 @@
+//! Runs the copy from the holder beside the keeper, and publishes what a replica has.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use model::volume::{Replica, VolumeName};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use volume_plan::{Copied, Pass, Pull};
+
+use crate::Volumes;
+use crate::place::Volume;
+use crate::task::{Change, Report, Task};
+
+/// A replica counts as current for this long after the holder has said so.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
+
+/// What a machine has of another machine's directory, and the task that gets more.
+pub(super) struct Pulling {
+    pub(super) copied: Copied,
+    /// The generation of the previous pass, and the holder's time at its beginning.
+    previous_pass: Option<(u64, Duration)>,
+    task: Option<Running>,
+    replica: Option<Replica>,
+    /// What the records have, and the generation of the membership that wrote it.
+    published: Option<(i64, Option<Replica>)>,
+}
+
+struct Running {
+    pull: Pull,
+    /// The reports, and then the end.
+    news: mpsc::Receiver<Result<Option<Report>>>,
+    heard_at: Instant,
+    progress: Option<String>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Pulling {
+    pub(super) fn new(has_copy: bool) -> Pulling {
+        let copied = if has_copy {
+            Copied::Leftovers
+        } else {
+            Copied::Nothing
+        };
+        Pulling {
+            copied,
+            previous_pass: None,
+            task: None,
+            replica: None,
+            published: None,
+        }
+    }
+
+    /// Starts anew, after the machine's files have changed in another way.
+    pub(super) fn forget(&mut self, has_copy: bool) {
+        *self = Pulling {
+            published: self.published.take(),
+            ..Pulling::new(has_copy)
+        };
+    }
+
+    pub(super) fn replica(&self) -> Option<&Replica> {
+        self.replica.as_ref()
+    }
+
+    pub(super) fn progress(&self) -> Option<&str> {
+        self.task.as_ref()?.progress.as_deref()
+    }
+
+    /// Starts a pull, unless it runs.
+    pub(super) fn start(&mut self, volume: Volume, pull: &Pull) {
+        if self.task.as_ref().is_some_and(|it| it.pull == *pull) {
+            return;
+        }
+        self.abandon();
+        if self.copied == Copied::Nothing {
+            self.copied = Copied::Leftovers;
+        }
+        let since = self
+            .previous_pass
+            .filter(|it| it.0 == pull.generation)
+            .unwrap_or_default()
+            .1;
+        let task = Task::Change(volume, Change::Pull(pull.clone(), since));
+        let (sender, news) = mpsc::channel(1);
+        let forward = async move {
+            let end = async {
+                let mut running = task.start().await?;
+                while let Some(report) = running.next_report().await? {
+                    sender.send(Ok(Some(report))).await.ok();
+                }
+                Ok(None)
+            };
+            sender.send(end.await).await.ok();
+        };
+        let _task = AbortOnDropHandle::new(tokio::spawn(forward));
+        self.task = Some(Running {
+            pull: pull.clone(),
+            news,
+            heard_at: Instant::now(),
+            progress: None,
+            _task,
+        });
+    }
+
+    /// Ends the pull. A replica then falls behind.
+    pub(super) fn abandon(&mut self) {
+        if self.task.take().is_some_and(|it| it.pull.size.is_some()) {
+            self.copied = Copied::Leftovers;
+        }
+        self.replica.iter_mut().for_each(|it| it.current = false);
+    }
+
+    /// Waits for news of the pull. Returns whether data has arrived. Cancel safe.
+    pub(super) async fn next_news(&mut self) -> (Pull, Result<bool>) {
+        let Some(task) = &mut self.task else {
+            return std::future::pending().await;
+        };
+        let news = task
+            .news
+            .recv()
+            .await
+            .unwrap_or_else(|| Err(anyhow::anyhow!("the task has ended")));
+        let pull = task.pull.clone();
+        let has_data = matches!(news, Ok(None | Some(Report::CaughtUp)));
+        task.heard_at = Instant::now();
+        match news {
+            Ok(Some(Report::Progress(text))) => task.progress = Some(text),
+            Ok(Some(Report::Copied(time))) => self.previous_pass = Some((pull.generation, time)),
+            Ok(Some(Report::Replica(replica))) => self.note_replica(replica),
+            Ok(Some(Report::CaughtUp)) => {
+                self.copied = Copied::Generation(pull.generation, Pass::Live);
+                self.replica.iter_mut().for_each(|it| it.problem.clear());
+            }
+            Ok(Some(_)) => {}
+            Ok(None) => {
+                self.task = None;
+                self.copied = Copied::Generation(pull.generation, pull.pass);
+            }
+            Err(error) => {
+                self.abandon();
+                if pull.size.is_some() {
+                    self.replica.get_or_insert_default().problem = format!("{error:#}");
+                }
+                return (pull, Err(error));
+            }
+        }
+        (pull, Ok(has_data))
+    }
+
+    /// A new task knows only when a snapshot was taken, and not for how long nothing was written after it.
+    fn note_replica(&mut self, mut replica: Replica) {
+        if let Some(known) = self.replica.take() {
+            if known.snapshot == replica.snapshot {
+                replica.complete_until = replica.complete_until.max(known.complete_until);
+            }
+            replica.problem = known.problem;
+        }
+        self.replica = Some(replica);
+    }
+
+    /// When the replica stops being current without news.
+    pub(super) fn next_check(&self) -> Option<Instant> {
+        let task = self
+            .task
+            .as_ref()
+            .filter(|_| self.replica.as_ref().is_some_and(|it| it.current))?;
+        Some(task.heard_at + CONFIRMATION_TIME)
+    }
+
+    /// Writes the record of the replica if it is outdated. At rest that never happens.
+    pub(super) async fn publish(&mut self, volumes: &Volumes, name: &VolumeName) {
+        if self.next_check().is_some_and(|it| it <= Instant::now()) {
+            self.replica.iter_mut().for_each(|it| it.current = false);
+        }
+        let Ok(membership) = volumes.membership() else {
+            return;
+        };
+        let significant = self.replica.clone().map(|it| Replica {
+            complete_until: if it.current {
+                Duration::ZERO
+            } else {
+                it.complete_until
+            },
+            ..it
+        });
+        let wanted = Some((membership.generation, significant));
+        let could_exist = self.copied != Copied::Nothing || self.published.is_some();
+        if could_exist && wanted != self.published {
+            match membership.put_replica(name, self.replica.as_ref()).await {
+                Ok(true) => self.published = wanted,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, "cannot publish a replica"),
+            }
+        }
+    }
+}

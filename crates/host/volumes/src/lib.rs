@@ -1,0 +1,63 @@
+//! Copies, replicates and backs up the volumes of one machine. `volume-plan` decides; this crate
+//! observes and acts.
+//!
+//! rsync, btrfs and restic handle the data. fleetd has no right to mount or to change owners, so they run
+//! in [tasks](task): short services of systemd. A task reaches another machine through a *session*, which
+//! the two fleetds carry over the cluster's TLS:
+//!
+//! ```text
+//! task ─ socket ─ fleetd ═ TLS ═ fleetd ─ pipes ─ task
+//! ```
+//!
+//! | file | content |
+//! |---|---|
+//! | `machine` | what all parts share, and the loop that runs them |
+//! | `ledger` | the machine's notes about its volumes, on its disk |
+//! | `place`, `files` | where a volume is; walks through its files |
+//! | `inventory` | finds the volumes on the disks, and publishes them |
+//! | `keeper` | follows the plan for one managed volume |
+//! | `backup` | makes backups on time, and finds them |
+//! | `requests` | restores, adopts and removes volumes for an operator |
+//! | `sessions` | both ends of a session in fleetd |
+//! | `launch`, `task` | starts a task; what it does |
+
+mod backup;
+mod files;
+mod inventory;
+mod keeper;
+mod launch;
+mod ledger;
+mod machine;
+mod place;
+mod requests;
+mod sessions;
+pub mod task;
+
+use std::time::{Duration, SystemTime};
+
+pub use machine::{Options, Volumes};
+pub use sessions::Session;
+
+/// The directory of fleetd's runtime files, to which `model::volume::permit_path` refers.
+const RUNTIME_DIRECTORY: &str = "/run/fleet";
+
+/// The locks of tasks, and the socket for their sessions.
+const TASK_DIRECTORY: &str = "/run/fleet/volume-tasks";
+
+fn unix_time() -> Duration {
+    since_epoch(SystemTime::now())
+}
+
+fn since_epoch(time: SystemTime) -> Duration {
+    let elapsed = time.duration_since(SystemTime::UNIX_EPOCH);
+    elapsed.unwrap_or_default()
+}
+
+/// Random bytes in hexadecimal digits.
+fn random_text(bytes: usize) -> anyhow::Result<String> {
+    use ring::rand::SecureRandom;
+    let mut random = vec![0; bytes];
+    let filled = ring::rand::SystemRandom::new().fill(&mut random);
+    filled.map_err(|_| anyhow::anyhow!("the kernel has no random numbers"))?;
+    Ok(random.iter().map(|it| format!("{it:02x}")).collect())
+}

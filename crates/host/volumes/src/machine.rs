@@ -1,0 +1,327 @@
+//! The volumes of one machine: what all parts share, and the loop that runs them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::ops::Deref;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use agent::{CredentialSource, VolumeLink};
+use anyhow::{Context, Result};
+use members::ClusterHandle;
+use model::MachineId;
+use model::volume::{Access, VolumeName, VolumeRecord, VolumeRecords, permit_path};
+use records::{Membership, Registry};
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use volume_plan::Demand;
+
+use crate::keeper::Keeper;
+use crate::ledger::{Entries, Ledger};
+
+const LEDGER: &str = "/var/lib/fleet/volumes.json";
+
+/// How long a machine that leaves waits until another one asks for a replicated volume, and until that
+/// one has the last writes.
+const HANDOVER_TIMEOUTS: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(10)];
+
+/// What the volumes of a machine need.
+pub struct Options {
+    /// This machine.
+    pub machine: MachineId,
+    /// The records.
+    pub registry: Registry,
+    /// The machine's membership, while it has one.
+    pub memberships: watch::Receiver<Option<Membership>>,
+    /// The way to other machines; none without certificates.
+    pub cluster: Option<ClusterHandle>,
+    /// Where the key and the target of backups are.
+    pub credentials: Option<Arc<dyn CredentialSource>>,
+    /// The connection to the agent.
+    pub link: VolumeLink,
+    /// Runs the commands of `VolumeDump=`.
+    pub executor: Arc<dyn agent::Executor>,
+}
+
+/// The volumes of this machine. Cheap to clone.
+#[derive(Clone)]
+pub struct Volumes(Arc<Shared>);
+
+/// What all parts share.
+pub struct Shared {
+    pub(crate) machine: MachineId,
+    pub(crate) registry: Registry,
+    pub(crate) memberships: watch::Receiver<Option<Membership>>,
+    pub(crate) cluster: Option<ClusterHandle>,
+    pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
+    pub(crate) link: VolumeLink,
+    pub(crate) executor: Arc<dyn agent::Executor>,
+    pub(crate) ledger: Ledger,
+    /// The managed volumes, and this machine's inventory.
+    pub(crate) records: watch::Sender<VolumeRecords>,
+    /// Whether the ledger and the records were read.
+    pub(crate) is_loaded: watch::Sender<bool>,
+    /// Asks for another look at the disks.
+    pub(crate) disks_changed: tokio::sync::Notify,
+    locks: Mutex<BTreeMap<Lock, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// Something that one task at a time may do.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lock {
+    /// Change the custody of a volume.
+    Custody(VolumeName),
+    /// Back up, restore, adopt or remove a volume.
+    Request(VolumeName),
+}
+
+impl Deref for Volumes {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Volumes {
+    /// Prepares the volumes of a machine. Nothing happens before [`run`](Self::run).
+    pub fn new(options: Options) -> Volumes {
+        let Options {
+            machine,
+            registry,
+            memberships,
+            cluster,
+            credentials,
+            link,
+            executor,
+        } = options;
+        Volumes(Arc::new(Shared {
+            machine,
+            registry,
+            memberships,
+            cluster,
+            credentials,
+            link,
+            executor,
+            ledger: Ledger::new(LEDGER.into()),
+            records: watch::Sender::default(),
+            is_loaded: watch::Sender::default(),
+            disks_changed: tokio::sync::Notify::new(),
+            locks: Mutex::default(),
+        }))
+    }
+
+    /// Looks after the volumes. While this does not run, no unit with a managed volume is started.
+    ///
+    /// # Errors
+    /// The machine's notes cannot be read, or its runtime directory is unusable.
+    pub async fn run(self) -> io::Result<()> {
+        self.ledger.load()?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(crate::TASK_DIRECTORY)?;
+        fs::create_dir_all(Path::new(crate::RUNTIME_DIRECTORY).join("volumes"))?;
+        let mut watch = self.registry.watch_volumes(&self.machine).await;
+        self.records.send_replace(watch.records().clone());
+        self.is_loaded.send_replace(true);
+        let follow_records = async {
+            loop {
+                watch.changed().await;
+                self.records.send_replace(watch.records().clone());
+            }
+        };
+        let never: Infallible = tokio::select! {
+            never = follow_records => never,
+            never = self.run_keepers() => never,
+            never = self.keep_inventory() => never,
+            never = self.back_up_on_time() => never,
+            result = self.forward_sessions() => result?,
+        };
+        match never {}
+    }
+
+    /// Gives the replicated volumes to the next machines, after all units have stopped.
+    pub async fn hand_over(&self) {
+        self.link.users.send_replace(Some(Vec::new()));
+        let is_own =
+            |it: &VolumeRecord| it.machine == self.machine && it.size.is_some() && !it.ended;
+        let mut records = self.records.subscribe();
+        let [asked, copied] = HANDOVER_TIMEOUTS;
+        let all_asked = |it: &VolumeRecords| {
+            it.all
+                .values()
+                .all(|it| !is_own(it) || it.transfer.is_some())
+        };
+        let _ = timeout(asked, records.wait_for(all_asked)).await;
+        let all_taken = |it: &VolumeRecords| {
+            it.all
+                .values()
+                .all(|it| !is_own(it) || it.transfer.is_none())
+        };
+        if timeout(copied, records.wait_for(all_taken)).await.is_err() {
+            tracing::warn!(
+                "leaving before another machine has the last writes of a replicated volume"
+            );
+        }
+    }
+
+    async fn run_keepers(&self) -> Infallible {
+        let (mut changes, mut keepers, mut kept) =
+            (self.changes(), JoinSet::new(), BTreeSet::new());
+        // before the agent has adopted its units, any directory may be in use
+        let _ = changes.users.wait_for(Option::is_some).await;
+        loop {
+            for name in self.managed_names() {
+                if kept.insert(name.clone()) {
+                    keepers.spawn(Keeper::new(self.clone(), name).run());
+                }
+            }
+            tokio::select! {
+                () = changes.next() => {}
+                Some(ended) = keepers.join_next() => match ended {
+                    Ok(name) => drop(kept.remove(&name)),
+                    Err(error) => std::panic::resume_unwind(error.into_panic()),
+                },
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// The volumes that need a keeper on this machine.
+    pub(crate) fn managed_names(&self) -> BTreeSet<VolumeName> {
+        let entries = self.ledger.entries.borrow().clone();
+        let mut names = BTreeSet::from_iter(
+            entries
+                .into_iter()
+                .filter(|it| it.1.is_managed())
+                .map(|it| it.0),
+        );
+        for user in self.link.users.borrow().iter().flatten() {
+            let managed = user.version.spec.requirements.managed_volumes();
+            names.extend(managed.into_iter().flat_map(|it| it.names.clone()));
+        }
+        let names_this_machine = |it: &VolumeRecord| {
+            let others = it
+                .replicas
+                .iter()
+                .chain(it.transfer.as_ref().map(|it| &it.to));
+            !it.ended && others.chain([&it.machine]).any(|it| *it == self.machine)
+        };
+        let records = self.records.borrow();
+        names.extend(
+            records
+                .all
+                .iter()
+                .filter(|it| names_this_machine(it.1))
+                .map(|it| it.0.clone()),
+        );
+        names
+    }
+
+    pub(crate) fn record(&self, name: &VolumeName) -> Option<VolumeRecord> {
+        self.records.borrow().all.get(name).cloned()
+    }
+
+    pub(crate) fn membership(&self) -> Result<Membership> {
+        self.memberships
+            .borrow()
+            .clone()
+            .context("the machine cannot reach the cluster's store")
+    }
+
+    /// The machine's units that name a volume.
+    pub(crate) fn users_of(&self, name: &VolumeName) -> Vec<agent::VolumeUser> {
+        let users = self.link.users.borrow();
+        let users = users.iter().flatten();
+        users
+            .filter(|it| it.version.spec.requirements.volume_names().contains(name))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn demand(&self, name: &VolumeName) -> Demand {
+        let users = self.users_of(name);
+        let assigned = users.iter().filter(|it| it.is_assigned);
+        let modes =
+            assigned.filter_map(|it| Some(it.version.spec.requirements.volumes.as_ref()?.mode));
+        Demand {
+            mode: modes.max_by_key(|mode| (mode.is_managed(), mode.size())),
+            has_units: !users.is_empty(),
+            is_up: users.iter().any(|it| it.is_up),
+        }
+    }
+
+    /// Tells systemd and the agent what the units of a volume may do. Returns whether that is new.
+    pub(crate) fn set_access(&self, name: &VolumeName, access: Option<&Access>) -> bool {
+        let permit = Path::new(crate::RUNTIME_DIRECTORY).join(permit_path(name));
+        let result = match (access != Some(&Access::Granted), permit.exists()) {
+            (false, false) => fs::write(&permit, ""),
+            (true, true) => fs::remove_file(&permit),
+            _ => Ok(()),
+        };
+        if let Err(error) = result {
+            tracing::error!(%error, path = %permit.display(), "cannot change the permit of a volume");
+        }
+        self.link.access.send_if_modified(|all| {
+            let previous = match access {
+                Some(access) => all.insert(name.clone(), access.clone()),
+                None => all.remove(name),
+            };
+            previous.as_ref() != access
+        })
+    }
+
+    /// Waits for locks, which all callers take in the same order.
+    pub(crate) async fn lock(
+        &self,
+        locks: impl IntoIterator<Item = Lock>,
+    ) -> Vec<OwnedMutexGuard<()>> {
+        let mutexes = {
+            let mut all = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            all.retain(|_, it| Arc::strong_count(it) > 1);
+            let ordered = BTreeSet::from_iter(locks).into_iter();
+            Vec::from_iter(ordered.map(|it| Arc::clone(all.entry(it).or_default())))
+        };
+        let mut guards = Vec::new();
+        for mutex in mutexes {
+            guards.push(mutex.lock_owned().await);
+        }
+        guards
+    }
+
+    pub(crate) fn changes(&self) -> Changes {
+        Changes {
+            users: self.link.users.subscribe(),
+            records: self.records.subscribe(),
+            entries: self.ledger.entries.subscribe(),
+            memberships: self.memberships.clone(),
+        }
+    }
+}
+
+/// Wakes a loop when something changes that plans depend on.
+pub(crate) struct Changes {
+    users: watch::Receiver<Option<Vec<agent::VolumeUser>>>,
+    records: watch::Receiver<VolumeRecords>,
+    entries: watch::Receiver<Entries>,
+    memberships: watch::Receiver<Option<Membership>>,
+}
+
+impl Changes {
+    /// Cancel safe.
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.users.changed() => {}
+            _ = self.records.changed() => {}
+            _ = self.entries.changed() => {}
+            Ok(()) = self.memberships.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Where a volume is on this machine.
+//!
+//! The *work directory* of a volume is on the same file system, so that one rename replaces the volume.
+//! For `/var/lib/db` it is `/var/lib/.fleet/db`, with these entries:
+//!
+//! | name | content |
+//! |---|---|
+//! | `incoming` | the copy from the holder |
+//! | `restored` | a backup that is about to replace the volume |
+//! | `moved-TIME`, `replaced-TIME` | what was set aside; a link if that is in the volume's image |
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use model::Requirements;
+use model::volume::{OldDirectory, OldKind, STATE_DIRECTORY, VolumeName};
+use serde::{Deserialize, Serialize};
+
+/// Where systemd keeps the state directories of units with `DynamicUser=`.
+const PRIVATE_DIRECTORY: &str = "/var/lib/private";
+
+/// The inode number of the root of each subvolume of btrfs.
+const SUBVOLUME_INODE: u64 = 256;
+
+const MAX_LINKS: usize = 8;
+
+/// A volume, with what its units mean for its files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Volume {
+    pub(crate) name: VolumeName,
+    pub(crate) layout: Layout,
+}
+
+/// What the units of a volume mean for its files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Layout {
+    /// `DynamicUser=`.
+    pub(crate) is_private: bool,
+    /// The owners of a container's files are numbers, whatever their names on a machine.
+    pub(crate) is_for_container: bool,
+}
+
+impl Layout {
+    pub(crate) fn of(requirements: &Requirements) -> Layout {
+        Layout {
+            is_private: requirements
+                .volumes
+                .as_ref()
+                .is_some_and(|it| it.is_private),
+            is_for_container: requirements.is_quadlet,
+        }
+    }
+}
+
+/// The directories of a volume.
+#[derive(Debug)]
+pub(crate) struct Place {
+    pub(crate) name: VolumeName,
+    /// The volume itself. The path has no links, and need not exist.
+    pub(crate) directory: PathBuf,
+    pub(crate) work: PathBuf,
+}
+
+impl Place {
+    pub(crate) fn find(volume: &Volume) -> Result<Place> {
+        let (directory, public) = match &volume.name {
+            VolumeName::Podman(name) => {
+                let own = resolve(&podman_volumes().join(name), 0)?;
+                (own.join("_data"), own)
+            }
+            VolumeName::Path(path) => {
+                let directory = with_private(resolve(Path::new(path), 0)?, volume.layout);
+                let below = directory.strip_prefix(PRIVATE_DIRECTORY);
+                let public =
+                    below.map_or(directory.clone(), |it| Path::new(STATE_DIRECTORY).join(it));
+                let is_allowed = public.to_str().and_then(VolumeName::path).is_some();
+                ensure!(
+                    is_allowed,
+                    "{path} leads to {}, which cannot be a volume",
+                    public.display()
+                );
+                (directory, public)
+            }
+        };
+        let last = public.file_name().unwrap_or_default();
+        Ok(Place {
+            name: volume.name.clone(),
+            work: public.with_file_name(".fleet").join(last),
+            directory,
+        })
+    }
+
+    /// Whether another file system begins at the volume's path.
+    pub(crate) fn is_mount_point(&self) -> bool {
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        let outer = self.directory.parent().and_then(device);
+        device(&self.directory).is_some_and(|it| Some(it) != outer)
+    }
+
+    /// Whether a subvolume is mounted at the volume's path.
+    pub(crate) fn has_subvolume(&self) -> bool {
+        let metadata = fs::metadata(&self.directory);
+        self.is_mount_point() && metadata.is_ok_and(|it| it.ino() == SUBVOLUME_INODE)
+    }
+
+    /// What was set aside, the oldest first.
+    pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
+        let entries = fs::read_dir(&self.work).into_iter().flatten().flatten();
+        let mut all = Vec::from_iter(entries.filter_map(|entry| {
+            let name = entry.file_name();
+            let (kind, since) = name.to_str()?.split_once('-')?;
+            let mut kinds = [OldKind::Moved, OldKind::Replaced].into_iter();
+            Some(OldDirectory {
+                path: entry.path().to_str()?.to_owned(),
+                kind: kinds.find(|it| it.as_str() == kind)?,
+                since: since.parse().ok()?,
+            })
+        }));
+        all.sort_by_key(|it| it.since);
+        all
+    }
+
+    /// A name for a directory that is set aside now.
+    pub(crate) fn old_name(&self, kind: OldKind) -> String {
+        let next = self.old_directories().last().map_or(0, |it| it.since + 1);
+        format!(
+            "{}-{}",
+            kind.as_str(),
+            next.max(crate::unix_time().as_secs())
+        )
+    }
+}
+
+/// A state directory that is missing may be below `/var/lib/private`, before systemd has linked it.
+fn with_private(path: PathBuf, layout: Layout) -> PathBuf {
+    let below = path.strip_prefix(STATE_DIRECTORY).ok();
+    let below = below.filter(|_| !path.starts_with(PRIVATE_DIRECTORY) && !path.exists());
+    let private = below.map(|it| Path::new(PRIVATE_DIRECTORY).join(it));
+    private
+        .filter(|it| layout.is_private || it.exists())
+        .unwrap_or(path)
+}
+
+/// Follows the links in a path. A user who owns a parent of a volume must not lead root to other files.
+fn resolve(path: &Path, depth: usize) -> Result<PathBuf> {
+    let mut real = PathBuf::from("/");
+    for component in path.components() {
+        match component {
+            Component::Normal(name) => real.push(name),
+            Component::ParentDir => drop(real.pop()),
+            _ => {}
+        }
+        if let Some(link) = fs::symlink_metadata(&real)
+            .ok()
+            .filter(fs::Metadata::is_symlink)
+        {
+            let is_trusted = link.uid() == 0 && depth < MAX_LINKS;
+            ensure!(
+                is_trusted,
+                "{} is a link that root has not made, or a loop",
+                real.display()
+            );
+            real = resolve(&real.with_file_name(fs::read_link(&real)?), depth + 1)?;
+        }
+    }
+    Ok(real)
+}
+
+/// The directory of podman's volumes. `podman info` would say it too, but takes a second.
+pub(crate) fn podman_volumes() -> PathBuf {
+    let configuration = fs::read_to_string("/etc/containers/storage.conf").unwrap_or_default();
+    let root = configuration.lines().find_map(|line| {
+        let (_, value) = line
+            .split_once('=')
+            .filter(|(key, _)| key.trim() == "graphroot")?;
+        value.split('"').nth(1).filter(|it| it.starts_with('/'))
+    });
+    Path::new(root.unwrap_or("/var/lib/containers/storage")).join("volumes")
+}

@@ -1,0 +1,349 @@
+//! Backs up, restores, adopts and removes volumes for an operator.
+
+use anyhow::{Context, Result, bail, ensure};
+use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use model::volume::{VolumeName, VolumeRecord};
+use model::{MachineId, Requirements};
+use tokio::io::AsyncBufReadExt;
+use tokio::sync::mpsc;
+use unitfile::UnitName;
+use volume_plan::{Custody, Source};
+
+use crate::backup::{DUMP_PATH, date};
+use crate::ledger::Entries;
+use crate::machine::Lock;
+use crate::place::{Layout, Volume};
+use crate::task::{Report, Repository, ResticTask, Task, Upkeep};
+use crate::{Volumes, unix_time};
+
+/// A unit whose volumes are managed.
+pub(crate) struct Subject {
+    pub(crate) unit: UnitName,
+    pub(crate) options: model::volume::Volumes,
+    layout: Layout,
+}
+
+impl Subject {
+    pub(crate) fn new(unit: &UnitName, requirements: &Requirements) -> Option<Subject> {
+        let options = requirements.managed_volumes()?.clone();
+        Some(Subject {
+            unit: unit.clone(),
+            options,
+            layout: Layout::of(requirements),
+        })
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = VolumeName> + use<> {
+        self.options.names.clone().into_iter()
+    }
+
+    pub(crate) fn volumes(&self) -> Vec<Volume> {
+        self.names()
+            .map(|name| Volume {
+                name,
+                layout: self.layout,
+            })
+            .collect()
+    }
+}
+
+/// Passes replies to a client, which may have left.
+#[derive(Default)]
+pub(crate) struct Progress(Option<mpsc::Sender<VolumeReply>>);
+
+impl Progress {
+    pub(crate) async fn say(&self, text: String) {
+        self.send(VolumeReply::Progress(text)).await;
+    }
+
+    /// Returns whether the client is still there.
+    async fn send(&self, reply: VolumeReply) -> bool {
+        match &self.0 {
+            Some(client) => client.send(reply).await.is_ok(),
+            None => false,
+        }
+    }
+}
+
+impl Volumes {
+    /// Carries out a request on this machine, even if its client leaves.
+    pub fn carry_out(&self, action: VolumeAction) -> mpsc::Receiver<VolumeReply> {
+        let ((sender, replies), volumes) = (mpsc::channel(4), self.clone());
+        tokio::spawn(async move {
+            let progress = Progress(Some(sender));
+            let result = Box::pin(volumes.act(action, &progress)).await;
+            volumes.disks_changed.notify_one();
+            progress
+                .send(result.map_or_else(
+                    |it| VolumeReply::Error(format!("{it:#}")),
+                    VolumeReply::Done,
+                ))
+                .await;
+        });
+        replies
+    }
+
+    async fn act(&self, action: VolumeAction, progress: &Progress) -> Result<String> {
+        ensure!(
+            *self.is_loaded.borrow(),
+            "machine {} has not read its notes about volumes",
+            self.machine.short()
+        );
+        match action {
+            VolumeAction::Backup { unit } => {
+                self.back_up(&self.subject(&unit).await?, progress).await
+            }
+            VolumeAction::ListBackups { unit } => {
+                for (backup, _) in self
+                    .find_backups(&UnitName::parse(&unit)?, progress)
+                    .await?
+                    .0
+                {
+                    progress.send(VolumeReply::Backup(backup)).await;
+                }
+                Ok(String::new())
+            }
+            VolumeAction::Export { unit, backup } => self.export(&unit, &backup, progress).await,
+            VolumeAction::Restore { unit, backup, from } => {
+                let from = if from.is_empty() { &unit } else { &from };
+                self.restore(&self.subject(&unit).await?, from, &backup, progress)
+                    .await
+            }
+            VolumeAction::Adopt { unit, empty } => {
+                self.adopt(&self.subject(&unit).await?, empty, progress)
+                    .await
+            }
+            VolumeAction::Remove { volume, old } => self.remove(&volume.parse()?, old).await,
+        }
+    }
+
+    async fn subject(&self, unit: &str) -> Result<Subject> {
+        let unit = UnitName::parse(unit)?;
+        let units = self
+            .registry
+            .unit_snapshot(std::slice::from_ref(&unit))
+            .await?
+            .cluster
+            .units;
+        let requirements = units.get(&unit).and_then(|it| it.requirements.as_ref());
+        requirements
+            .and_then(|it| Subject::new(&unit, it))
+            .context("it has no managed volume")
+    }
+
+    /// An empty `id` stands for the latest backup, which must then be known.
+    async fn select_backup(
+        &self,
+        unit: &str,
+        id: &str,
+        progress: &Progress,
+    ) -> Result<(VolumeBackup, Repository)> {
+        let (mut all, is_complete) = self.find_backups(&UnitName::parse(unit)?, progress).await?;
+        let list = format!("\"fleetctl volume backups {unit}\"");
+        all.retain(|(backup, _)| backup.id.starts_with(id));
+        match (all.pop(), id.is_empty()) {
+            (None, true) => bail!("no backup of {unit} was found"),
+            (None, false) => bail!("{unit} has no backup {id}; {list} lists its backups"),
+            (Some(_), true) if !is_complete => {
+                bail!("the latest backup may be out of reach; name one from {list}")
+            }
+            (Some(_), false) if !all.is_empty() => {
+                bail!("several backups begin with {id}; {list} lists them")
+            }
+            (Some(found), _) => Ok(found),
+        }
+    }
+
+    async fn export(&self, unit: &str, id: &str, progress: &Progress) -> Result<String> {
+        let (backup, repository) = self.select_backup(unit, id, progress).await?;
+        let mut running = Task::Restic(repository, ResticTask::Export(backup.id.clone()))
+            .serve()
+            .await?;
+        loop {
+            let bytes = running.output.fill_buf().await?;
+            let (length, data) = (bytes.len(), VolumeReply::Data(STANDARD.encode(bytes)));
+            if length == 0 {
+                return running.finish().await.map(|()| describe(&backup));
+            }
+            running.output.consume(length);
+            ensure!(progress.send(data).await, "the client has left");
+        }
+    }
+
+    async fn restore(
+        &self,
+        subject: &Subject,
+        from: &str,
+        id: &str,
+        progress: &Progress,
+    ) -> Result<String> {
+        let _requests = self.lock(subject.names().map(Lock::Request)).await;
+        let (backup, repository) = self.select_backup(from, id, progress).await?;
+        ensure!(
+            backup.paths != [DUMP_PATH],
+            "the backup is the output of VolumeDump=; fetch it with --to DIRECTORY, and load it with \"fleetctl exec\""
+        );
+        progress
+            .say(format!(
+                "Fetching {} to machine {}",
+                describe(&backup),
+                self.machine.short()
+            ))
+            .await;
+        let task = Task::Restic(
+            repository,
+            ResticTask::Restore(backup.id.clone(), subject.volumes()),
+        );
+        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| it.0));
+        self.claim(subject, &sources, progress).await?;
+        Ok(describe(&backup))
+    }
+
+    async fn adopt(
+        &self,
+        subject: &Subject,
+        is_empty: bool,
+        progress: &Progress,
+    ) -> Result<String> {
+        let _requests = self.lock(subject.names().map(Lock::Request)).await;
+        let upkeep = if is_empty {
+            Upkeep::PrepareEmpty
+        } else {
+            Upkeep::FindData
+        };
+        let (mut sources, mut texts) = (Vec::new(), Vec::new());
+        for volume in subject.volumes() {
+            for (source, text) in prepared(Task::Upkeep(volume, upkeep).run().await?) {
+                sources.push(source);
+                texts.push(text);
+            }
+        }
+        self.claim(subject, &sources, progress).await?;
+        texts.dedup();
+        Ok(format!(
+            "on machine {} {}",
+            self.machine.short(),
+            texts.join(", and ")
+        ))
+    }
+
+    /// Claims all volumes of a unit with one note, and waits until their keepers have installed them.
+    async fn claim(
+        &self,
+        subject: &Subject,
+        sources: &[Source],
+        progress: &Progress,
+    ) -> Result<()> {
+        ensure!(
+            sources.len() == subject.options.names.len(),
+            "not all volumes are ready"
+        );
+        let custodies = self.lock(subject.names().map(Lock::Custody)).await;
+        let mut stamps = Vec::new();
+        let note = |all: &mut Entries| {
+            for (name, source) in subject.names().zip(sources) {
+                let record = self.record(&name);
+                let entry = all.entry(name.clone()).or_default();
+                entry.custody = entry
+                    .custody
+                    .claiming(*source, record.as_ref(), unix_time());
+                (entry.unit, entry.layout) = (Some(subject.unit.clone()), subject.layout);
+                stamps.push((name, entry.custody.claim.map(|it| it.stamp)));
+            }
+        };
+        self.ledger.update_all(note).await?;
+        drop(custodies);
+        progress
+            .say(format!("Replacing the data of {}", subject.unit))
+            .await;
+        let mut entries = self.ledger.entries.subscribe();
+        for (name, stamp) in stamps {
+            let custody = |all: &Entries| {
+                all.get(&name)
+                    .map_or_else(Custody::default, |it| it.custody)
+            };
+            let is_decided = |all: &Entries| custody(all).claim.map(|it| it.stamp) != stamp;
+            let held = custody(&*entries.wait_for(is_decided).await?).held;
+            ensure!(
+                held == stamp,
+                "another machine has taken {name} meanwhile; try again"
+            );
+        }
+        Ok(())
+    }
+
+    async fn remove(&self, name: &VolumeName, only_old: bool) -> Result<String> {
+        let _request = self.lock([Lock::Request(name.clone())]).await;
+        let volume = self.ledger.volume(name);
+        if only_old {
+            return Task::Upkeep(volume, Upkeep::RemoveOld)
+                .run()
+                .await
+                .map(|_| String::new());
+        }
+        let _custody = self.lock([Lock::Custody(name.clone())]).await;
+        if let Some(user) = self.users_of(name).first() {
+            bail!("{} still uses it", user.version.spec.names.record);
+        }
+        let is_replica = self
+            .record(name)
+            .is_some_and(|it| !it.ended && it.replicas.contains(&self.machine));
+        ensure!(
+            !is_replica,
+            "the machine keeps a replica of it; --old removes what was set aside"
+        );
+        self.end_record(name, &self.machine).await?;
+        Task::Upkeep(volume, Upkeep::Remove).run().await?;
+        self.ledger.update_all(|all| drop(all.remove(name))).await?;
+        Ok(String::new())
+    }
+
+    /// Takes a volume out of the records of a machine that is offline. Its files stay there.
+    ///
+    /// # Errors
+    /// The store does not answer.
+    pub async fn forget(&self, name: &VolumeName, machine: &MachineId) -> Result<()> {
+        self.end_record(name, machine).await?;
+        let records = self
+            .registry
+            .snapshot(&[records::RecordKind::Inventories])
+            .await?
+            .volumes;
+        if let Some(inventory) = records.inventories.get(machine) {
+            let mut inventory = (**inventory).clone();
+            inventory.volumes.remove(name);
+            self.registry.put_inventory(machine, &inventory).await?;
+        }
+        Ok(())
+    }
+
+    async fn end_record(&self, name: &VolumeName, holder: &MachineId) -> Result<()> {
+        if let Some(record) = self
+            .record(name)
+            .filter(|it| it.machine == *holder && !it.ended)
+        {
+            let ended = VolumeRecord {
+                ended: true,
+                ..record
+            };
+            ensure!(
+                self.membership()?.put_volume(name, &ended, None).await?,
+                "it is moving; try again"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn describe(backup: &VolumeBackup) -> String {
+    format!("backup {} of {}", backup.short_id(), date(backup.time))
+}
+
+fn prepared(reports: Vec<Report>) -> impl Iterator<Item = (Source, String)> {
+    reports.into_iter().filter_map(|report| match report {
+        Report::Prepared(source, text) => Some((source, text)),
+        _ => None,
+    })
+}

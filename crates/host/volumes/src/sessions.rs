@@ -1,0 +1,181 @@
+//! Both ends of a session in fleetd: it carries bytes between a task on one machine and a task on another.
+
+use std::convert::Infallible;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use axum::body::Body;
+use axum::http::Request;
+use futures_util::{StreamExt, stream};
+use model::MachineId;
+use model::volume::VolumeName;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::io::ReaderStream;
+use tokio_util::task::AbortOnDropHandle;
+use volume_plan::Pass;
+
+use crate::Volumes;
+use crate::ledger::Entries;
+use crate::task::Task;
+
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// The other machine may have read a record before this one has made its note.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a machine asks of another one.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Session {
+    /// To read a volume that the other machine holds.
+    Read {
+        /// The volume.
+        volume: VolumeName,
+        /// The generation that the holder must have.
+        generation: u64,
+        /// For a final pass, the holder must have released it.
+        pass: Pass,
+        /// How it is read.
+        reading: Reading,
+    },
+    /// To use the backups that the other machine keeps, with SFTP.
+    Backups,
+    /// To write these backups to the disk.
+    SyncBackups,
+}
+
+/// How a machine reads a volume.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Reading {
+    /// Its size, and the files that have changed since this time of the holder.
+    Changes(Duration),
+    /// With these arguments of `rsync --server`.
+    Rsync(Vec<String>),
+    /// Snapshots of btrfs.
+    Snapshots,
+}
+
+/// The socket on which tasks open sessions. Only root can enter its directory.
+pub(crate) fn socket_path() -> PathBuf {
+    Path::new(crate::TASK_DIRECTORY).join("sessions.sock")
+}
+
+impl Volumes {
+    /// Carries the sessions of this machine's tasks to other machines.
+    pub(crate) async fn forward_sessions(&self) -> io::Result<Infallible> {
+        // it remains from an earlier process
+        let _ = fs::remove_file(socket_path());
+        let (listener, mut sessions) = (UnixListener::bind(socket_path())?, JoinSet::new());
+        loop {
+            let (stream, _) = listener.accept().await?;
+            while sessions.try_join_next().is_some() {}
+            let volumes = self.clone();
+            sessions.spawn(async move {
+                if let Err(error) = volumes.forward(stream).await {
+                    tracing::debug!(%error, "a session about a volume has ended");
+                }
+            });
+        }
+    }
+
+    async fn forward(&self, stream: UnixStream) -> Result<()> {
+        let (from_task, mut to_task) = stream.into_split();
+        let (mut from_task, mut line) = (BufReader::new(from_task), String::new());
+        from_task.read_line(&mut line).await?;
+        let (machine, session): (MachineId, Session) = serde_json::from_str(&line)?;
+        let session = serde_json::to_string(&session)?;
+        let session = utf8_percent_encode(&session, NON_ALPHANUMERIC);
+        let request = Request::post(format!("/fleet/v2/volumes/session?session={session}"));
+        let body = Body::from_stream(ReaderStream::with_capacity(from_task, CHUNK_BYTES));
+        let response = match &self.cluster {
+            Some(cluster) => cluster.download(&machine, request, body).await,
+            None => Err(io::Error::other(
+                "the cluster has no certificates; see \"fleetctl cluster init\"",
+            )),
+        };
+        let answer = response.as_ref().map(drop).map_err(ToString::to_string);
+        to_task
+            .write_all((serde_json::to_string(&answer)? + "\n").as_bytes())
+            .await?;
+        pass_on(Body::from_stream(response?.into_stream()), to_task).await
+    }
+
+    /// Serves a session of another machine. Returns what flows back.
+    ///
+    /// # Errors
+    /// The machine does not hold what the session asks for, or lacks a program.
+    pub async fn serve_session(
+        &self,
+        session: Session,
+        to: MachineId,
+        input: Body,
+    ) -> Result<Body> {
+        let (task, held) = match session {
+            Session::Backups => (Task::KeepBackups, None),
+            Session::SyncBackups => (Task::SyncBackups, None),
+            Session::Read {
+                volume: name,
+                generation,
+                pass,
+                reading,
+            } => {
+                let volume = self.ledger.volume(&name);
+                let may_send = move |entries: &Entries| {
+                    entries.get(&name).map(|it| it.custody).is_some_and(|it| {
+                        it.held.is_some_and(|held| held.generation == generation)
+                            && it.claim.is_none()
+                            && (it.released || pass == Pass::Live)
+                    })
+                };
+                let mut entries = self.ledger.entries.subscribe();
+                let noted = timeout(NOTE_TIMEOUT, entries.wait_for(&may_send))
+                    .await
+                    .is_ok();
+                noted
+                    .then_some(())
+                    .ok_or_else(|| anyhow!("it cannot send {} now", volume.name))?;
+                (
+                    Task::Send {
+                        volume,
+                        generation,
+                        pass,
+                        reading,
+                        to,
+                    },
+                    Some((entries, may_send)),
+                )
+            }
+        };
+        let mut running = task.serve().await?;
+        let to_task = running.input.take().context("no pipe")?;
+        let feeding = AbortOnDropHandle::new(tokio::spawn(pass_on(input, to_task)));
+        let chunks = stream::try_unfold((running, feeding), |(mut running, feeding)| async move {
+            let chunk = running.output.fill_buf().await?.to_vec();
+            running.output.consume(chunk.len());
+            io::Result::Ok((!chunk.is_empty()).then_some((chunk, (running, feeding))))
+        });
+        let is_given_up = async move {
+            match held {
+                Some((mut entries, may_send)) => drop(entries.wait_for(|it| !may_send(it)).await),
+                None => std::future::pending().await,
+            }
+        };
+        Ok(Body::from_stream(chunks.take_until(is_given_up)))
+    }
+}
+
+async fn pass_on(from: Body, mut to: impl AsyncWrite + Unpin) -> Result<()> {
+    let mut chunks = pin!(from.into_data_stream());
+    while let Some(chunk) = chunks.next().await {
+        to.write_all(&chunk?).await?;
+    }
+    Ok(())
+}

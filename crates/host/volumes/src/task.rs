@@ -1,0 +1,244 @@
+//! The work on volumes that needs all rights of root: `fleetd volume task`.
+//!
+//! The first line of the standard input is the task, in JSON; it may contain secrets. A task prints
+//! reports, one on each line, and fails with a message on its standard error. It ends when its input is
+//! closed. Every task can be interrupted at any point and repeated.
+//!
+//! | file | content |
+//! |---|---|
+//! | `command` | runs programs |
+//! | `connect` | a task's end of a session |
+//! | `directory` | replaces, sets aside and deletes the directory of a volume |
+//! | `rsync` | copies a directory from its holder |
+//! | `pool` | the image with btrfs that contains a replicated volume |
+//! | `snapshots` | the snapshots in that image |
+//! | `replicate` | sends and receives snapshots |
+//! | `restic`, `backup` | a repository; makes and restores backups |
+//! | `freeze` | holds the processes of units while their files are read |
+
+mod backup;
+mod command;
+mod connect;
+mod directory;
+mod freeze;
+mod pool;
+mod replicate;
+mod restic;
+mod rsync;
+mod snapshots;
+
+use std::fs::File;
+use std::io::{self, BufRead, Read, Write};
+use std::os::fd::AsFd;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use api_types::v2::VolumeBackup;
+use model::MachineId;
+use model::volume::{OldKind, Replica};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use volume_plan::{Claim, Pass, Pull, Source};
+
+pub(crate) use self::command::is_installed;
+pub(crate) use self::directory::has_expired;
+pub(crate) use self::freeze::Writer;
+pub(crate) use self::restic::{Location, Repository};
+use crate::place::{Place, Volume};
+use crate::sessions::Reading;
+
+/// Something that a task does.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Task {
+    /// Succeeds if the machine can mount an image with btrfs.
+    ProbeBtrfs,
+    /// Changes a volume, after all earlier changes have ended.
+    Change(Volume, Change),
+    /// Looks after a volume, beside these changes.
+    Upkeep(Volume, Upkeep),
+    /// Uses a repository.
+    Restic(Repository, ResticTask),
+    /// Serves a session: lets a machine read this generation of a volume.
+    Send {
+        volume: Volume,
+        generation: u64,
+        pass: Pass,
+        reading: Reading,
+        to: MachineId,
+    },
+    /// Serves a session: lets a machine use the backups on this one.
+    KeepBackups,
+    /// Serves a session: writes these backups to the disk.
+    SyncBackups,
+}
+
+/// A step of `volume-plan` that changes the files of a volume.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Change {
+    /// With the holder's time of the previous pass; zero if there was none.
+    Pull(Pull, Duration),
+    Install(Claim),
+    SetAside(OldKind),
+    Discard,
+    Pack(u64),
+    Mount(u64),
+    Unpack,
+}
+
+/// What an operator, or the age of a directory, asks of a volume.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Upkeep {
+    /// Reports the source of a claim on the best that the machine has.
+    FindData,
+    /// Reports the source of a claim on an empty directory.
+    PrepareEmpty,
+    /// Deletes the volume with all that belongs to it.
+    Remove,
+    /// Deletes all that was set aside.
+    RemoveOld,
+    /// Deletes what a move has left behind, if its time has come.
+    Expire,
+}
+
+/// Something to do with a repository.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum ResticTask {
+    /// Creates the repository, or opens it.
+    Open,
+    /// Stores volumes, and reports the snapshot.
+    Store(Vec<Volume>, Vec<Writer>),
+    /// Stores the rest of the input, and reports the snapshot.
+    StoreDump,
+    /// Makes a backup of this snapshot, and reports all backups.
+    Complete(String),
+    /// Forgets old backups; with `true`, it also frees their space.
+    Thin(bool),
+    /// Reports all backups.
+    List,
+    /// Prints a backup as a tar archive.
+    Export(String),
+    /// Puts a backup beside the volumes, and reports the source of a claim for each.
+    Restore(String, Vec<Volume>),
+}
+
+/// A line that a task prints.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Report {
+    /// What the task is doing, for people.
+    Progress(String),
+    /// The copy has all changes before this time of the holder.
+    Copied(Duration),
+    /// What the machine has on its disk.
+    Replica(Replica),
+    /// The replica is as recent as the holder could make it.
+    CaughtUp,
+    /// A directory is ready for a claim; what it is, for people.
+    Prepared(Source, String),
+    /// The ID of a snapshot of restic.
+    Stored(String),
+    /// The backups in a repository, the oldest first.
+    Backups(Vec<VolumeBackup>),
+}
+
+/// Runs `fleetd volume ARGUMENTS`. Only fleetd and its tasks use that command.
+pub fn main(arguments: &[String]) -> ExitCode {
+    let result = match arguments.split_first() {
+        Some((verb, _)) if verb == "task" => read_task().and_then(Task::carry_out),
+        Some((verb, _)) if verb == "thaw" => freeze::thaw(),
+        Some((verb, rest)) if verb == "connect" => connect::relay(rest),
+        _ => Err(anyhow::anyhow!("did you mean \"fleetctl volume\"?")),
+    };
+    result.map_or_else(
+        |error| {
+            eprintln!("{error:#}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+/// Reads no byte after the first line: another program may get the rest.
+fn read_task() -> Result<Task> {
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    read_line(&mut io::BufReader::with_capacity(1, input))
+}
+
+impl Task {
+    fn carry_out(self) -> Result<()> {
+        if !self.reads_input() {
+            std::thread::spawn(|| {
+                // systemd then ends the programs that the task has started
+                let _ = io::stdin().read(&mut [0]);
+                std::process::exit(1);
+            });
+        }
+        match self {
+            Task::ProbeBtrfs => pool::probe(),
+            Task::Change(volume, change) => change.carry_out(&volume),
+            Task::Upkeep(volume, upkeep) => directory::keep_up(&Place::find(&volume)?, upkeep),
+            Task::Restic(repository, task) => backup::carry_out(&repository, task),
+            Task::Send {
+                volume,
+                generation,
+                pass,
+                reading,
+                to,
+            } => {
+                let place = Place::find(&volume)?;
+                match reading {
+                    Reading::Changes(since) => rsync::send_changes(&place, since, pass),
+                    Reading::Rsync(arguments) => rsync::send(&place, &arguments),
+                    Reading::Snapshots => replicate::send(&place, generation, pass, &to),
+                }
+            }
+            Task::KeepBackups => restic::keep_backups(),
+            Task::SyncBackups => restic::sync_backups(),
+        }
+    }
+
+    fn reads_input(&self) -> bool {
+        matches!(
+            self,
+            Task::Send { .. } | Task::KeepBackups | Task::Restic(_, ResticTask::StoreDump)
+        )
+    }
+}
+
+impl Change {
+    fn carry_out(self, volume: &Volume) -> Result<()> {
+        let _lock = command::lock(&volume.name)?;
+        let place = Place::find(volume)?;
+        match self {
+            Change::Pull(pull, since) => match pull.size {
+                Some(size) => replicate::receive(&place, &pull, size),
+                None => rsync::pull(&place, volume.layout, &pull, since),
+            },
+            Change::Install(claim) => directory::install(&place, claim),
+            Change::SetAside(kind) => directory::set_aside(&place, kind),
+            Change::Discard => directory::discard(&place),
+            Change::Pack(size) => directory::pack(&place, size),
+            Change::Mount(size) => directory::mount(&place, size),
+            Change::Unpack => directory::unpack(&place),
+        }
+    }
+}
+
+fn report(report: &Report) -> Result<()> {
+    write_line(&mut io::stdout(), report)
+}
+
+fn write_line(output: &mut impl Write, value: &impl Serialize) -> Result<()> {
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    output.write_all(&line)?;
+    Ok(output.flush()?)
+}
+
+fn read_line<T: DeserializeOwned>(input: &mut impl BufRead) -> Result<T> {
+    let mut line = String::new();
+    if input.read_line(&mut line)? == 0 {
+        bail!("the connection has ended");
+    }
+    serde_json::from_str(&line).context("malformed message")
+}

@@ -1,0 +1,177 @@
+//! Holds the processes of units while their files are read.
+//!
+//! It uses the freezer of control groups itself: `systemctl freeze` refuses a job that is running, and
+//! misses the containers of a pod. systemd runs `fleetd volume thaw` however the task ends.
+
+use std::fs;
+use std::io::IoSlice;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use model::volume::frozen_path;
+use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, UnixCredentials, sendmsg};
+use serde::{Deserialize, Serialize};
+use unitfile::UnitName;
+
+use super::command::{Process, run};
+
+/// The longest freeze.
+const LIMIT: Duration = Duration::from_secs(120);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A unit that may write to a volume.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Writer {
+    pub(crate) unit: UnitName,
+    pub(crate) is_container: bool,
+    pub(crate) is_up: bool,
+}
+
+/// Units that are frozen, until this is dropped.
+pub(super) struct Frozen {
+    marks: Vec<PathBuf>,
+    /// The main processes of the units with `WatchdogSec=`.
+    watched: Vec<i32>,
+    since: Instant,
+}
+
+impl Frozen {
+    pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
+        let mark = |it: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&it.unit));
+        let marks = writers.iter().map(mark).collect();
+        let mut frozen = Frozen {
+            marks,
+            watched: Vec::new(),
+            since: Instant::now(),
+        };
+        let mut groups = Vec::new();
+        for writer in writers {
+            let properties = "--property=ControlGroup,MainPID,WatchdogUSec";
+            let shown = run!("systemctl", "show", properties, "--", writer.unit.as_str())?;
+            let value = |name: &str| {
+                shown
+                    .lines()
+                    .find_map(|it| it.strip_prefix(name))
+                    .unwrap_or_default()
+            };
+            groups.extend(Some(value("ControlGroup=").to_owned()).filter(|it| !it.is_empty()));
+            if !["0", "infinity"].contains(&value("WatchdogUSec=")) {
+                frozen
+                    .watched
+                    .extend(value("MainPID=").parse::<i32>().ok().filter(|it| *it > 0));
+            }
+            if writer.is_container {
+                groups.extend(container_groups(&writer.unit)?);
+            }
+        }
+        let groups = Vec::from_iter(groups.iter().map(|it| format!("/sys/fs/cgroup{it}")));
+        fs::write(list_path()?, groups.join("\n"))?;
+        frozen.excuse();
+        for group in groups.iter().map(Path::new).filter(|it| it.exists()) {
+            fs::write(group.join("cgroup.freeze"), "1").context("cannot freeze the unit")?;
+            while fs::read_to_string(group.join("cgroup.events"))
+                .is_ok_and(|it| it.contains("frozen 0"))
+            {
+                frozen.pause()?;
+            }
+        }
+        Ok(frozen)
+    }
+
+    /// Waits for a program that prints little, and returns its output.
+    pub(super) fn wait_for(&self, mut process: Process) -> Result<String> {
+        while process.child.try_wait()?.is_none() {
+            self.pause()?;
+        }
+        process.finish(0)
+    }
+
+    fn pause(&self) -> Result<()> {
+        let limit = LIMIT.as_secs();
+        ensure!(
+            self.since.elapsed() < LIMIT || self.marks.is_empty(),
+            "the unit would be frozen for more than {limit} s; use VolumeDump= or VolumeMode=replicate"
+        );
+        self.excuse();
+        std::thread::sleep(POLL_INTERVAL);
+        Ok(())
+    }
+
+    /// Keeps health checks and watchdogs from taking the freeze for a failure.
+    fn excuse(&self) {
+        self.marks
+            .iter()
+            .for_each(|it| drop(fs::write(it, "frozen\n")));
+        self.watched.iter().for_each(|it| drop(feed_watchdog(*it)));
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.excuse();
+        // systemd tries it again
+        let _ = thaw();
+    }
+}
+
+/// The control groups of a Quadlet's containers. Those of a pod are outside of their service.
+fn container_groups(unit: &UnitName) -> Result<Vec<String>> {
+    let filter = format!("--filter=label=PODMAN_SYSTEMD_UNIT={unit}");
+    let processes = run!("podman", "ps", "--format={{.Pid}}", filter)?;
+    let group = |process: &str| {
+        let groups = fs::read_to_string(format!("/proc/{process}/cgroup")).ok()?;
+        groups
+            .lines()
+            .find_map(|it| it.strip_prefix("0::"))
+            .map(str::to_owned)
+    };
+    Ok(processes.lines().filter_map(group).collect())
+}
+
+/// Sends `WATCHDOG=1` in the name of a process.
+fn feed_watchdog(pid: i32) -> Result<()> {
+    let sender = UnixCredentials::from(nix::libc::ucred {
+        pid,
+        uid: 0,
+        gid: 0,
+    });
+    let (socket, systemd) = (
+        UnixDatagram::unbound()?,
+        UnixAddr::new("/run/systemd/notify")?,
+    );
+    let (message, control) = (
+        [IoSlice::new(b"WATCHDOG=1")],
+        [ControlMessage::ScmCredentials(&sender)],
+    );
+    sendmsg(
+        socket.as_raw_fd(),
+        &message,
+        &control,
+        MsgFlags::MSG_DONTWAIT,
+        Some(&systemd),
+    )?;
+    Ok(())
+}
+
+/// The file with the control groups that this task has frozen.
+fn list_path() -> Result<PathBuf> {
+    let task = std::env::var("INVOCATION_ID").context("INVOCATION_ID")?;
+    Ok(Path::new(crate::TASK_DIRECTORY).join(format!("{task}.frozen")))
+}
+
+/// Thaws what this task has frozen.
+pub(super) fn thaw() -> Result<()> {
+    let list = list_path()?;
+    let Ok(groups) = fs::read_to_string(&list) else {
+        return Ok(());
+    };
+    // a group is gone if its unit was killed meanwhile
+    groups
+        .lines()
+        .for_each(|it| drop(fs::write(Path::new(it).join("cgroup.freeze"), "0")));
+    Ok(fs::remove_file(list)?)
+}

@@ -1,0 +1,241 @@
+//! The image with btrfs that contains a replicated volume. Its space is reserved, so a full volume harms
+//! no other one.
+//!
+//! `/var/lib/fleet-volumes/NAME.img` is mounted at `/var/lib/fleet-volumes/NAME`, and has these subvolumes:
+//!
+//! | name | content |
+//! |---|---|
+//! | `live` | the volume, on its holder; it is also mounted at the volume's path |
+//! | `next` | is about to become `live` |
+//! | `snapshots/GENERATION-TIME` | see `snapshots` |
+//! | `backup-ID` | the content of the latest backup |
+//! | `replaced-TIME` | an earlier `live` |
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use model::volume::VolumeName;
+
+use super::command::{command, create_directory, output, remove, rename, require_space, run, sync};
+use super::rsync;
+
+const DIRECTORY: &str = "/var/lib/fleet-volumes";
+
+pub(super) const LIVE: &str = "live";
+pub(super) const NEXT: &str = "next";
+pub(super) const BACKUP_PREFIX: &str = "backup-";
+
+/// Reading must not count as a change, and discarding would give the reserved space away.
+const MOUNT_OPTIONS: &str = "noatime,nodiscard";
+
+/// A smaller file system keeps data and metadata in the same chunks, so that neither runs out first.
+const MIXED_BELOW: u64 = 2 << 30;
+
+/// A mounted image.
+pub(super) struct Pool {
+    root: PathBuf,
+    image: PathBuf,
+}
+
+/// Fails if the machine cannot mount an image with btrfs.
+pub(super) fn probe() -> Result<()> {
+    ensure!(Path::new("/dev/loop-control").exists(), "no loop devices");
+    if !fs::read_to_string("/proc/filesystems")?.contains("btrfs") {
+        run!("modprobe", "--dry-run", "btrfs")?;
+    }
+    Ok(())
+}
+
+impl Pool {
+    fn of(volume: &VolumeName) -> Pool {
+        let root = Path::new(DIRECTORY).join(volume.file_name());
+        Pool {
+            image: root.with_extension("img"),
+            root,
+        }
+    }
+
+    pub(super) fn exists(volume: &VolumeName) -> bool {
+        Pool::of(volume).image.exists()
+    }
+
+    /// Mounts the image of a volume, if it has one.
+    pub(super) fn open(volume: &VolumeName) -> Result<Option<Pool>> {
+        let pool = Pool::of(volume);
+        if !pool.image.exists() {
+            return Ok(None);
+        }
+        if pool.device().is_none() {
+            pool.mount()?;
+        }
+        Ok(Some(pool))
+    }
+
+    /// Creates the image of a volume or lets it grow, and mounts it.
+    pub(super) fn create(volume: &VolumeName, size: u64) -> Result<Pool> {
+        let pool = Pool::of(volume);
+        if !pool.image.exists() {
+            pool.format(size)?;
+        }
+        if pool.device().is_none() {
+            pool.mount()?;
+        }
+        if pool.size()? < size {
+            reserve(&pool.image, size - pool.size()?, size)?;
+        }
+        let device = pool.device().context("its image is not mounted")?;
+        if super::command::space(&pool.root)?.1 + (1 << 20) < pool.size()? {
+            run!("losetup", "--set-capacity", device)?;
+            run!("btrfs", "filesystem", "resize", "max", &pool.root)?;
+        }
+        create_directory(&pool.path(super::snapshots::DIRECTORY), 0o700)?;
+        Ok(pool)
+    }
+
+    fn format(&self, size: u64) -> Result<()> {
+        create_directory(DIRECTORY.as_ref(), 0o700)?;
+        let new = self.image.with_extension("new");
+        File::create(&new)?;
+        // only btrfs below the image knows this attribute; without it, the reservation would not last
+        let _ = run!("chattr", "+C", &new);
+        let mut mkfs = command!(
+            "mkfs.btrfs",
+            "--quiet",
+            "--nodiscard",
+            "--metadata=single",
+            "--data=single"
+        );
+        mkfs.args((size < MIXED_BELOW).then_some("--mixed"))
+            .arg(&new);
+        let formatted = reserve(&new, size, size).and_then(|()| output(&mut mkfs));
+        if formatted.is_err() {
+            remove(&new)?;
+        }
+        formatted.and_then(|_| rename(&new, &self.image))
+    }
+
+    /// Another mount namespace may still have the file system, and a second loop device would damage it.
+    fn mount(&self) -> Result<()> {
+        create_directory(&self.root, 0o700)?;
+        let device = run!("losetup", "--find", "--show", "--nooverlap", &self.image)?;
+        let device = device.trim();
+        // spares the second copy in the page cache, where the file system below allows it
+        let _ = run!("losetup", "--direct-io=on", device);
+        let mounted = run!(
+            "mount",
+            "-t",
+            "btrfs",
+            "-o",
+            MOUNT_OPTIONS,
+            device,
+            &self.root
+        );
+        // the device then goes away with its last user
+        run!("losetup", "--detach", device)?;
+        mounted.map(drop)
+    }
+
+    /// The loop device, if the image is mounted.
+    pub(super) fn device(&self) -> Option<String> {
+        let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
+        let root = fs::canonicalize(&self.root).ok()?;
+        mounts.lines().find_map(|line| {
+            let mut fields = line.split(' ');
+            let device = fields.next()?;
+            (root == Path::new(fields.next()?)).then(|| device.to_owned())
+        })
+    }
+
+    pub(super) fn size(&self) -> Result<u64> {
+        Ok(fs::metadata(&self.image)?.len())
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.root.join(name)
+    }
+
+    /// The names in the top directory that begin with `prefix`.
+    pub(super) fn names(&self, prefix: &str) -> Result<Vec<String>> {
+        let entries = fs::read_dir(&self.root)?.flatten();
+        let names = entries.filter_map(|it| it.file_name().into_string().ok());
+        Ok(names.filter(|it| it.starts_with(prefix)).collect())
+    }
+
+    /// Deletes a subvolume, if it exists.
+    pub(super) fn delete(&self, name: &str) -> Result<()> {
+        if self.path(name).exists() {
+            run!("btrfs", "subvolume", "delete", self.path(name))?;
+        }
+        Ok(())
+    }
+
+    /// Makes `next` a writable snapshot of a subvolume.
+    pub(super) fn prepare_from(&self, name: &str) -> Result<()> {
+        self.delete(NEXT)?;
+        run!(
+            "btrfs",
+            "subvolume",
+            "snapshot",
+            self.path(name),
+            self.path(NEXT)
+        )
+        .map(drop)
+    }
+
+    /// Makes `next` the newest snapshot, from which the previous holder continues when it returns.
+    pub(super) fn prepare_from_replica(&self) -> Result<()> {
+        self.renew_pins()?;
+        self.prepare_from(
+            &self
+                .snapshots()?
+                .pop()
+                .context("its replica has disappeared")?
+                .path(),
+        )
+    }
+
+    /// Makes `next` a copy of a directory. It shares the blocks that the newest snapshot has too.
+    pub(super) fn prepare_from_directory(&self, directory: &Path) -> Result<()> {
+        if let Some(snapshot) = self.snapshots()?.last() {
+            self.prepare_from(&snapshot.path())?;
+        } else {
+            self.delete(NEXT)?;
+            run!("btrfs", "subvolume", "create", self.path(NEXT))?;
+        }
+        let copied = rsync::copy_locally(directory, &self.path(NEXT));
+        if copied.is_err() {
+            self.delete(NEXT)?;
+        }
+        copied
+    }
+
+    /// Deletes the image if it has no data any more.
+    pub(super) fn remove_if_unused(self) -> Result<()> {
+        let is_used = self.path(LIVE).exists()
+            || !self.names("replaced-")?.is_empty()
+            || !self.snapshots()?.is_empty();
+        if is_used {
+            sync(&self.root)
+        } else {
+            self.remove_image()
+        }
+    }
+
+    /// Deletes the image of a volume, if it has one.
+    pub(super) fn remove(volume: &VolumeName) -> Result<()> {
+        Pool::of(volume).remove_image()
+    }
+
+    fn remove_image(&self) -> Result<()> {
+        if self.device().is_some() {
+            run!("umount", &self.root)?;
+        }
+        remove(&self.root).and_then(|()| remove(&self.image))
+    }
+}
+
+fn reserve(image: &Path, added: u64, size: u64) -> Result<()> {
+    require_space(DIRECTORY.as_ref(), added)?;
+    run!("fallocate", "--length", size.to_string(), image).map(drop)
+}

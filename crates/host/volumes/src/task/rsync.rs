@@ -1,0 +1,199 @@
+//! Copies a directory from its holder, in passes.
+//!
+//! rsync skips a file whose size and time are equal, and a write through `mmap` to a page that is dirty
+//! changes neither. So each pass begins when the holder has no dirty pages, and the next pass compares the
+//! content of all files whose inodes have changed since then.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, BufWriter, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+use volume_plan::{Pass, Pull};
+
+use super::command::{Process, command, output, require_space, sync};
+use super::{Report, connect, directory, read_line, report, write_line};
+use crate::files::survey;
+use crate::place::{Layout, Place};
+use crate::sessions::{Reading, Session};
+use crate::unix_time;
+
+/// Keeps owners, modes, times, hard links, ACLs, extended attributes and holes.
+const EXACT: [&str; 5] = [
+    "-aHAXS",
+    "--delete",
+    "--inplace",
+    "--no-whole-file",
+    "--modify-window=-1",
+];
+
+/// rsync's exit code if files have disappeared while it read them.
+const VANISHED: i32 = 24;
+
+/// Another live pass follows one that took longer, to shorten the pause.
+const SHORT_PASS: Duration = Duration::from_secs(3);
+const MAX_LIVE_PASSES: usize = 3;
+
+/// The times of files lag behind the clock, on some file systems by a second.
+pub(super) const TIME_GRANULARITY: Duration = Duration::from_secs(1);
+
+/// The holder's first line. The paths of the changed files follow, each with a NUL.
+#[derive(Serialize, Deserialize)]
+struct Changes {
+    /// All later writes show in the times of inodes.
+    time: Duration,
+    bytes: u64,
+}
+
+/// Serves [`Reading::Changes`].
+pub(super) fn send_changes(place: &Place, since: Duration, pass: Pass) -> Result<()> {
+    directory::require_replaceable(place)?;
+    ensure!(
+        place.directory.is_dir(),
+        "{} has disappeared",
+        place.directory.display()
+    );
+    ensure!(super::is_installed("rsync"), "rsync is not installed");
+    let mut output = BufWriter::new(connect::accept()?);
+    let time = unix_time().saturating_sub(TIME_GRANULARITY);
+    if pass == Pass::Live {
+        sync(&place.directory)?;
+    }
+    let found = survey(&place.directory, since)?;
+    write_line(
+        &mut output,
+        &Changes {
+            time,
+            bytes: found.bytes,
+        },
+    )?;
+    for path in found.changed.iter().filter(|it| !it.as_os_str().is_empty()) {
+        output.write_all(path.as_os_str().as_bytes())?;
+        output.write_all(&[0])?;
+    }
+    output.write_all(&[0])?;
+    Ok(output.flush()?)
+}
+
+/// Serves [`Reading::Rsync`].
+pub(super) fn send(place: &Place, arguments: &[String]) -> Result<()> {
+    let is_reading = arguments.iter().take(2).eq(["--server", "--sender"]);
+    ensure!(is_reading, "rsync may only read a volume");
+    connect::hand_over(
+        Command::new("rsync")
+            .args(arguments)
+            .current_dir(&place.directory),
+    )
+}
+
+/// Brings the directory `incoming` up to date.
+pub(super) fn pull(place: &Place, layout: Layout, pull: &Pull, mut since: Duration) -> Result<()> {
+    directory::require_replaceable(place)?;
+    let incoming = directory::create_work(place)?.join(directory::INCOMING);
+    for _ in 0..MAX_LIVE_PASSES {
+        let started = Instant::now();
+        since = prepare_pass(place, &incoming, pull, since)?;
+        copy(place, layout, pull, &incoming)?;
+        sync(&incoming)?;
+        report(&Report::Copied(since))?;
+        if pull.pass == Pass::Final || started.elapsed() < SHORT_PASS {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn session(place: &Place, pull: &Pull, reading: Reading) -> Session {
+    Session::Read {
+        volume: place.name.clone(),
+        generation: pull.generation,
+        pass: pull.pass,
+        reading,
+    }
+}
+
+/// Makes rsync compare the files that have changed on the holder. Returns the time for the next pass.
+fn prepare_pass(place: &Place, incoming: &Path, pull: &Pull, since: Duration) -> Result<Duration> {
+    let mut holder = connect::open(&pull.from, &session(place, pull, Reading::Changes(since)))?;
+    let changes: Changes = read_line(&mut holder)?;
+    if pull.pass == Pass::Live {
+        let present = survey(incoming, Duration::MAX).map_or(0, |it| it.bytes);
+        require_space(&place.work, changes.bytes.saturating_sub(present))?;
+    }
+    for path in holder.split(0) {
+        match path? {
+            end if end.is_empty() => return Ok(changes.time),
+            path => distrust(&incoming.join(OsStr::from_bytes(&path)))?,
+        }
+    }
+    anyhow::bail!("the connection has ended")
+}
+
+fn distrust(path: &Path) -> Result<()> {
+    let metadata = fs::symlink_metadata(path)
+        .ok()
+        .filter(fs::Metadata::is_file);
+    // an earlier pass may have copied a link in the place of a directory
+    let Some(metadata) = metadata.filter(|_| fs::canonicalize(path).is_ok_and(|it| it == path))
+    else {
+        return Ok(());
+    };
+    let result = if metadata.nlink() > 1 {
+        // the holder may have separated its names, and rsync would write to all of them
+        fs::remove_file(path)
+    } else {
+        let other =
+            SystemTime::UNIX_EPOCH + Duration::from_secs(if metadata.mtime() == 0 { 2 } else { 0 });
+        File::open(path).and_then(|it| it.set_modified(other))
+    };
+    result.with_context(|| format!("cannot update {}", path.display()))
+}
+
+fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<()> {
+    let mut rsync = command!(
+        "rsync",
+        "--info=progress2",
+        "--no-inc-recursive",
+        "--outbuf=N"
+    );
+    let session = session(place, pull, Reading::Rsync(Vec::new()));
+    let shell = connect::remote_shell(&mut rsync, &pull.from, &session)?;
+    rsync
+        .args(EXACT)
+        .args(layout.is_for_container.then_some("--numeric-ids"));
+    let mut process = Process::start(
+        rsync
+            .args(["--blocking-io", "-e", &shell, "holder:./"])
+            .arg(incoming),
+    )?;
+    let lines = process
+        .child
+        .stdout
+        .take()
+        .map(|it| BufReader::new(it).split(b'\r'));
+    let mut reported = Instant::now();
+    for line in lines.into_iter().flatten() {
+        let line = String::from_utf8_lossy(&line?).into_owned();
+        let percent = line.split_whitespace().find_map(|it| it.strip_suffix('%'));
+        if let Some(percent) = percent.filter(|_| reported.elapsed() > SHORT_PASS) {
+            reported = Instant::now();
+            report(&Report::Progress(format!("{percent} %")))?;
+        }
+    }
+    process
+        .finish(if pull.pass == Pass::Live { VANISHED } else { 0 })
+        .map(drop)
+}
+
+/// Makes `to` an exact copy of `from`, and writes only the blocks that differ.
+pub(super) fn copy_locally(from: &Path, to: &Path) -> Result<()> {
+    let mut rsync = command!("rsync", "--numeric-ids", "--ignore-times");
+    output(rsync.args(EXACT).arg(from.join("")).arg(to))?;
+    sync(to)
+}

@@ -1,0 +1,138 @@
+//! What a deployment means for the data of its units.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::deployment::{Action, Content};
+use model::files::{self, words};
+use model::volume::{self, DATA_DIRECTORY, VolumeName};
+use model::{Cluster, Requirements};
+use quadlet::{MountSource, Quadlet};
+use unitfile::{UnitFile, UnitName};
+
+use crate::DesiredUnit;
+
+type Desired = BTreeMap<UnitName, DesiredUnit>;
+
+fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements> {
+    cluster.units.get(unit)?.requirements.as_deref()
+}
+
+/// The units whose data must be backed up first: they change, or a job of the deployment runs.
+pub(crate) fn units_to_back_up(
+    desired: &Desired,
+    content: &Content,
+    cluster: &Cluster,
+) -> Vec<String> {
+    let requirements =
+        |unit: &UnitName| Some(Requirements::from_unit_file(unit, &desired.get(unit)?.file));
+    let changing = content
+        .units
+        .iter()
+        .filter(|it| it.action != Action::Unchanged);
+    let changing = BTreeSet::from_iter(changing.map(|it| &it.name));
+    let runs_job = changing
+        .iter()
+        .any(|it| requirements(it).is_some_and(|it| it.is_job));
+    let has_data = |unit: &UnitName| {
+        let volumes = present(cluster, unit).and_then(Requirements::managed_volumes);
+        volumes.is_some_and(|it| {
+            it.names
+                .iter()
+                .all(|name| cluster.volumes.managed(name).is_some())
+        })
+    };
+    let asks = |unit: &UnitName| {
+        requirements(unit)
+            .and_then(|it| it.volumes)
+            .is_some_and(|it| it.backup_before_deployment)
+    };
+    let units = desired
+        .keys()
+        .filter(|it| (runs_job || changing.contains(it)) && has_data(it) && asks(it));
+    units.map(ToString::to_string).collect()
+}
+
+/// Warns of data that a move, this deployment or the next one would take from a unit.
+pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) -> Vec<String> {
+    let mut wanted = BTreeSet::new();
+    let mut warnings = BTreeSet::new();
+    for (name, unit) in desired.iter().filter(|(name, _)| !name.is_template()) {
+        let requirements = Requirements::from_unit_file(name, &unit.file);
+        wanted.extend(requirements.volume_names().iter().cloned());
+        let service = name.template().unwrap_or_else(|| name.clone());
+        let is_known = present(cluster, name)
+            .is_some_and(|it| it.local_volumes() == requirements.local_volumes());
+        let can_move = !requirements.sticky
+            && requirements.machine_id.is_none()
+            && requirements.peers.is_empty();
+        if can_move && !is_known && !requirements.local_volumes().is_empty() {
+            let place = if service == *name {
+                format!(" in {}", volume::list(requirements.local_volumes()))
+            } else {
+                String::new()
+            };
+            warnings.insert(format!(
+                "WARNING: {service} leaves its data{place} behind when it moves; set VolumeMode=follow or \
+                 replicate in [X-Fleet], or scratch if that does not matter"
+            ));
+        }
+        warnings.extend(written_files(&unit.file).map(|path| {
+            format!("WARNING: {service}: later versions delete what it writes to {path}; use a StateDirectory=")
+        }));
+    }
+    let changing = content
+        .units
+        .iter()
+        .filter(|it| it.action != Action::Unchanged);
+    warnings.extend(changing.flat_map(|it| given_up(&it.name, &wanted, cluster)));
+    warnings.into_iter().collect()
+}
+
+/// The writable paths among the files that travel with a unit.
+fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
+    let paths = file.values("Service", "ReadWritePaths").flat_map(words);
+    paths.filter(|it| {
+        it.trim_start_matches(['-', '+'])
+            .starts_with(&format!("{}/", files::DIRECTORY))
+    })
+}
+
+/// The volumes of a unit that no unit of the directory has any more, as after a new name.
+fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<String> {
+    let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
+    let volumes =
+        volumes.filter(|it| it.mode != volume::VolumeMode::Scratch && !unit.is_template());
+    let names = volumes.iter().flat_map(|it| &it.names);
+    let unwanted = names.filter(|name| !wanted.iter().any(|it| name.is_within(it)));
+    let warning = |name: &VolumeName| {
+        let holder = cluster.volumes.managed(name).map(|it| &it.machine);
+        let machine = holder.or(cluster.targets.get(unit))?.short();
+        Some(format!(
+            "WARNING: the data of {unit} in {} stays on machine {machine}, and no unit of the directory gets it",
+            directories(name, unit, cluster)
+        ))
+    };
+    unwanted.filter_map(warning).collect()
+}
+
+/// A volume as its unit's author knows it: for a Quadlet, by its relative directories.
+fn directories(name: &VolumeName, unit: &UnitName, cluster: &Cluster) -> String {
+    let file = cluster
+        .units
+        .get(unit)
+        .and_then(|it| cluster.files.get(&it.hash));
+    let quadlet = file.and_then(|it| Quadlet::of(&it.file));
+    let mounts = quadlet
+        .iter()
+        .filter(|_| name.to_string().starts_with(DATA_DIRECTORY))
+        .flat_map(Quadlet::mounts);
+    let paths = Vec::from_iter(mounts.filter_map(|mount| match mount.source {
+        MountSource::Relative(path) if mount.is_writable => Some(format!("{name}/{path}")),
+        _ => None,
+    }));
+    if paths.is_empty() {
+        name.to_string()
+    } else {
+        paths.join(", ")
+    }
+}

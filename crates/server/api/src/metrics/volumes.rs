@@ -1,0 +1,42 @@
+//! The metrics of the volumes that units use.
+
+use api_types::v2::{Volume, VolumeState};
+
+use super::Page;
+
+pub(super) fn write(volumes: &[Volume], page: &Page) {
+    let in_use = || {
+        volumes
+            .iter()
+            .filter(|it| it.state == VolumeState::InUse && it.is_managed())
+    };
+    let gauges = |name, help, value: fn(&Volume) -> Option<f64>| {
+        let rows = in_use().filter_map(|it| Some(([&*it.name, it.units.first()?], value(it)?)));
+        page.gauges(name, help, &["volume", "unit"], rows);
+    };
+    gauges(
+        "fleet_volume_problems",
+        "Backups of a volume that have failed or are overdue, and replicas that fail",
+        |it| Some(it.problems.len() as f64),
+    );
+    gauges(
+        "fleet_volume_last_backup_timestamp_seconds",
+        "Unix time of the latest backup of a volume",
+        |it| it.backup_time.map(|time| time as f64),
+    );
+    gauges(
+        "fleet_volume_survives_machine",
+        "1 if the units of a replicated volume would continue without its machine",
+        |it| it.is_replicated().then(|| it.survives.into()),
+    );
+    let ages = in_use().flat_map(|volume| {
+        let replicas = volume.replicas.iter();
+        replicas.filter_map(|it| Some(([&*volume.name, &it.machine_id], it.age_seconds? as f64)))
+    });
+    page.gauges(
+        "fleet_volume_replica_age_seconds",
+        "Time for which a replica may lack writes",
+        &["volume", "machine"],
+        ages,
+    );
+}

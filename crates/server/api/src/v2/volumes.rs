@@ -1,0 +1,229 @@
+//! `/fleet/v2/volumes`: lists the volumes, and passes requests about them to the machine that can do them.
+
+mod choice;
+pub(crate) mod target;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use api_types::v2::{Volume, VolumeAction, VolumeReply, VolumeRequest, Volumes};
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{Request, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use members::Caller;
+use model::{Event, MachineId};
+use tokio::sync::mpsc::Receiver;
+
+use self::choice::{Choice, choose};
+use super::stream::{self, LineSource, streaming_response};
+use crate::ask_machines::{Answer, Errors, ask_machines};
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::{QueryParameters, read_json};
+use crate::selection::Selection;
+use crate::{Api, clock, json};
+
+/// `GET /fleet/v2/volumes`
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let selection = Selection::parse(&query)?;
+    let mut volumes = api.all_volumes().await?;
+    volumes.retain(|volume| {
+        let mut units = volume.units.iter().filter_map(|it| it.parse().ok());
+        selection
+            .machine
+            .iter()
+            .all(|it| it.as_str() == volume.machine_id)
+            && (query.first("unit").is_none() || units.any(|it| selection.has_unit(&it)))
+    });
+    let mut errors = Errors::new();
+    if query.is_on("sizes") {
+        let online = volumes.iter().filter(|it| !it.offline);
+        let machines = BTreeSet::from_iter(online.filter_map(|it| it.machine_id.parse().ok()));
+        let measured: Volumes =
+            ask_machines(&api, machines, &uri, measure(&api, volumes.clone())).await?;
+        for volume in &mut volumes {
+            let is_same = |it: &&Volume| {
+                (&it.machine_id, &it.name, &it.path)
+                    == (&volume.machine_id, &volume.name, &volume.path)
+            };
+            volume.size_bytes = measured
+                .volumes
+                .iter()
+                .find(is_same)
+                .and_then(|it| it.size_bytes);
+        }
+        errors = measured.errors;
+    }
+    Ok(json::response(&Volumes { volumes, errors }))
+}
+
+async fn measure(api: &Api, mut volumes: Vec<Volume>) -> io::Result<Vec<Volume>> {
+    let own = api.volumes().map_err(|it| io::Error::other(it.message))?;
+    volumes.retain(|it| {
+        api.this_machine()
+            .is_ok_and(|(id, _)| id.as_str() == it.machine_id)
+    });
+    let wanted = volumes
+        .iter()
+        .map(|it| Ok((it.name.parse().map_err(io::Error::other)?, it.path.clone())));
+    let sizes = own.sizes(wanted.collect::<io::Result<_>>()?).await;
+    let measured = volumes.into_iter().zip(sizes);
+    Ok(measured
+        .map(|(volume, size_bytes)| Volume {
+            size_bytes,
+            ..volume
+        })
+        .collect())
+}
+
+impl Answer for Volumes {
+    const ROUTE: &str = "volumes";
+    type Item = Volume;
+
+    fn new(volumes: Vec<Volume>, errors: Errors) -> Self {
+        Volumes { volumes, errors }
+    }
+
+    fn into_parts(self) -> (Vec<Volume>, Errors) {
+        (self.volumes, self.errors)
+    }
+
+    fn machine_of(item: &Volume) -> &str {
+        &item.machine_id
+    }
+}
+
+/// `POST /fleet/v2/volumes`
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let VolumeRequest { action, machine_id } = read_json(body).await?;
+    let selected = (!machine_id.is_empty()).then(|| MachineId::parse(&machine_id));
+    let selected = selected.transpose().map_err(ApiError::bad_request)?;
+    let (own, (this_machine, _)) = (api.volumes()?, api.this_machine()?);
+    // a member has checked the request, and has recorded it
+    if matches!(caller, Caller::Machine(_)) && selected.as_ref() == Some(this_machine) {
+        return Ok(streaming_response(
+            own.carry_out(action),
+            api.closing.clone(),
+        ));
+    }
+    let (asked, here) = (action.clone(), this_machine.clone());
+    let choice = api
+        .query(move |it| choose(it.cluster(), &asked, selected, &here))
+        .await??;
+    if let Some(event) = event(&action, &Author::of(Some(&caller)).0) {
+        let recorded = api.registry.record_event(this_machine, event).await;
+        recorded.map_err(|error| ApiError::registry("recording an event", &error))?;
+    }
+    match choice {
+        Choice::Forget(volume, machine) => {
+            own.forget(&volume, &machine).await.map_err(failed)?;
+            let note = format!(
+                "machine {} is offline, and keeps the files",
+                machine.short()
+            );
+            Ok(stream::response(line(&VolumeReply::Done(note))))
+        }
+        Choice::Ask(machine) if machine == *this_machine => Ok(streaming_response(
+            own.carry_out(action),
+            api.closing.clone(),
+        )),
+        Choice::Ask(machine) => {
+            let cluster = api.cluster.as_ref().ok_or_else(ApiError::cannot_forward)?;
+            let request = line(&VolumeRequest {
+                action,
+                machine_id: machine.to_string(),
+            });
+            let response = cluster
+                .download(&machine, Request::post("/fleet/v2/volumes"), request)
+                .await;
+            let response = response.map_err(|error| {
+                ApiError::new(
+                    StatusCode::BAD_GATEWAY,
+                    format!("machine {}: {error}", machine.short()),
+                )
+            })?;
+            Ok(stream::response(Body::from_stream(response.into_stream())))
+        }
+    }
+}
+
+/// Names the user who replaces, deletes or reads data.
+fn event(action: &VolumeAction, author: &str) -> Option<Event> {
+    let (unit, request) = match action {
+        VolumeAction::Backup { .. } | VolumeAction::ListBackups { .. } => return None,
+        VolumeAction::Export { unit, .. } => (unit, "export of a backup"),
+        VolumeAction::Restore { unit, .. } => (unit, "restore of its volumes"),
+        VolumeAction::Adopt { unit, empty: false } => (unit, "adoption of its volumes"),
+        VolumeAction::Adopt { unit, empty: true } => (unit, "start without data"),
+        VolumeAction::Remove { volume, old } => {
+            let what = if *old { "what was set aside of " } else { "" };
+            let reason = format!("removal of {what}{volume} by {author}");
+            return Some(Event::new(model::event::EventKind::Requested).with_reason(reason));
+        }
+    };
+    Some(Event::requested(&unit.parse().ok()?, request, author))
+}
+
+/// `POST /fleet/v2/volumes/session`
+pub(crate) async fn session(
+    State(api): State<Arc<Api>>,
+    Extension(caller): Extension<Caller>,
+    query: QueryParameters,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let Caller::Machine(machine) = caller else {
+        return Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            "only members open sessions",
+        ));
+    };
+    let session = serde_json::from_str(query.first("session").unwrap_or_default());
+    let served =
+        api.volumes()?
+            .serve_session(session.map_err(ApiError::bad_request)?, machine, body);
+    Ok(served.await.map_err(failed)?.into_response())
+}
+
+fn failed(error: impl std::fmt::Display) -> ApiError {
+    ApiError::conflict(format!("{error:#}"))
+}
+
+fn line(value: &impl serde::Serialize) -> Bytes {
+    // these types have no maps with other keys than texts
+    (serde_json::to_string(value).unwrap_or_default() + "\n").into()
+}
+
+impl LineSource for Receiver<VolumeReply> {
+    async fn next_lines(&mut self) -> Option<Bytes> {
+        self.recv().await.as_ref().map(line)
+    }
+}
+
+impl Api {
+    /// Returns the directories of all volumes, without their sizes.
+    pub(crate) async fn all_volumes(&self) -> Result<Vec<Volume>, ApiError> {
+        self.query(|it| Volume::all(it.cluster(), clock::unix_time()))
+            .await
+    }
+
+    fn volumes(&self) -> Result<&volumes::Volumes, ApiError> {
+        let missing = || {
+            ApiError::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "the fleetd of a user keeps no volumes",
+            )
+        };
+        self.volumes.as_ref().ok_or_else(missing)
+    }
+}

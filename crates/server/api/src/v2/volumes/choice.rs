@@ -1,0 +1,202 @@
+//! Checks a request about volumes, and chooses the machine that carries it out.
+
+use api_types::v2::{Volume, VolumeAction, VolumeState};
+use model::volume::{VolumeName, Volumes};
+use model::{Cluster, Machine, MachineId, Requirements, protocol};
+use unitfile::UnitName;
+
+use crate::clock;
+use crate::error::ApiError;
+
+pub(super) enum Choice {
+    /// The machine carries the request out.
+    Ask(MachineId),
+    /// The machine is offline, so the volume only leaves the records.
+    Forget(VolumeName, MachineId),
+}
+
+/// `here` is the machine that has received the request.
+pub(super) fn choose(
+    cluster: &Cluster,
+    action: &VolumeAction,
+    selected: Option<MachineId>,
+    here: &MachineId,
+) -> Result<Choice, ApiError> {
+    let machine = match action {
+        VolumeAction::Remove { volume, old } => return removal(cluster, volume, *old, selected),
+        VolumeAction::ListBackups { unit } | VolumeAction::Export { unit, .. } => {
+            UnitName::parse(unit).map_err(ApiError::bad_request)?;
+            selected.unwrap_or_else(|| here.clone())
+        }
+        VolumeAction::Backup { unit } => {
+            let holder = Subject::find(cluster, unit)?.holder().cloned();
+            holder.ok_or_else(|| ApiError::conflict("it has not run yet, and has no data"))?
+        }
+        VolumeAction::Restore { unit, .. } | VolumeAction::Adopt { unit, empty: true } => {
+            let subject = Subject::find(cluster, unit)?;
+            selected
+                .or_else(|| subject.machine_for_new_data())
+                .unwrap_or_else(|| here.clone())
+        }
+        VolumeAction::Adopt { unit, empty: false } => {
+            let none = || {
+                ApiError::conflict(
+                    "no machine that is online has data of it; restore a backup, or add --empty",
+                )
+            };
+            selected
+                .or(Subject::find(cluster, unit)?.machine_with_data())
+                .ok_or_else(none)?
+        }
+    };
+    if !cluster.machines.contains_key(&machine) {
+        return Err(ApiError::conflict(format!(
+            "machine {} is offline",
+            machine.short()
+        )));
+    }
+    Ok(Choice::Ask(machine))
+}
+
+/// A unit with managed volumes.
+struct Subject<'a> {
+    cluster: &'a Cluster,
+    unit: &'a UnitName,
+    requirements: &'a Requirements,
+    volumes: &'a Volumes,
+}
+
+impl<'a> Subject<'a> {
+    fn find(cluster: &'a Cluster, unit: &str) -> Result<Self, ApiError> {
+        let unit = cluster.units.get(unit).ok_or_else(ApiError::no_such_unit)?;
+        if unit.name.is_template() {
+            return Err(ApiError::conflict(
+                "a template has no data; name an instance",
+            ));
+        }
+        let unmanaged =
+            || ApiError::conflict("it needs VolumeMode=follow or replicate in [X-Fleet]");
+        let requirements = unit.requirements.as_deref().ok_or_else(unmanaged)?;
+        let volumes = requirements.managed_volumes().ok_or_else(unmanaged)?;
+        Ok(Subject {
+            cluster,
+            unit: &unit.name,
+            requirements,
+            volumes,
+        })
+    }
+
+    fn holder(&self) -> Option<&'a MachineId> {
+        let mut records = self
+            .volumes
+            .names
+            .iter()
+            .filter_map(|it| self.cluster.volumes.managed(it));
+        records.next().map(|it| &it.machine)
+    }
+
+    fn is_online(&self, machine: &MachineId) -> bool {
+        self.cluster.machines.contains_key(machine)
+    }
+
+    /// The holder, or else a machine on which the unit can stay.
+    fn machine_for_new_data(&self) -> Option<MachineId> {
+        let cluster = self.cluster;
+        let could_run = |it: &&Machine| {
+            it.protocols.include(protocol::VOLUMES)
+                && !it.witness
+                && (!self.requirements.is_quadlet || it.podman.is_some())
+                && self
+                    .requirements
+                    .selector
+                    .matches(&cluster.effective_metadata(it))
+        };
+        let load = |it: &&Machine| {
+            (
+                cluster.cordons.contains_key(&it.id),
+                cluster.schedule.get(&it.id).map(|it| it.len()),
+            )
+        };
+        let other = cluster
+            .machines
+            .values()
+            .filter(could_run)
+            .min_by_key(load)
+            .map(|it| &it.id);
+        let mut all = [self.holder(), cluster.targets.get(self.unit), other]
+            .into_iter()
+            .flatten();
+        all.find(|it| self.is_online(it)).cloned()
+    }
+
+    /// The holder, or else the machine with the newest replica, directory or old directory.
+    fn machine_with_data(&self) -> Option<MachineId> {
+        let (records, name) = (&self.cluster.volumes, self.volumes.names.first()?);
+        let replicas = records.replicas.get(name).into_iter().flatten();
+        let replicas = replicas.map(|(machine, it)| (it.snapshot / 1000, machine));
+        let directories = records
+            .inventories
+            .iter()
+            .filter_map(|(machine, inventory)| {
+                let entry = inventory.volumes.get(name)?;
+                let old = entry.old.last().filter(|_| entry.absent);
+                Some((old.map_or(entry.used + 1, |it| it.since), machine))
+            });
+        let newest = replicas
+            .chain(directories)
+            .filter(|it| it.0 > 0 && self.is_online(it.1))
+            .max();
+        self.holder()
+            .filter(|it| self.is_online(it))
+            .or(newest.map(|it| it.1))
+            .cloned()
+    }
+}
+
+fn removal(
+    cluster: &Cluster,
+    volume: &str,
+    only_old: bool,
+    machine: Option<MachineId>,
+) -> Result<Choice, ApiError> {
+    let name: VolumeName = volume.parse().map_err(ApiError::bad_request)?;
+    let machine = machine.ok_or_else(|| ApiError::bad_request("machineID is missing"))?;
+    let mut all = Volume::all(cluster, clock::unix_time());
+    all.retain(|it| it.name == name.to_string() && it.machine_id == machine.as_str());
+    if all.is_empty() {
+        return Err(ApiError::not_found("the machine has no such volume"));
+    }
+    let in_use = all
+        .iter()
+        .find(|it| it.state == VolumeState::InUse && !only_old);
+    // a unit may name a directory inside it, or around it
+    let overlaps =
+        |other: &VolumeName| *other != name && (other.is_within(&name) || name.is_within(other));
+    let mut assigned = cluster
+        .schedule
+        .get(&machine)
+        .into_iter()
+        .flat_map(|it| it.keys());
+    let neighbor = assigned.find(|unit| {
+        let requirements = cluster
+            .units
+            .get(*unit)
+            .and_then(|it| it.requirements.as_ref());
+        !only_old && requirements.is_some_and(|it| it.volume_names().iter().any(overlaps))
+    });
+    if let Some(units) = in_use
+        .map(|it| it.units.join(", "))
+        .or(neighbor.map(ToString::to_string))
+    {
+        return Err(ApiError::conflict(format!(
+            "it is used by {units}; destroy that first"
+        )));
+    }
+    match (cluster.machines.contains_key(&machine), only_old) {
+        (true, _) => Ok(Choice::Ask(machine)),
+        (false, true) if all.iter().any(|it| it.path.is_empty()) => Err(ApiError::conflict(
+            format!("machine {} is offline", machine.short()),
+        )),
+        (false, _) => Ok(Choice::Forget(name, machine)),
+    }
+}

@@ -1,0 +1,175 @@
+//! Volumes under faults, with other programs, and beside other features.
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster};
+
+use super::{
+    FOLLOW, REPLICATE, ensure_complete, ledger_unit, start_ledger, volume, wait_for_replicas,
+    wait_for_start,
+};
+use crate::eventually::wait_for_output;
+use crate::support::{ensure_failed_with, run_story, wait_until_moved};
+
+fn shell(cluster: &Cluster, machine: &str, script: &str) -> Result<String> {
+    cluster.machine(machine)?.read(["sh", "-euc", script])
+}
+
+#[test]
+fn a_move_keeps_all_that_files_can_have() -> Result<()> {
+    const FILL: &str = "cd /var/lib/files; mkdir many; (cd many; seq 100000 | xargs touch)
+        echo secret >own; chown clerk own; chmod 4700 own; ln own link; ln -s /etc/passwd symbolic
+        truncate -s 1G holes; mkfifo fifo; touch \"$(printf 'new\\nline\\377')\"
+        python3 -c 'import os; os.setxattr(\"own\", \"user.note\", b\"kept\")'";
+    const DESCRIBE: &str = "cd /var/lib/files; ls -bA . many | grep -v '^db' | cksum
+        stat -c '%N %U %a %h %s %y' own link symbolic holes fifo; test $(stat -c %b holes) -lt 100
+        python3 -c 'import os; print(os.getxattr(\"own\", \"user.note\"))'";
+    run_story("volume-files", 3, Backing::EmbeddedStore, |cluster| {
+        shell(cluster, "m2", "useradd -u 4002 clerk")?;
+        shell(cluster, "m3", "useradd -u 4003 clerk")?;
+        start_ledger(cluster, "files", FOLLOW)?;
+        shell(cluster, "m2", FILL)?;
+        let before = shell(cluster, "m2", DESCRIBE)?;
+        cluster.fleetctl("move files m3")?;
+        ensure_complete(cluster, "files", 2, "m3")?;
+        let after = shell(cluster, "m3", DESCRIBE)?;
+        ensure!(before == after, "{before}\n{after}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_failed_copy_leaves_the_unit_on_its_data() -> Result<()> {
+    run_story("volume-full", 3, Backing::EmbeddedStore, |cluster| {
+        start_ledger(cluster, "files", FOLLOW)?;
+        shell(
+            cluster,
+            "m2",
+            "head -c 20M /dev/urandom >/var/lib/files/large",
+        )?;
+        shell(
+            cluster,
+            "m3",
+            "mkdir -m 700 /var/lib/.fleet; mount -t tmpfs -o size=5M none /var/lib/.fleet",
+        )?;
+        let pid = cluster.machine("m2")?.main_pid("files.service")?;
+        ensure_failed_with(&cluster.try_fleetctl("move files m3")?, "too little space")?;
+        ensure!(cluster.wait_active("files.service")? == "m2");
+        ensure!(cluster.machine("m2")?.main_pid("files.service")? == pid);
+        ensure_failed_with(
+            &cluster.try_fleetctl("volume remove --yes /var/lib/files")?,
+            "destroy that first",
+        )?;
+
+        cluster.fleetctl("destroy files")?;
+        cluster.start("files.service", &ledger_unit(FOLLOW))?;
+        ensure_complete(cluster, "files", 2, "m2")
+    })
+}
+
+#[test]
+fn a_volume_changes_its_mode_and_its_size() -> Result<()> {
+    run_story("volume-modes", 3, Backing::EmbeddedStore, |cluster| {
+        start_ledger(cluster, "orders", "")?;
+        let larger = REPLICATE.replace("300M", "400M");
+        for (index, options) in [REPLICATE, &larger, FOLLOW, REPLICATE, ""]
+            .into_iter()
+            .enumerate()
+        {
+            // each version restarts the program
+            let unit = ledger_unit(options).replace("[X-", &format!("Environment=N={index}\n[X-"));
+            cluster.write_unit("orders.service", &unit)?;
+            cluster.fleetctl("start --replace orders.service")?;
+            ensure_complete(cluster, "orders", index + 2, "m2")?;
+            if options.contains("replicate") {
+                wait_for_replicas(cluster, "orders")?;
+            }
+        }
+        for machine in ["m1", "m2", "m3"] {
+            let images = || {
+                shell(
+                    cluster,
+                    machine,
+                    "echo images: $(ls /var/lib/fleet-volumes) end",
+                )
+            };
+            crate::eventually::wait_for_text(&["images: end"], images)?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_machine_that_is_cut_off_keeps_its_last_writes_aside() -> Result<()> {
+    run_story("volume-cut", 3, Backing::EmbeddedStore, |cluster| {
+        start_ledger(cluster, "orders", REPLICATE)?;
+        wait_for_replicas(cluster, "orders")?;
+        cluster.machine("m2")?.cut()?;
+        let next = wait_for_start(cluster, "orders", 2)?.machine;
+        ensure!(
+            cluster.machine("m2")?.main_pid("orders.service")? == "0",
+            "two writers"
+        );
+        cluster.machine("m2")?.heal()?;
+        wait_for_output(cluster, "volume list", "replaced")?;
+        shell(
+            cluster,
+            "m2",
+            "test -s /var/lib/.fleet/orders/replaced-*/db",
+        )?;
+        wait_for_replicas(cluster, "orders")?;
+        cluster.fleetctl("volume remove --yes --old /var/lib/orders")?;
+
+        cluster.fleetctl("move orders m2")?;
+        ensure_complete(cluster, "orders", 3, "m2")?;
+        cluster.machine("m2")?.poweroff()?;
+        let last = wait_until_moved(cluster, "orders.service", "m2")?;
+        ensure!(next != "m2" && volume(cluster, "orders")?["offline"] == false);
+        ensure_complete(cluster, "orders", 4, &last)
+    })
+}
+
+#[test]
+fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
+    run_story("volume-target", 3, Backing::EmbeddedStore, |cluster| {
+        shell(cluster, "m1", "mkdir /mnt/shared/backups")?;
+        ensure_failed_with(
+            &cluster.try_fleetctl("volume target /mnt/missing")?,
+            "is it mounted?",
+        )?;
+        cluster.fleetctl("volume target /mnt/shared/backups >/mnt/shared/key")?;
+        start_ledger(cluster, "files", "VolumeBackup=*:*:0/5")?;
+        wait_for_output(cluster, "volume backups files", "target")?;
+        let restic = "restic -r /mnt/shared/backups/files.service -p /mnt/shared/key --no-lock";
+        shell(
+            cluster,
+            "m3",
+            &format!(
+                "{restic} restore --tag complete latest -t /tmp/r; test -s /tmp/r/var/lib/files/db"
+            ),
+        )?;
+        cluster.fleetctl("destroy files")?;
+
+        let new = crate::support::cluster("volume-new", 3, Backing::EmbeddedStore)?;
+        let (from, to) = (
+            cluster.machine("m1")?.shared_storage(),
+            new.machine("m1")?.shared_storage(),
+        );
+        ensure!(
+            std::process::Command::new("cp")
+                .arg("-aT")
+                .args([from, to])
+                .status()?
+                .success()
+        );
+        shell(&new, "m1", "rm /mnt/shared/files.*")?;
+        ensure_failed_with(
+            &new.try_fleetctl("volume target /mnt/shared/backups")?,
+            "wrong password",
+        )?;
+        new.fleetctl("volume target /mnt/shared/backups --key-file /mnt/shared/key")?;
+        start_ledger(&new, "files", FOLLOW)?;
+        new.fleetctl("volume restore --yes files")?;
+        ensure!(wait_for_start(&new, "files", 2)?.count > 0);
+        Ok(())
+    })
+}

@@ -1,4 +1,4 @@
-//! `fleetctl apply` with the examples in `unitfiles`, and the guides that describe it.
+//! `fleetctl apply` with the examples in `unitfiles`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,29 +68,6 @@ fn a_failed_release_leaves_everything_as_it_was() -> Result<()> {
     })
 }
 
-const DEPLOY_GUIDE: &str = include_str!("../../../docs/guides/deploy.md");
-
-/// Runs the commands in a section of a guide, in the directory of the unit files.
-pub(crate) fn run_commands(cluster: &Cluster, guide: &str, section: &str) -> Result<()> {
-    let (_, text) = guide
-        .split_once(&format!("## {section}\n"))
-        .with_context(|| format!("the guide has no section {section}"))?;
-    let text = text.split("\n## ").next().unwrap_or_default();
-    let commands: Vec<&str> = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("    $ "))
-        .collect();
-    ensure!(commands.len() > 3, "{section}: {commands:?}");
-    let machine = cluster.fleetctl_machine()?;
-    for command in commands {
-        let script = format!("cd /root/units && {command}");
-        machine
-            .read(["bash", "-c", &script])
-            .with_context(|| format!("$ {command}"))?;
-    }
-    Ok(())
-}
-
 /// Waits until the web server at a port of a machine returns a page.
 fn wait_for_page(machine: &Machine, port: u32) -> Result<()> {
     let url = format!("http://localhost:{port}/");
@@ -138,14 +115,6 @@ stories! {
         let mut others = before;
         others.remove("web@2.service");
         ensure_undisturbed(cluster, &others)
-    }
-
-    the_commands_of_the_guide_work(3, long)
-    fn story(cluster: &mut Cluster) -> Result<()> {
-        cluster.ensure_certificates()?;
-        copy_unit_files(cluster, "shop")?;
-        cluster.write_unit("prod.env", "address=10.99.0.80/24\npassword=it's a $ecret\n")?;
-        run_commands(cluster, DEPLOY_GUIDE, "Deploy an application")
     }
 
     a_repository_is_applied_once_for_each_commit(1, long)

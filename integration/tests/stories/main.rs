@@ -26,6 +26,7 @@ mod failover_examples;
 mod failure_detection;
 mod fencing;
 mod files;
+mod guides;
 mod half_dead;
 mod handover;
 mod health;

@@ -3,11 +3,9 @@
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster};
 
-use crate::apply::run_commands;
 use crate::eventually::wait_for_text;
-use crate::support::{SLEEP, copy_unit_files, run_story};
+use crate::support::{SLEEP, copy_unit_files, guide, run_story};
 
-const GUIDE: &str = include_str!("../../../docs/guides/monitoring.md");
 const ALERTS: &str = include_str!("../../../unitfiles/examples/prometheus/credentials/alerts.yml");
 
 /// Serves a metric, and saves what is posted to it.
@@ -127,12 +125,15 @@ fn deploy(cluster: &Cluster) -> Result<()> {
         "s/15s/3s/",
         "/root/units/examples/prometheus/credentials/prometheus.yml",
     ])?;
-    run_commands(cluster, GUIDE, "Prometheus")?;
+    guide::follow(cluster, "guides/monitoring.md#Prometheus")?;
 
     cluster.fleetctl("cordon m1")?;
     cluster.fleetctl("uncordon m3")?;
     cluster.write_unit("webhook-url.txt", &format!("http://{endpoint}"))?;
-    run_commands(cluster, GUIDE, "Notifications without Prometheus")?;
+    guide::follow(
+        cluster,
+        "guides/monitoring.md#Notifications without Prometheus",
+    )?;
     cluster
         .start("nap.service", &format!("{SLEEP}[X-Fleet]\nSticky=yes\n"))
         .map(drop)

@@ -1,6 +1,7 @@
 //! What stories share: clusters, both kinds of store, and checks that units were not disturbed.
 
 mod declare;
+pub(crate) mod guide;
 pub(crate) mod shared_cluster;
 
 use std::collections::BTreeMap;

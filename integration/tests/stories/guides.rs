@@ -1,0 +1,60 @@
+//! The commands of the manual work, and print what it shows.
+
+mod long {
+    use anyhow::Result;
+    use integration::{Backing, Cluster};
+
+    use crate::support::{cluster, copy_unit_files, guide};
+
+    fn boot(name: &str) -> Result<Cluster> {
+        let cluster = cluster(name, 3, Backing::EmbeddedStore)?;
+        cluster.wait_for_votes()?;
+        Ok(cluster)
+    }
+
+    /// Declares tests that follow a page each, on three new machines.
+    macro_rules! pages {
+        ($($test:ident: $page:literal,)+) => {$(
+            #[test]
+            fn $test() -> Result<()> {
+                guide::follow(&boot(concat!("guide-", stringify!($test)))?, $page)
+            }
+        )+};
+    }
+
+    pages! {
+        backup: "guides/backup.md#Export and import units",
+        files: "guides/files.md",
+        health: "guides/health-checks.md",
+        jobs: "guides/jobs.md",
+        drain: "guides/maintenance.md",
+        placement: "guides/placement.md",
+    }
+
+    #[test]
+    fn getting_started() -> Result<()> {
+        let cluster = boot("guide-start")?;
+        guide::follow(&cluster, "getting-started.md#Deploy services")?;
+        guide::follow(&cluster, "getting-started.md#Update a service")?;
+        guide::follow(&cluster, "getting-started.md#Clean up")
+    }
+
+    #[test]
+    fn shop() -> Result<()> {
+        let cluster = boot("guide-shop")?;
+        copy_unit_files(&cluster, "shop")?;
+        let variables = "address=10.99.0.50/24\npassword=it's a $ecret\n";
+        cluster.write_unit("prod.env", variables)?;
+        for page in [
+            "deploy.md#Deploy an application",
+            "exec.md",
+            "deploy.md#Update it",
+            "deploy.md#When an update fails",
+            "deploy.md#Take a deployment back",
+            "deploy.md#Remove units",
+        ] {
+            guide::follow(&cluster, &format!("guides/{page}"))?;
+        }
+        Ok(())
+    }
+}

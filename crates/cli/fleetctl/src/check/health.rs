@@ -1,6 +1,7 @@
-//! Health checks that use the syntax of a shell without one. Most of them cannot fail.
+//! Health checks that cannot fail or cannot pass.
 
 use api_types::v2::FileProblem;
+use model::names::DOMAIN;
 use model::requirements::SECTION;
 use unit_directory::{FileKind, SourceFile};
 
@@ -14,11 +15,19 @@ pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> 
         let FileKind::Unit(name) = &source.kind else {
             return None;
         };
-        let operator = shell_operator(units.get(name)?.file.values(SECTION, OPTION).last()?)?;
-        let message = format!(
-            "{OPTION}= runs no shell, so the program gets {operator} as an argument and the check \
-             may never fail; use /bin/sh -c '...'"
-        );
+        let check = units.get(name)?.file.values(SECTION, OPTION).last()?;
+        let message = if names_the_cluster(check) {
+            format!(
+                "{OPTION}= asks a name of the cluster, which has no address until the unit is ready \
+                 and may then be another instance; use localhost"
+            )
+        } else {
+            format!(
+                "{OPTION}= runs no shell, so the program gets {} as an argument and the check may \
+                 never fail; use /bin/sh -c '...'",
+                shell_operator(check)?
+            )
+        };
         let (path, line) = find_line(name, OPTION, files);
         Some(FileProblem {
             path,
@@ -28,6 +37,14 @@ pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> 
         })
     };
     files.iter().filter_map(problem).collect()
+}
+
+/// Whether a check is a URL whose host is in the cluster's domain.
+fn names_the_cluster(check: &str) -> bool {
+    let is_url = |(scheme, _): &(&str, &str)| ["http", "https", "tcp"].contains(&scheme.trim());
+    let host = check.split_once("://").filter(is_url);
+    let host = host.and_then(|(_, rest)| rest.split(['/', ':']).next());
+    host.is_some_and(|host| host.trim_end_matches('.').ends_with(&format!(".{DOMAIN}")))
 }
 
 /// Returns the first operator of a shell that is a word of a command, outside of quotes.
@@ -48,7 +65,16 @@ fn shell_operator(command: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::shell_operator;
+    use super::{names_the_cluster, shell_operator};
+
+    #[test]
+    fn only_the_host_of_a_url_is_a_name_of_the_cluster() {
+        assert!(names_the_cluster("http://web.fleet.internal:80/health"));
+        assert!(!names_the_cluster(
+            "http://localhost/?host=db.fleet.internal"
+        ));
+        assert!(!names_the_cluster("curl -f http://db.fleet.internal/"));
+    }
 
     #[test]
     fn operators_count_only_outside_of_quotes() {

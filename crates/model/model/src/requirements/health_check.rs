@@ -151,7 +151,9 @@ fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str>
     let mut words = line.split_whitespace();
     let first = words.next().unwrap_or_default();
     if first.contains("://") {
-        return parse_url(&section.expand(line)).ok_or(EXPECTED);
+        let parts = Vec::from_iter(line.split("%%").map(|part| section.expand(part)));
+        let url = parts.join("%");
+        return parse_url(&url).ok_or_else(|| expected_of_url(&url));
     }
     let program = first.trim_matches(['"', '\'']);
     if program.starts_with(['+', '!', '-', '@', ':', '|']) || words.any(|word| word == ";") {
@@ -163,6 +165,20 @@ fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str>
         Ok(Probe::Command(line.to_owned()))
     } else {
         Err(EXPECTED)
+    }
+}
+
+/// Says what is wrong with a URL that curl in a command would accept.
+fn expected_of_url(url: &str) -> &'static str {
+    let authority = url.split('/').nth(2).unwrap_or_default();
+    if authority.contains('@') {
+        "a URL without a password, which every viewer could read; use a command with a credential"
+    } else if url.contains("${") || authority.contains('$') {
+        "a URL without variables; write the value, or use a command such as curl -f URL"
+    } else if authority.contains('%') {
+        "a URL whose only specifiers are %i, %n, %N and %p; localhost is the unit's machine"
+    } else {
+        EXPECTED
     }
 }
 

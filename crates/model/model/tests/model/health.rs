@@ -39,6 +39,7 @@ fn a_check_is_an_address_or_a_command() {
             "http://localhost:808%i/up?a=%20",
             "localhost 8087 /up?a=%20 tls=false",
         ),
+        ("http://a/%%20%%i%i", "a 80 /%20%i7 tls=false"),
         ("http://10.0.0.1", "10.0.0.1 80 / tls=false"),
         ("HTTPS://[::1]?a", "::1 443 /?a tls=true"),
         ("tcp://[::1]:5432", "::1 5432"),
@@ -73,6 +74,14 @@ fn a_check_that_cannot_work_is_refused() {
     ] {
         let error = probe(value).expect_err(value);
         assert!(error.starts_with("invalid HealthCheck "), "{error}");
+    }
+    for (value, cause) in [
+        ("http://%H:8104/", "whose only specifiers are"),
+        ("http://localhost:${PORT}/", "without variables"),
+        ("http://user:pw@localhost/", "without a password"),
+    ] {
+        let error = probe(value).expect_err(value);
+        assert!(error.contains(cause), "{error}");
     }
     for option in [
         "IntervalSec=0",

@@ -93,23 +93,23 @@ impl Quadlets {
 
     /// Prints on stderr what needs no change of the Quadlets in a directory.
     pub(crate) fn print_advice(&self, directory: &Path) {
-        for FileProblem {
-            path,
-            line,
-            message,
-            ..
-        } in &self.report.advice
-        {
-            let line = if *line == 0 {
-                String::new()
-            } else {
-                format!(":{line}")
+        for advice in self.advice() {
+            let place = directory.join(&advice.path);
+            let line = match advice.line {
+                0 => String::new(),
+                line => format!(":{line}"),
             };
             output::eprint(&format!(
-                "{}{line}: note: {message}",
-                directory.join(path).display()
+                "{}{line}: note: {}",
+                place.display(),
+                advice.message
             ));
         }
+    }
+
+    /// Returns what needs no change of the Quadlets.
+    pub(crate) fn advice(&self) -> &[FileProblem] {
+        &self.report.advice
     }
 
     /// Says which Quadlets run together, and which have become sticky.

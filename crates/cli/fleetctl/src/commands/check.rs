@@ -47,7 +47,8 @@ Programs and units that a file names may be missing: they may exist on other mac
 checked as its instances. What a drop-in on a machine or the name of an instance can put right is a
 warning.
 
-The exit code is 0 if there is no problem, and otherwise 1.
+The exit code is 0 if there is no problem, and otherwise 1. Advice that needs no change of a Quadlet
+is no problem.
 
 Examples:
   fleetctl check shop
@@ -70,10 +71,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let named = DirectoryFiles::pin(directory, &mut files);
         let mut result = check(client, directory, &files, &named).await;
         result.add(directory, quadlets.problems(client, &files).await);
-        output::print(&result.to_text());
-        quadlets.print_advice(directory);
-        named.print_warnings(&options.variables.variable_files);
         is_clean &= result.problems.is_empty();
+        result.add(directory, quadlets.advice().to_vec());
+        output::print(&result.to_text());
+        named.print_warnings(&options.variables.variable_files);
         if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
             is_clean &= is_accepted(client, directory, files, options.set.as_deref()).await;
         }

@@ -6,6 +6,7 @@
 //! | `excludes` | the files that `.fleetignore` keeps off the cluster |
 //! | `warnings` | secrets among the files, and scripts that cannot run |
 //! | `summary` | reads the files: their digests, and what `check` wants to know |
+//! | `python` | keeps compiled modules valid, although files do not keep their times |
 //! | `directory` | gives the units of a directory the digests of their manifests |
 //! | `changes` | how the files of two versions differ |
 //! | `download` | writes the files of a version to a directory |
@@ -14,6 +15,7 @@ mod changes;
 mod directory;
 mod download;
 mod excludes;
+mod python;
 mod scan;
 mod summary;
 mod warnings;
@@ -29,6 +31,7 @@ use model::files::{Manifest, files_version, named_paths, with_files_version};
 use model::requirements::check_named_paths;
 use model::resources::format_size;
 use quadlet::{BuildContext, Quadlet};
+use tempfile::TempPath;
 use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
@@ -58,6 +61,8 @@ pub(crate) struct LocalTree {
     private: Vec<String>,
     /// Where each content is.
     sources: HashMap<Digest, PathBuf>,
+    /// Keeps the temporary files among them.
+    _copies: Vec<Arc<TempPath>>,
 }
 
 /// The files that a command has read. It reads each of them once.

@@ -55,6 +55,7 @@ pub(crate) async fn download(
         types: BTreeMap::new(),
         private: Vec::new(),
         sources,
+        _copies: Vec::new(),
     })
 }
 

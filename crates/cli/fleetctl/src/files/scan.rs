@@ -101,6 +101,10 @@ pub(super) fn scan(
             })?;
         }
     }
+    // an image gets the files as they are
+    if *context == BuildContext::default() {
+        summaries.adapt_modules(&mut listing.files)?;
+    }
     summaries.read(&listing.files)?;
     listing.into_tree(summaries)
 }
@@ -205,6 +209,7 @@ impl Listing {
             types,
             private: self.private,
             sources,
+            _copies: summaries.modules.values().cloned().collect(),
         })
     }
 }

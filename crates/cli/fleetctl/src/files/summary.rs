@@ -5,12 +5,15 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::num::NonZero;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::{panic, thread};
 
 use model::content::{Content, Hasher};
+use tempfile::TempPath;
 
+use super::python;
 use super::scan::{ListedFile, ScanError, read_error};
 
 /// How much of a file is in memory at a time. Its type is told from the first part.
@@ -50,12 +53,31 @@ type Summary = (Content, Option<FileType>);
 
 /// The files that were read, by their paths on this computer.
 #[derive(Debug, Default)]
-pub(super) struct Summaries(HashMap<OsString, Summary>);
+pub(super) struct Summaries {
+    known: HashMap<OsString, Summary>,
+    /// The copies that travel in place of compiled modules.
+    pub(super) modules: HashMap<PathBuf, Arc<TempPath>>,
+}
 
 impl Summaries {
+    /// Replaces the compiled modules of Python with copies that stay valid on the machines.
+    pub(super) fn adapt_modules(&mut self, files: &mut [ListedFile]) -> Result<(), ScanError> {
+        for file in files {
+            if !self.modules.contains_key(&file.source) {
+                let copy = python::with_hash(&file.source).map_err(read_error(&file.path))?;
+                self.modules
+                    .extend(copy.map(|it| (file.source.clone(), Arc::new(it))));
+            }
+            if let Some(copy) = self.modules.get(&file.source) {
+                file.source = copy.to_path_buf();
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the files that are not known yet.
     pub(super) fn read(&mut self, files: &[ListedFile]) -> Result<(), ScanError> {
-        let is_new = |file: &&ListedFile| !self.0.contains_key(file.source.as_os_str());
+        let is_new = |file: &&ListedFile| !self.known.contains_key(file.source.as_os_str());
         let new: Vec<&ListedFile> = files.iter().filter(is_new).collect();
         let next = AtomicUsize::new(0);
         let work = || -> Result<Vec<(OsString, Summary)>, ScanError> {
@@ -73,14 +95,14 @@ impl Summaries {
             let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
             threads.into_iter().try_for_each(|thread| {
                 let read = thread.join().unwrap_or_else(|it| panic::resume_unwind(it));
-                read.map(|read| self.0.extend(read))
+                read.map(|read| self.known.extend(read))
             })
         })
     }
 
     /// The summary of a file that was read.
     pub(super) fn of(&self, file: &ListedFile) -> Summary {
-        self.0[file.source.as_os_str()].clone()
+        self.known[file.source.as_os_str()].clone()
     }
 }
 

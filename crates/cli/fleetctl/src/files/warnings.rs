@@ -102,7 +102,7 @@ fn about_modules(tree: &LocalTree) -> Option<String> {
     let (path, _) =
         types.find(|(path, it)| **it == FileType::TimedModule && path.contains("__pycache__/"))?;
     Some(format!(
-        "Python ignores compiled modules such as {path}, because files do not keep their times; run \
+        "Python ignores compiled modules such as {path}, whose source has another time; run \
          \"python3 -m compileall -f --invalidation-mode checked-hash\" on their directory"
     ))
 }

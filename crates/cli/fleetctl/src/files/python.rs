@@ -1,0 +1,115 @@
+//! Keeps the compiled modules of Python valid on the machines.
+//!
+//! A module is valid for a source with a certain time or a certain hash (PEP 552). Files do not keep their
+//! times, so a module that is valid here by its time travels with the hash instead.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use tempfile::{NamedTempFile, TempPath};
+
+/// The magic number, the flags, and the time and size or the hash.
+const HEADER_SIZE: usize = 16;
+/// The flags of a module that Python compares with the hash of its source.
+const CHECKED_HASH: u32 = 0b11;
+/// The magic numbers of Python 3.7, which knows hashes, and of 3.11, which has another function.
+const FIRST_WITH_HASH: u16 = 3394;
+const FIRST_WITH_FEWER_ROUNDS: u16 = 3450;
+
+/// Returns a copy of a file with the hash of its source; none unless it is a module that is valid by
+/// its time.
+pub(super) fn with_hash(module: &Path) -> io::Result<Option<TempPath>> {
+    let Some((source, found)) =
+        source_of(module).and_then(|it| Some((it.clone(), it.metadata().ok()?)))
+    else {
+        return Ok(None);
+    };
+    let mut bytes = fs::read(module)?;
+    // Python keeps the lower 32 bits
+    let timed = [0, found.mtime() as u32, found.len() as u32].map(u32::to_le_bytes);
+    let [low, high, b'\r', b'\n', ..] = bytes[..] else {
+        return Ok(None);
+    };
+    let version = u16::from_le_bytes([low, high]);
+    if version < FIRST_WITH_HASH || bytes.get(4..HEADER_SIZE) != Some(timed.as_flattened()) {
+        return Ok(None);
+    }
+    let key = u32::from_le_bytes([low, high, b'\r', b'\n']).into();
+    let rounds = if version < FIRST_WITH_FEWER_ROUNDS {
+        (2, 4)
+    } else {
+        (1, 3)
+    };
+    let hash = siphash(key, rounds, &fs::read(source)?);
+    bytes[4..8].copy_from_slice(&CHECKED_HASH.to_le_bytes());
+    bytes[8..HEADER_SIZE].copy_from_slice(&hash.to_le_bytes());
+    let mut copy = NamedTempFile::new()?;
+    copy.write_all(&bytes)?;
+    Ok(Some(copy.into_temp_path()))
+}
+
+/// `a/__pycache__/b.cpython-311.pyc` is compiled from `a/b.py`.
+fn source_of(module: &Path) -> Option<PathBuf> {
+    let cache = module.parent().filter(|it| it.ends_with("__pycache__"))?;
+    let name = module.file_name()?.to_str()?.strip_suffix(".pyc")?;
+    Some(cache.with_file_name(format!("{}.py", name.split_once('.')?.0)))
+}
+
+/// SipHash with the rounds for each word and at the end. The second half of the key is zero. The
+/// standard library does not offer the variant of Python 3.11.
+fn siphash(key: u64, (each, last): (usize, usize), data: &[u8]) -> u64 {
+    let constants = [b"somepseu", b"dorandom", b"lygenera", b"tedbytes"];
+    let mut state = constants.map(|it| u64::from_be_bytes(*it));
+    state[0] ^= key;
+    state[2] ^= key;
+    let mix = |state: &mut [u64; 4], rounds| {
+        let steps = [(0, 1, 13, 32), (2, 3, 16, 0), (0, 3, 21, 0), (2, 1, 17, 32)];
+        for (sum, other, other_bits, sum_bits) in std::iter::repeat_n(steps, rounds).flatten() {
+            state[sum] = state[sum].wrapping_add(state[other]);
+            state[other] = state[other].rotate_left(other_bits) ^ state[sum];
+            state[sum] = state[sum].rotate_left(sum_bits);
+        }
+    };
+    let (words, rest) = data.as_chunks();
+    let mut end = [0; 8];
+    end[..rest.len()].copy_from_slice(rest);
+    end[7] = data.len() as u8;
+    for word in words.iter().chain([&end]).map(|it| u64::from_le_bytes(*it)) {
+        state[3] ^= word;
+        mix(&mut state, each);
+        state[0] ^= word;
+    }
+    state[2] ^= 0xff;
+    mix(&mut state, last);
+    state.into_iter().fold(0, |hash, word| hash ^ word)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::with_hash;
+
+    #[test]
+    fn only_a_valid_module_gets_the_hash_that_python_computes() {
+        let directory = tempfile::tempdir().unwrap();
+        let source = directory.path().join("a.py");
+        let module = directory.path().join("__pycache__/a.cpython-311.pyc");
+        fs::create_dir(module.parent().unwrap()).unwrap();
+        fs::write(&source, "answer = 42\n").unwrap();
+        fs::write(&module, b"\xa7\r\r\n\0\0\0\0\x07\0\0\0\x0c\0\0\0code").unwrap();
+        assert!(with_hash(&module).unwrap().is_none());
+
+        let time = UNIX_EPOCH + Duration::from_secs(7);
+        File::open(&source).unwrap().set_modified(time).unwrap();
+        let copy = fs::read(with_hash(&module).unwrap().unwrap()).unwrap();
+        // from importlib.util.source_hash of Python 3.11
+        assert_eq!(
+            copy,
+            b"\xa7\r\r\n\x03\0\0\0\xff\x61\x93\x1f\x27\x10\xae\x19code"
+        );
+    }
+}

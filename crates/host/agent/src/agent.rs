@@ -105,7 +105,7 @@ impl<S: Systemd> Agent<S> {
         ));
         let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
         let podman = files.directories.podman.clone();
-        let has_resolver = files.directories.resolv_conf.is_some();
+        let has_resolver = files.directories.names.is_some();
         let containers = Box::pin(Containers::new(podman, credentials.clone(), has_resolver)).await;
         Ok(Arc::new(Agent {
             containers: Arc::new(containers),

@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use model::names::RESOLVER_SOCKET;
+use model::names::{RELAY_LINK_SERVICE, RESOLVER_SOCKET};
 use systemd::Execution;
 use unitfile::{UnitFile, UnitName};
 
@@ -96,10 +96,10 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
     if execution.main_pid != 0 {
         add("Environment", &format!("MAINPID={}", execution.main_pid));
     }
-    let mut wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
-    // fleetd restores the resolv.conf of the services that want the resolver
-    if wanted.any(|unit| unit == RESOLVER_SOCKET) {
-        text += &format!("[Unit]\nWants={RESOLVER_SOCKET}\n[Service]\n");
+    let wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
+    // the unit may not have run yet, and fleetd restores the resolv.conf of the services that want these
+    for unit in wanted.filter(|unit| [RELAY_LINK_SERVICE, RESOLVER_SOCKET].contains(unit)) {
+        text += &format!("[Unit]\nWants={unit}\nAfter={unit}\n[Service]\n");
     }
     text
 }

@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use agent_plan::{FileState, Found, Phase, Version};
+use dns::NameFiles;
 use model::spec::UnitNames;
 use podman::Podman;
 use unitfile::{Hash, UnitFile, UnitName};
@@ -62,8 +63,8 @@ pub struct Directories {
     pub files: PathBuf,
     /// The generator of podman, and the directories for its commands.
     pub podman: Podman,
-    /// The resolv.conf for services that use the cluster's names; none if the machine serves none.
-    pub resolv_conf: Option<PathBuf>,
+    /// The files that lead units to the cluster's names; none if the machine serves none.
+    pub names: Option<NameFiles>,
 }
 
 impl Directories {
@@ -78,7 +79,7 @@ impl Directories {
             addresses: root.join("addresses"),
             files: root.join("files"),
             podman: Podman::in_directory(root),
-            resolv_conf: Some(root.join("resolv.conf")),
+            names: Some(NameFiles::new(root.join("names"))),
         }
     }
 }
@@ -94,7 +95,7 @@ impl Default for Directories {
             addresses: "/run/fleet/addresses".into(),
             files: model::files::DIRECTORY.into(),
             podman: Podman::default(),
-            resolv_conf: None,
+            names: None,
         }
     }
 }
@@ -130,7 +131,7 @@ impl UnitFiles {
             addresses: _,
             files: _,
             podman: _,
-            resolv_conf: _,
+            names: _,
         } = &directories;
         for path in [units, receipts, marks, runtime_units] {
             create_directory(path, 0o755)?;
@@ -280,7 +281,9 @@ impl UnitFiles {
             Some(text) if Hash::of(&text) == hash => {
                 let spec = &version.spec;
                 phase.is_launched()
-                    || !(self.lacks_credentials(spec) || self.trees.is_lacking(spec))
+                    || !(self.lacks_credentials(spec)
+                        || self.trees.is_lacking(spec)
+                        || self.lacks_view(name))
             }
             Some(_) => {
                 tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");

@@ -1,15 +1,15 @@
 //! The files through which fleetd and the name servers communicate.
 
-use std::fs;
+use std::fs::{self, OpenOptions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use model::names::Zone;
 
 /// A directory that a reboot empties, and that every user may read.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameFiles {
     pub(crate) directory: PathBuf,
 }
@@ -21,9 +21,9 @@ impl NameFiles {
         NameFiles { directory }
     }
 
-    /// The file that services have in place of `/etc/resolv.conf`. It is a copy of the machine's while
-    /// the resolver's socket is down. Their mounts refer to its inode, so it is never replaced.
-    pub fn resolv_conf(&self) -> PathBuf {
+    /// The resolv.conf for the resolver on the loopback interface; a copy of the machine's while its
+    /// socket is down. Services that release 1.2.0 has installed mount it.
+    pub(crate) fn resolv_conf(&self) -> PathBuf {
         self.directory.join("resolv.conf")
     }
 
@@ -61,6 +61,29 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     fs::write(&temporary, content)?;
     fs::rename(temporary, path)
+}
+
+/// Changes a file in place, without a moment in which it is empty. Mounts refer to its inode.
+pub(crate) fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|present| present == content) {
+        return Ok(());
+    }
+    let mut options = OpenOptions::new();
+    let file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all_at(content, 0)?;
+    file.set_len(content.len() as u64)
+}
+
+/// Takes an expected error for success.
+pub(crate) fn unless(expected: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == expected => Ok(()),
+        result => result,
+    }
 }
 
 /// The content of a file, which is parsed again when the file has changed. A missing file is empty.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use domain::base::Message;
 use domain::base::iana::Rcode;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
@@ -15,17 +16,20 @@ use crate::stream::{read_message, write_message};
 
 /// How long a server has before the next one is asked as well.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// How long the last server has.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the last server has: as long as the C library can be told to wait.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks the servers in their order. Returns the first conclusive reply, or else the last one.
+///
+/// # Errors
+/// No server has replied. The error is [`TimedOut`](io::ErrorKind::TimedOut) if one was silent.
 pub async fn forward(
     query: &[u8],
     transport: Transport,
     servers: &[SocketAddr],
-) -> Option<Vec<u8>> {
-    let (mut servers, mut asked, mut last) = (servers.iter(), FuturesUnordered::new(), None);
-    let mut deadline = Instant::now();
+) -> io::Result<Vec<u8>> {
+    let (mut servers, mut asked) = (servers.iter(), FuturesUnordered::new());
+    let (mut deadline, mut last) = (Instant::now(), Err(io::ErrorKind::NotFound.into()));
     loop {
         let next = servers.next();
         if let Some(server) = next {
@@ -38,10 +42,12 @@ pub async fn forward(
                 };
         }
         match timeout_at(deadline, asked.next()).await {
-            Ok(Some(Ok(reply))) if is_conclusive(&reply) => return Some(reply),
-            Ok(Some(reply)) => last = reply.ok().or(last),
+            Ok(Some(Ok(reply))) if is_conclusive(&reply) => return Ok(reply),
+            Ok(Some(Ok(reply))) => last = Ok(reply),
+            Ok(Some(Err(error))) => last = last.or(Err(error)),
+            Ok(None) => return last,
             Err(_) if next.is_some() => {}
-            Err(_) | Ok(None) => return last,
+            Err(_) => return last.or(Err(io::ErrorKind::TimedOut.into())),
         }
     }
 }
@@ -60,9 +66,10 @@ async fn ask(server: SocketAddr, query: &[u8], transport: Transport) -> io::Resu
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(query).await?;
-    let mut reply = Vec::with_capacity(u16::MAX.into());
     loop {
-        reply.clear();
+        // thousands of queries may wait for a dead server
+        socket.ready(Interest::READABLE | Interest::ERROR).await?;
+        let mut reply = Vec::with_capacity(u16::MAX.into());
         socket.recv_buf(&mut reply).await?;
         // the client checks the question
         if reply.get(..2) == query.get(..2) {

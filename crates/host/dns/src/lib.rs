@@ -4,25 +4,33 @@
 //! belong to systemd, so queries depend neither on fleetd nor on a leader.
 //!
 //! ```text
-//! systemd-resolved, other resolvers ─▶ fleet-names.socket     the zone; refuses other names
-//! services that mention the names   ─▶ fleet-resolver.socket  the zone; forwards other names
+//! systemd-resolved, other resolvers ─▶ fleet-names.socket        the zone; refuses other names
+//! units that use the names          ─▶ fleet-names-relay.socket  their view of the zone; relays others
+//! units that name 127.0.0.153       ─▶ fleet-resolver.socket     the zone; forwards other names
 //! ```
 //!
-//! A resolv.conf cannot name a port, and a socket on port 53 keeps other DNS servers from listening on
-//! all addresses. The second socket therefore exists only on machines whose services need it.
+//! A unit gets one address of the relay in place of each name server of the machine, and the relay
+//! passes a query to that server alone. The unit's own resolver thus keeps deciding which server to
+//! ask, how long to wait and when to give up. The last socket takes port 53 of the machine, so it
+//! listens only for units that name it, or if the relay is out of reach.
 //!
 //! | module | runs in | |
 //! |---|---|---|
 //! | `units` | fleetd | installs the sockets and services |
 //! | `publish` | fleetd | writes the zone after each change of the records, once the machine uses the names |
 //! | `mounts` | fleetd | keeps the resolv.conf of services in step with the machine's |
-//! | `server` | the services | receives queries over UDP and TCP |
+//! | `link` | the services | connects the machine to the relay |
+//! | `server`, `datagram`, `stream` | the services | receives queries over UDP and TCP |
 //! | `reply` | the services | turns a query into its reply |
 //! | `forward` | the services | asks the machine's name servers |
-//! | `files`, `resolv_conf` | both | what they tell each other |
+//! | `view`, `filter` | both | what the relay answers to which units |
+//! | `files`, `view_files`, `resolv_conf` | both | what they tell each other |
 
+mod datagram;
 mod files;
+mod filter;
 mod forward;
+mod link;
 mod mounts;
 mod publish;
 mod reply;
@@ -30,21 +38,27 @@ pub mod resolv_conf;
 mod server;
 mod stream;
 mod units;
+mod view;
+mod view_files;
 
 use std::net::{IpAddr, SocketAddr};
 
 pub use files::NameFiles;
+pub use filter::AddressFilter;
 pub use forward::forward;
+pub use link::{connect_relay, disconnect_relay};
 pub use mounts::follow_resolv_conf;
 pub use publish::{publish_zone, wait_until_used};
 pub use reply::{Query, Role, Transport};
 pub use server::serve;
 pub use units::NameUnits;
+pub use view::View;
+pub use view_files::UnitView;
 
 const LOOPBACK: IpAddr = IpAddr::V4(model::names::ADDRESS);
 
 /// Where every machine answers for the zone.
-pub const SERVER_ADDRESS: SocketAddr = SocketAddr::new(LOOPBACK, 7453);
+pub const SERVER_ADDRESS: SocketAddr = SocketAddr::new(LOOPBACK, model::names::PORT);
 
-/// Where services send all their queries.
+/// Where services send all their queries if they do not use the relay.
 pub const RESOLVER_ADDRESS: SocketAddr = SocketAddr::new(LOOPBACK, 53);

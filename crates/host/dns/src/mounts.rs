@@ -3,23 +3,24 @@
 //! DHCP clients replace `/etc/resolv.conf` by renaming another file. Linux then detaches everything
 //! that is mounted on it, in all namespaces, and the services need their mounts again.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use address::Readable;
 use futures_util::stream::{self, StreamExt as _};
-use model::names::RESOLVER_SOCKET;
+use model::names::{RELAY_LINK_SERVICE, RESOLVER_SOCKET};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use systemd::Tools;
 use tokio::time::timeout;
 
-use crate::NameFiles;
-use crate::files::replace;
+use crate::files::{overwrite, replace};
 use crate::resolv_conf::{self, PATH};
+use crate::{LOOPBACK, NameFiles};
 
 /// The longest time between two checks. The target of a link may appear without an event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -44,7 +45,8 @@ pub async fn follow_resolv_conf(tools: Tools, files: NameFiles) -> io::Result<In
             inotify.add_watch(directory, events)?;
         }
         restore_mounts(&tools, &files).await?;
-        update_content(&tools, &files).await?;
+        update_resolver_files(&tools, &files).await?;
+        files.update_views()?;
         if let Ok(changed) = timeout(CHECK_INTERVAL, changed(&inotify, &readable, &paths)).await {
             changed?;
         }
@@ -65,9 +67,9 @@ async fn changed(inotify: &Inotify, readable: &Readable, paths: &[PathBuf]) -> i
     }
 }
 
-async fn update_content(tools: &Tools, files: &NameFiles) -> io::Result<()> {
+async fn update_resolver_files(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     let machines = fs::read(PATH).unwrap_or_default();
-    let own = resolv_conf::with_resolver(&machines).into_bytes();
+    let own = resolv_conf::with_servers(&machines, &[LOOPBACK]).into_bytes();
     if fs::read(files.resolver_conf()).ok().as_ref() != Some(&own) {
         replace(&files.resolver_conf(), &own)?;
     }
@@ -79,17 +81,7 @@ async fn update_content(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     } else {
         machines
     };
-    if present != wanted {
-        overwrite(&files.resolv_conf(), &wanted)?;
-    }
-    Ok(())
-}
-
-/// Changes a file in place, without a moment in which it is empty.
-fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
-    file.write_all_at(content, 0)?;
-    file.set_len(content.len() as u64)
+    overwrite(&files.resolv_conf(), &wanted)
 }
 
 /// Mounts the file in all services again if the machine's is another one than before, even if that
@@ -109,16 +101,16 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     if previous.as_ref() == Some(&identity) {
         return Ok(());
     }
-    let source = &files.resolv_conf();
-    if previous.is_some() && source.exists() {
+    if previous.is_some() && files.demand().exists() {
         let mount = |unit: String| async move {
-            if let Err(error) = tools.bind_read_only(&unit, source, Path::new(PATH)).await
+            if let Err(error) = tools.bind_again(&unit, Path::new(PATH)).await
                 && tools.is_up(&unit).await.unwrap_or(true)
             {
                 tracing::warn!(unit, %error, "unit cannot resolve the cluster's names until its next start");
             }
         };
-        let services = tools.wanted_by(RESOLVER_SOCKET).await?;
+        let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
+        services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
         stream::iter(services)
             .for_each_concurrent(PARALLEL_MOUNTS, mount)
             .await;

@@ -46,6 +46,8 @@ pub enum Role {
     Authority,
     /// It forwards them to the machine's name servers.
     Resolver,
+    /// It passes each to one name server, which the address of the query stands for.
+    Relay,
 }
 
 /// A message that deserves a reply.
@@ -69,13 +71,18 @@ impl<'a> Query<'a> {
     /// Whether the machine's name servers must answer the query.
     pub fn must_be_forwarded(&self) -> bool {
         let question = self.message.sole_question();
-        self.role == Role::Resolver
+        self.role != Role::Authority
             && question.is_ok_and(|question| relative_name(question.qname()).is_none())
     }
 
     /// Returns the reply that the server cannot answer at present.
     pub fn failure(&self) -> Option<Vec<u8>> {
         self.error(OptRcode::SERVFAIL)
+    }
+
+    /// Returns the reply that the client may not ask this.
+    pub fn refusal(&self) -> Option<Vec<u8>> {
+        self.error(OptRcode::REFUSED)
     }
 
     /// Returns the reply from a zone, which is none if it is not known yet.
@@ -93,7 +100,7 @@ impl<'a> Query<'a> {
         }
         let is_served = question.qclass() == Class::IN && !self.message.is_xfr();
         match (relative_name(question.qname()).filter(|_| is_served), zone) {
-            (None, _) => self.error(OptRcode::REFUSED),
+            (None, _) => self.refusal(),
             (Some(_), None) => self.failure(),
             (Some(name), Some(zone)) => self.answer(&question, &name, zone, rotation),
         }
@@ -164,7 +171,7 @@ impl<'a> Query<'a> {
         let mut builder = MessageBuilder::from_target(Target::new(Buffer::default())).ok()?;
         let reserved = self.message.opt().map_or(0, |_| OPT_SIZE);
         builder.set_push_limit(usize::from(self.max_size()) - reserved);
-        builder.header_mut().set_ra(self.role == Role::Resolver);
+        builder.header_mut().set_ra(self.role != Role::Authority);
         Some(builder.start_error(&self.message, Rcode::NOERROR))
     }
 
@@ -189,7 +196,9 @@ impl<'a> Query<'a> {
     fn max_size(&self) -> u16 {
         let limit = match self.transport {
             Transport::Tcp => return u16::MAX,
-            Transport::Udp(client) if client.is_loopback() => LOOPBACK_SIZE,
+            Transport::Udp(client) if client.is_loopback() || self.role == Role::Relay => {
+                LOOPBACK_SIZE
+            }
             Transport::Udp(_) => NETWORK_SIZE,
         };
         let accepted = self.message.opt().map_or(0, |opt| opt.udp_payload_size());

@@ -10,7 +10,7 @@ use crate::RESOLVER_ADDRESS;
 pub(crate) const PATH: &str = "/etc/resolv.conf";
 
 /// The C library ignores further servers.
-const MAX_SERVERS: usize = 3;
+pub(crate) const MAX_SERVERS: usize = 3;
 
 /// Returns the servers that the machine asks, without the cluster's resolver.
 pub fn name_servers(content: &[u8]) -> Vec<SocketAddr> {
@@ -27,20 +27,19 @@ pub fn name_servers(content: &[u8]) -> Vec<SocketAddr> {
     servers
 }
 
-/// Returns the file with the cluster's resolver as its only server. Search domains and options stay.
+/// Returns the file with other servers in place of the machine's. Search domains and options stay.
 ///
 /// The machine's servers are no fallback: musl asks all servers at once, and would accept that they
 /// do not know a name of the cluster.
-pub fn with_resolver(content: &[u8]) -> String {
+pub fn with_servers(content: &[u8], servers: &[IpAddr]) -> String {
     let text = String::from_utf8_lossy(content);
     let is_kept = |line: &&str| name_server(line).is_none() && !line.starts_with(['#', ';']);
     let kept = text.lines().filter(is_kept).filter(|line| !line.is_empty());
     let header = format!(
         "# Written by fleetd for services that use the cluster's names.\n\
-         # The resolver forwards other names to the servers in the machine's {PATH}.\n\
-         nameserver {}\n",
-        RESOLVER_ADDRESS.ip()
+         # These servers pass other names to those in the machine's {PATH}.\n"
     );
+    let header = (servers.iter()).fold(header, |file, ip| format!("{file}nameserver {ip}\n"));
     kept.fold(header, |file, line| file + line + "\n")
 }
 

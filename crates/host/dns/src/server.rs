@@ -2,12 +2,13 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use listenfd::ListenFd;
 use model::names::Zone;
+use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
@@ -15,14 +16,18 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::View;
+use crate::datagram::{self, Ends};
 use crate::files::{NameFiles, ParsedFile};
 use crate::forward::forward;
+use crate::link::source_for;
 use crate::reply::{Query, Role, Transport};
-use crate::resolv_conf;
+use crate::resolv_conf::{self, MAX_SERVERS};
 use crate::stream::{read_message, write_message};
+use crate::view::RelayAddress;
 
-/// The number of forwarded queries that may wait for their replies.
-const MAX_FORWARDED: usize = 2048;
+/// The number of forwarded queries that may wait for the replies of one name server.
+const MAX_FORWARDED: usize = 4096;
 /// The number of connections to each socket. Other machines cannot use up those of this one.
 const MAX_CONNECTIONS: usize = 256;
 /// How long a client may take to send a query, or to read a reply.
@@ -41,7 +46,9 @@ struct Server {
     role: Role,
     zone: ParsedFile<Option<Zone>>,
     name_servers: ParsedFile<Vec<SocketAddr>>,
-    forwarded: Arc<Semaphore>,
+    views: ParsedFile<Vec<View>>,
+    /// One for each name server: a dead one must not keep the others from being asked.
+    forwarded: [Arc<Semaphore>; MAX_SERVERS],
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -56,7 +63,8 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
         role,
         zone: files.zone_reader(),
         name_servers: ParsedFile::new(resolv_conf::PATH.into(), resolv_conf::name_servers),
-        forwarded: Arc::new(Semaphore::new(MAX_FORWARDED)),
+        views: files.views_reader(),
+        forwarded: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_FORWARDED))),
         tasks: TaskTracker::new(),
         stopping: CancellationToken::new(),
     });
@@ -72,6 +80,9 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
         // an attempt with the wrong type leaves the socket in place
         if let Ok(Some(socket)) = passed.take_udp_socket(index) {
             socket.set_nonblocking(true)?;
+            if role == Role::Relay {
+                setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?;
+            }
             server
                 .tasks
                 .spawn(server.clone().receive(UdpSocket::from_std(socket)?));
@@ -109,28 +120,39 @@ impl Server {
         let (socket, mut buffer) = (Arc::new(socket), vec![0; u16::MAX.into()]);
         while let Some(received) = self
             .stopping
-            .run_until_cancelled(socket.recv_from(&mut buffer))
+            .run_until_cancelled(datagram::receive(&socket, &mut buffer))
             .await
         {
-            let Ok((length, client)) = received else {
+            let Some((length, ends)) = received.ok().filter(|(_, ends)| self.serves(*ends)) else {
                 continue;
             };
-            let (bytes, transport) = (&buffer[..length], Transport::Udp(client.ip()));
+            let (bytes, transport) = (&buffer[..length], Transport::Udp(ends.client.ip()));
             let Some(query) = Query::parse(bytes, transport, self.role) else {
                 continue;
             };
+            let address = ends.server.and_then(RelayAddress::of);
+            let forwarded = self.forwarded[address.map_or(0, |it| it.server)].clone();
             if !query.must_be_forwarded() {
-                send(&socket, self.reply(&query), client).await;
-            } else if let Ok(permit) = self.forwarded.clone().try_acquire_owned() {
+                datagram::send(&socket, self.reply(&query, address), ends).await;
+            } else if let Ok(permit) = forwarded.try_acquire_owned() {
                 let (server, socket, bytes) = (self.clone(), socket.clone(), bytes.to_vec());
                 self.tasks.spawn(async move {
-                    send(&socket, server.resolve(&bytes, transport).await, client).await;
+                    let reply = server.resolve(&bytes, transport, address).await;
+                    datagram::send(&socket, reply, ends).await;
                     drop(permit);
                 });
             } else {
-                send(&socket, query.failure(), client).await;
+                datagram::send(&socket, query.failure(), ends).await;
             }
         }
+    }
+
+    /// The relay serves only this machine, although one that forwards packets lets its neighbors reach
+    /// it. The queries of containers arrive with an address of the machine.
+    fn serves(&self, Ends { client, server }: Ends) -> bool {
+        self.role != Role::Relay
+            || (server.and_then(RelayAddress::of).is_some()
+                && source_for(client).is_ok_and(|source| source == client.ip()))
     }
 
     async fn accept(self: Arc<Self>, listener: TcpListener) {
@@ -157,12 +179,16 @@ impl Server {
     /// Answers the queries of a connection until it ends, fails or is idle.
     async fn converse(&self, mut stream: TcpStream) -> Option<()> {
         stream.set_nodelay(true).ok()?;
+        let client = stream.peer_addr().ok()?;
+        let server = ipv4(stream.local_addr().ok()?.ip()).filter(|_| self.role == Role::Relay);
+        self.serves(Ends { client, server }).then_some(())?;
+        let address = server.and_then(RelayAddress::of);
         loop {
             let query = timeout(CLIENT_TIMEOUT, read_message(&mut stream))
                 .await
                 .ok()?
                 .ok()?;
-            let reply = self.resolve(&query, Transport::Tcp).await?;
+            let reply = self.resolve(&query, Transport::Tcp, address).await?;
             timeout(CLIENT_TIMEOUT, write_message(&mut stream, &reply))
                 .await
                 .ok()?
@@ -174,25 +200,51 @@ impl Server {
         }
     }
 
-    async fn resolve(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    async fn resolve(
+        &self,
+        bytes: &[u8],
+        transport: Transport,
+        address: Option<RelayAddress>,
+    ) -> Option<Vec<u8>> {
         let query = Query::parse(bytes, transport, self.role)?;
         if !query.must_be_forwarded() {
-            return self.reply(&query);
+            return self.reply(&query, address);
         }
-        let reply = forward(bytes, transport, &self.name_servers.get()).await;
-        reply.or_else(|| query.failure())
+        let mut servers = self.name_servers.get().to_vec();
+        if let Some(address) = address {
+            let Some(server) = self.server_behind(address, &servers) else {
+                return query.refusal();
+            };
+            servers = vec![server];
+        }
+        match forward(bytes, transport, &servers).await {
+            Ok(reply) => Some(reply),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => None,
+            // like the error itself, this makes the client ask its next server at once
+            Err(_) => query.failure(),
+        }
     }
 
-    fn reply(&self, query: &Query<'_>) -> Option<Vec<u8>> {
+    /// Returns the name server that an address stands for; none if the client could not reach it. A
+    /// client may have read its addresses when the machine had more servers.
+    fn server_behind(&self, address: RelayAddress, machines: &[SocketAddr]) -> Option<SocketAddr> {
+        let views = self.views.get();
+        let view = views.get(address.view)?;
+        let servers = view.servers(machines);
+        let server = servers[address.server.checked_rem(servers.len())?];
+        view.filter.permits(server.ip()).then_some(server)
+    }
+
+    fn reply(&self, query: &Query<'_>, _address: Option<RelayAddress>) -> Option<Vec<u8>> {
         // a counter would skip records: clients ask for A and AAAA in turn
         let rotation = RandomState::new().hash_one(()) as usize;
         query.reply(Option::as_ref(&self.zone.get()), rotation)
     }
 }
 
-async fn send(socket: &UdpSocket, reply: Option<Vec<u8>>, client: SocketAddr) {
-    if let Some(reply) = reply {
-        // the client asks again
-        let _ = socket.send_to(&reply, client).await;
+fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
+    match ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
     }
 }

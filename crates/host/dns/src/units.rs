@@ -6,16 +6,23 @@ use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use model::names::{DOMAIN, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET};
+use model::names::{
+    DOMAIN, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET,
+};
 use systemd::{JobResult, Systemd};
 use unitfile::UnitName;
 
-use crate::files::replace;
-use crate::{NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, resolv_conf};
+use crate::files::{replace, unless};
+use crate::{LOOPBACK, NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, link, resolv_conf};
 
 const SERVER_SOCKET: &str = "fleet-names.socket";
 const SERVER_SERVICE: &str = "fleet-names.service";
+const RELAY_SOCKET: &str = "fleet-names-relay.socket";
+const RELAY_SERVICE: &str = "fleet-names-relay.service";
 const RESOLVED: &str = "systemd-resolved.service";
+const ROUTE_PATH: &str = "fleet-resolved-route.path";
+const ROUTE_SERVICE: &str = "fleet-resolved-route.service";
+const ROUTE_SCRIPT: &str = "resolved-route.sh";
 
 /// systemd-resolved routes domains by interface, and ignores an interface without an address.
 const LINK: &str = "fleet-dns";
@@ -64,8 +71,10 @@ impl NameUnits {
     async fn try_install(&self, systemd: &impl Systemd) -> io::Result<bool> {
         fs::create_dir_all(&self.files.directory)?;
         let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
-        let resolver_conf = resolv_conf::with_resolver(&machine_conf);
+        let resolver_conf = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]);
         replace(&self.files.resolver_conf(), resolver_conf.as_bytes())?;
+        let script = include_bytes!("resolved-route.sh");
+        replace(&self.files.directory.join(ROUTE_SCRIPT), script)?;
         let replaced = self.write_units()?;
         if !replaced.is_empty() {
             systemd.reload().await.map_err(io::Error::other)?;
@@ -81,16 +90,16 @@ impl NameUnits {
         }
         let job = systemd.start(&unit(SERVER_SOCKET)?).await;
         let result = job.map_err(io::Error::other)?.result().await;
-        // services have used it since the boot, and the removal of the package may have stopped it
-        if self.files.resolv_conf().exists() {
-            systemd
-                .start(&unit(RESOLVER_SOCKET)?)
-                .await
-                .map_err(io::Error::other)?;
-        }
-        if is_up(systemd, RESOLVED).await? {
-            let link = unit(RESOLVED_LINK_SERVICE)?;
-            systemd.start(&link).await.map_err(io::Error::other)?;
+        // units have used the first two since the boot, and the removal of the package may have stopped them
+        for (name, is_needed) in [
+            (RESOLVER_SOCKET, self.files.resolv_conf().exists()),
+            (RELAY_LINK_SERVICE, !self.files.views().is_empty()),
+            (RESOLVED_LINK_SERVICE, is_up(systemd, RESOLVED).await?),
+        ] {
+            if is_needed {
+                let name = unit(name)?;
+                systemd.start(&name).await.map_err(io::Error::other)?;
+            }
         }
         Ok(!matches!(result, JobResult::Failed(_)))
     }
@@ -141,9 +150,10 @@ impl NameUnits {
     }
 
     /// Each socket comes before its service, which it would start again.
-    fn units(&self) -> [(&'static str, String); 5] {
+    fn units(&self) -> [(&'static str, String); 10] {
         let server = format!("Name server for {DOMAIN}");
         let resolver = format!("Resolver of the services that use {DOMAIN}");
+        let relay = format!("Relay of the units that use {DOMAIN}");
         let addresses = [&[SERVER_ADDRESS], self.addresses.as_slice()].concat();
         [
             (SERVER_SOCKET, socket(&server, &addresses)),
@@ -153,8 +163,67 @@ impl NameUnits {
                 socket(&resolver, &[RESOLVER_ADDRESS]) + &self.resolv_conf_commands(),
             ),
             (RESOLVER_SERVICE, self.service(&resolver, "resolve-names")),
-            (RESOLVED_LINK_SERVICE, resolved_link()),
+            (RELAY_LINK_SERVICE, self.relay_link()),
+            (
+                RELAY_SOCKET,
+                socket(&relay, &[([0, 0, 0, 0], 53).into()]) + &link::socket_options(),
+            ),
+            (RELAY_SERVICE, self.service(&relay, "relay-names")),
+            (ROUTE_PATH, route_path()),
+            (ROUTE_SERVICE, self.route_service()),
+            (RESOLVED_LINK_SERVICE, self.resolved_link()),
         ]
+    }
+
+    /// It runs even if the socket has failed, to lead the units elsewhere.
+    fn relay_link(&self) -> String {
+        let (program, directory) = (self.program(), self.files.directory.display());
+        format!(
+            "[Unit]\nDescription=Link to the relay of the units that use {DOMAIN}\n\
+             Wants={RELAY_SOCKET}\nAfter={RELAY_SOCKET}\nPartOf={RELAY_SOCKET}\n\
+             [Service]\nType=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=60\n\
+             ExecStart={program} connect-relay {directory}\n\
+             ExecStopPost={program} disconnect-relay {directory}\n"
+        )
+    }
+
+    /// A server in resolved.conf would get the queries for other domains, too.
+    fn resolved_link(&self) -> String {
+        format!(
+            "[Unit]\nDescription=Route of systemd-resolved to the names in {DOMAIN}\n\
+             After={RESOLVED} {SERVER_SOCKET}\nWants={ROUTE_PATH}\n\
+             [Service]\nType=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=30\n\
+             ExecStart=-ip link add {LINK} type bridge\n\
+             ExecStart=-ip link set {LINK} addrgenmode none\n\
+             ExecStart=ip address replace {LINK_ADDRESS} scope site dev {LINK}\n\
+             ExecStart=ip link set {LINK} up\n\
+             ExecStart=resolvectl default-route {LINK} no\n\
+             ExecStart=resolvectl domain {LINK} ~{DOMAIN}\n\
+             ExecStart=-resolvectl llmnr {LINK} no\n\
+             ExecStart=-resolvectl dnssec {LINK} no\n\
+             ExecStart=-resolvectl dnsovertls {LINK} no\n\
+             ExecStart={}\n\
+             ExecStopPost=-ip link delete {LINK}\n",
+            self.route_command()
+        )
+    }
+
+    fn route_service(&self) -> String {
+        format!(
+            "[Unit]\nDescription=Update of the route of systemd-resolved to the names in {DOMAIN}\n\
+             After={RESOLVED} {RESOLVED_LINK_SERVICE}\nStartLimitIntervalSec=0\n\
+             [Service]\nType=oneshot\nTimeoutStartSec=30\nExecStart=-{}\n",
+            self.route_command()
+        )
+    }
+
+    fn route_command(&self) -> String {
+        let script = self.files.directory.join(ROUTE_SCRIPT);
+        format!("sh {} {LINK} {SERVER_ADDRESS}", script.display())
+    }
+
+    fn program(&self) -> String {
+        self.program.display().to_string().replace('%', "%%")
     }
 
     /// Services ask the machine's name servers whenever the socket is down, for whatever reason.
@@ -171,7 +240,7 @@ impl NameUnits {
 
     /// The version makes an upgrade restart the service.
     fn service(&self, description: &str, command: &str) -> String {
-        let program = self.program.display().to_string().replace('%', "%%");
+        let program = self.program();
         let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
         let demand = self.files.demand().display().to_string();
         format!(
@@ -196,23 +265,12 @@ fn socket(description: &str, addresses: &[SocketAddr]) -> String {
     addresses.iter().fold(header, listen)
 }
 
-/// A server in resolved.conf would get the queries for other domains, too.
-fn resolved_link() -> String {
+/// systemd-resolved lists its servers in that file.
+fn route_path() -> String {
     format!(
-        "[Unit]\nDescription=Route of systemd-resolved to the names in {DOMAIN}\n\
-         After={RESOLVED} {SERVER_SOCKET}\n\
-         [Service]\nType=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=30\n\
-         ExecStart=-ip link add {LINK} type bridge\n\
-         ExecStart=-ip link set {LINK} addrgenmode none\n\
-         ExecStart=ip address replace {LINK_ADDRESS} scope site dev {LINK}\n\
-         ExecStart=ip link set {LINK} up\n\
-         ExecStart=resolvectl default-route {LINK} no\n\
-         ExecStart=resolvectl domain {LINK} ~{DOMAIN}\n\
-         ExecStart=-resolvectl llmnr {LINK} no\n\
-         ExecStart=-resolvectl dnssec {LINK} no\n\
-         ExecStart=-resolvectl dnsovertls {LINK} no\n\
-         ExecStart=resolvectl dns {LINK} {SERVER_ADDRESS}\n\
-         ExecStopPost=-ip link delete {LINK}\n"
+        "[Unit]\nDescription=Changes of the name servers of systemd-resolved\n\
+         PartOf={RESOLVED_LINK_SERVICE}\n\
+         [Path]\nPathChanged=/run/systemd/resolve/resolv.conf\n"
     )
 }
 
@@ -234,14 +292,4 @@ async fn stop(systemd: &impl Systemd, names: &[&str]) -> io::Result<()> {
 
 fn unit(name: &str) -> io::Result<UnitName> {
     UnitName::parse(name).map_err(io::Error::other)
-}
-
-fn unless(expected: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| {
-        if error.kind() == expected {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
 }

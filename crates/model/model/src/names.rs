@@ -39,7 +39,20 @@ pub const TTL_SECONDS: u32 = 1;
 /// The address on each machine at which the names are served.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 153);
 
-/// The socket at which services that use names send all their DNS queries.
+/// The port of [`ADDRESS`] at which every machine answers for the names.
+pub const PORT: u16 = 7453;
+
+/// The service that connects the machine to the relay, which gets all DNS queries of the units that
+/// use the names.
+pub const RELAY_LINK_SERVICE: &str = "fleet-names-link.service";
+
+/// The network interface behind which the relay listens.
+pub const RELAY_INTERFACE: &str = "fleet-relay";
+
+/// The variable with the options that lead a container to the relay.
+pub const PODMAN_VARIABLE: &str = "FLEET_DNS_OPTIONS";
+
+/// The socket on port 53 of [`ADDRESS`], for services that name this address.
 pub const RESOLVER_SOCKET: &str = "fleet-resolver.socket";
 
 /// The service behind [`RESOLVER_SOCKET`].
@@ -63,6 +76,13 @@ pub fn are_mentioned_in(text: &[u8]) -> bool {
             && !after.starts_with(|c: char| c.is_ascii_alphanumeric())
             && labels.strip_suffix('.') != Some(MEMBER)
     })
+}
+
+/// Whether a text names [`ADDRESS`] as a name server on port 53: in a line without the other port.
+pub fn resolver_is_mentioned_in(text: &[u8]) -> bool {
+    let (text, address) = (String::from_utf8_lossy(text), ADDRESS.to_string());
+    let port = PORT.to_string();
+    (text.lines()).any(|line| line.contains(&address) && !line.contains(&port))
 }
 
 /// The labels of the services that a text names in lower case: `web` for `1.web.fleet.internal`. Those

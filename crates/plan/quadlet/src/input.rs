@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use model::files::{self, words};
-use model::requirements::{Probe, RESOLVE_NAMES, SECTION};
+use model::names::PODMAN_VARIABLE;
+use model::requirements::{Probe, SECTION};
 use model::{Requirements, fence};
 use unitfile::{UnitName, UnitOption, expand_specifiers};
 
@@ -15,8 +16,7 @@ use crate::implied::MARK;
 use crate::source::secret_name;
 use crate::{DATA_DIRECTORY, DEPENDENCIES, Mount, MountSource, Quadlet, QuadletKind, Used};
 
-/// The network of containers that resolve the cluster's names and name no network. podman's default
-/// network has no DNS server, and so cannot reach one on the machine's loopback interface.
+/// The network that release 1.2.0 created for the cluster's names. Quadlets may name it.
 const NAMES_NETWORK: &str = "fleet-names";
 
 /// SIGKILL is a failure unless it comes from podman's stop. systemd sets the variable for a stop command
@@ -60,7 +60,7 @@ impl GeneratorInput {
         source.use_pinned_image(&mut uses);
         source.move_relative_mounts(unit);
         source.pass_variable_ports();
-        if has_resolver && quadlet.file.is_enabled(SECTION, RESOLVE_NAMES) {
+        if has_resolver {
             source.resolve_names();
         }
         match quadlet.kind() {
@@ -251,31 +251,17 @@ impl Source<'_> {
         }
     }
 
-    /// In a network with DNS, podman's server asks the resolver for all that is no container.
+    /// The number of servers is that of the machine at the start. In a network with DNS, podman's server
+    /// asks them for all that is no container.
     fn resolve_names(&mut self) {
-        let networks = self.quadlet.networks();
-        let is_shared =
-            |it: &&str| *it == "none" || it.starts_with("container:") || it.ends_with(".container");
-        let has_own_network = match self.quadlet.kind() {
-            QuadletKind::Container => {
-                self.quadlet.pod().is_none() && !networks.iter().any(is_shared)
-            }
-            kind => kind == QuadletKind::Pod,
-        };
-        if !has_own_network || self.quadlet.value("DNS").is_some() {
-            return;
-        }
-        if networks
-            .iter()
-            .all(|it| ["bridge", "default", "podman"].contains(it))
-        {
-            self.replace("Network", [NAMES_NETWORK.to_owned()]);
+        if self.quadlet.networks().contains(&NAMES_NETWORK) {
             // podman 6 isolates networks by default, even from the ports that others publish
             let create = format!("podman network create --ignore -o isolate=false {NAMES_NETWORK}");
             self.add_to("Service", "ExecStartPre", create);
         }
-        // `[Pod]` has no `DNS=` before 5.3
-        self.add("PodmanArgs", format!("--dns={}", model::names::ADDRESS));
+        if self.quadlet.relayed_servers().is_some() {
+            self.add("PodmanArgs", format!("${PODMAN_VARIABLE}"));
+        }
     }
 
     fn adapt_container(&mut self, unit: &UnitName) {

@@ -13,6 +13,7 @@
 //! | `environment` | the variables of its service, which a pull needs too |
 //! | `context` | the files that a `.build` does not get |
 //! | `uses` | what a stored Quadlet remembers about those that it names |
+//! | `names` | whether a container gets the cluster's names, and which servers it has for others |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
 //! | `exec` | the container for `fleetctl exec` while the unit has none |
@@ -28,6 +29,7 @@ mod implied;
 mod input;
 mod installed;
 mod mounts;
+mod names;
 mod source;
 mod uses;
 
@@ -38,5 +40,6 @@ pub use input::{GeneratorInput, SECRET_PREFIX};
 pub use installed::Installed;
 pub use model::quadlet::{Mount, MountSource, PodmanVersion, QuadletKind, QuadletName};
 pub use model::volume::DATA_DIRECTORY;
+pub use names::NameServers;
 pub use source::{DEPENDENCIES, Quadlet};
 pub use uses::Used;

@@ -8,6 +8,7 @@ use std::fmt;
 use model::requirements::{QUADLET_USES, SECTION};
 use unitfile::{UnitName, expand_specifiers};
 
+use crate::NameServers;
 use crate::source::name_option;
 use crate::{Quadlet, QuadletKind, QuadletName};
 
@@ -20,6 +21,8 @@ pub struct Used {
     pub service: UnitName,
     /// The name of its volume, network, image, pod or container in podman.
     pub podman_name: String,
+    /// The name servers of the containers in its network.
+    pub name_servers: NameServers,
 }
 
 impl Used {
@@ -29,6 +32,7 @@ impl Used {
             name: quadlet.name.clone(),
             service: service.clone(),
             podman_name: expand_specifiers(&quadlet.podman_name(), service),
+            name_servers: NameServers::of_network(quadlet),
         }
     }
 
@@ -38,6 +42,7 @@ impl Used {
             name: QuadletName::parse(words.next()?)?,
             service: UnitName::parse(words.next()?).ok()?,
             podman_name: words.next()?.to_owned(),
+            name_servers: NameServers::parse(words.next().unwrap_or_default()),
         })
     }
 
@@ -62,7 +67,8 @@ impl Used {
 /// Prints the value of the option.
 impl fmt::Display for Used {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.name, self.service, self.podman_name)
+        write!(f, "{} {} {}", self.name, self.service, self.podman_name)?;
+        (self.name_servers.to_word()).map_or(Ok(()), |word| write!(f, " {word}"))
     }
 }
 

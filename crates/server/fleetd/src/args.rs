@@ -34,6 +34,13 @@ pub enum Command {
     },
     /// Work on a volume. Only fleetd runs this command, with these arguments.
     Volume(Vec<String>),
+    /// Lead units to the relay of DNS queries, or past it. Only systemd runs this command.
+    LinkRelay {
+        /// The directory with the zone.
+        directory: PathBuf,
+        /// Whether the link is to be up.
+        is_up: bool,
+    },
     /// Print the version.
     Version,
     /// Print the usage.
@@ -111,6 +118,16 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                     .ok_or(UsageError::Argument(program)),
                 "resolve-names" => serve_names(arguments.next(), Role::Resolver)
                     .ok_or(UsageError::Argument(program)),
+                "relay-names" => {
+                    serve_names(arguments.next(), Role::Relay).ok_or(UsageError::Argument(program))
+                }
+                command @ ("connect-relay" | "disconnect-relay") => Ok(Command::LinkRelay {
+                    directory: arguments
+                        .next()
+                        .ok_or(UsageError::Argument(program))?
+                        .into(),
+                    is_up: command == "connect-relay",
+                }),
                 _ => Err(UsageError::Argument(program)),
             };
         };

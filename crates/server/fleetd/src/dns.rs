@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::path::PathBuf;
 
 use dns::{NameFiles, NameUnits, follow_resolv_conf, publish_zone, wait_until_used};
 use futures_util::FutureExt as _;
@@ -16,14 +15,14 @@ use crate::paths::Paths;
 /// Installs the name servers, and keeps their files up to date until `tasks` are stopped. Removes the
 /// servers if the option `dns` is off.
 ///
-/// Returns the resolv.conf for the services that use the names.
+/// Returns the files that lead units to the names.
 pub(crate) async fn provide(
     config: &Config,
     paths: &Paths,
     registry: &Registry,
     systemd: &impl Systemd,
     tasks: &TaskGroup,
-) -> Option<PathBuf> {
+) -> Option<NameFiles> {
     let files = NameFiles::new(paths.names.as_ref()?);
     let units = NameUnits {
         directory: paths.runtime_units.clone(),
@@ -52,7 +51,7 @@ pub(crate) async fn provide(
         let follow = follow_resolv_conf(Tools::new(Bus::System), conf_files.clone());
         follow.map(|result| result.map(|never| match never {}))
     });
-    Some(files.resolv_conf())
+    Some(files)
 }
 
 /// Writes the zone from the first use of the names on. Other machines may ask at any time.

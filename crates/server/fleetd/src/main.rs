@@ -31,6 +31,16 @@ fn main() -> ExitCode {
             return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
         }
         Ok(args::Command::Volume(arguments)) => return volumes::task::main(&arguments),
+        Ok(args::Command::LinkRelay { directory, is_up }) => {
+            let files = NameFiles::new(directory);
+            return run_service(c"fleet-names", async {
+                if is_up {
+                    dns::connect_relay(&files).await
+                } else {
+                    dns::disconnect_relay(&files)
+                }
+            });
+        }
         Ok(args::Command::Version) => println!("fleetd version {VERSION}"),
         Ok(args::Command::Help) => println!("{}", args::usage("fleetd")),
         Err(error) => {

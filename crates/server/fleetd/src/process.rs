@@ -208,7 +208,7 @@ impl Process {
         let systemd = DbusSystemd::connect(bus)
             .await
             .context("connecting to systemd")?;
-        let resolv_conf = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
+        let names = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
         let parts = Parts {
             config: Config {
                 embedded_store: store.is_some(),
@@ -227,7 +227,7 @@ impl Process {
                 addresses: self.paths.addresses.clone(),
                 files: self.paths.files.clone(),
                 podman: self.paths.podman.clone(),
-                resolv_conf,
+                names,
             },
             content_dir: Some(config.content_dir.clone()),
             keeps_volumes: !config.systemd_user,

@@ -10,6 +10,7 @@ use unitfile::UnitFile;
 
 use crate::agent::Agent;
 use crate::failure::with_causes;
+use crate::unit_files::Credentials;
 
 /// How often to look whether podman has changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -67,6 +68,10 @@ impl<S: Systemd> Agent<S> {
                 continue;
             }
             let replaced = self.containers.generate(&version).await.and_then(|text| {
+                // the drop-in of release 1.2.0 lacks the options that the new service expects
+                if self.files.lacks_view(&unit) {
+                    self.files.write_names(&version, &Credentials::default())?;
+                }
                 Ok(self
                     .files
                     .replace_generated(&version, &text.unwrap_or_default())?)

@@ -31,7 +31,7 @@ async fn the_next_server_is_asked_after_a_failure_or_silence() {
     let rcode = async |servers: &[SocketAddr]| {
         let (query, client) = (query("a.test", Rtype::A, None), Ipv4Addr::LOCALHOST.into());
         let reply = forward(&query, Transport::Udp(client), servers).await;
-        reply.map(|reply| Rcode::masked_from_int(reply[3]))
+        reply.ok().map(|reply| Rcode::masked_from_int(reply[3]))
     };
     assert_eq!(
         rcode(&[silent, refusing, working]).await,
@@ -48,7 +48,8 @@ fn services_keep_the_search_domains_and_options_of_the_machine() {
     let servers = ["10.0.0.53:53", "[fe80::1%2]:53"].map(|it| it.parse().unwrap());
     assert_eq!(resolv_conf::name_servers(file), servers);
     let expected = "\nnameserver 127.0.0.153\nsearch corp.test\noptions ndots:2\n";
-    assert!(resolv_conf::with_resolver(file).ends_with(expected));
+    let own = resolv_conf::with_servers(file, &["127.0.0.153".parse().unwrap()]);
+    assert!(own.ends_with(expected));
     assert_eq!(
         resolv_conf::name_servers(b""),
         ["127.0.0.1:53".parse().unwrap()]

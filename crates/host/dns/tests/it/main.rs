@@ -4,4 +4,5 @@
 mod cluster;
 mod forwarding;
 mod replies;
+mod views;
 mod zone;

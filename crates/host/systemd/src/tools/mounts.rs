@@ -32,12 +32,21 @@ impl Tools {
         Ok(list.split_whitespace().map(unquote).collect())
     }
 
-    /// Does for a running service of the system what `BindReadOnlyPaths=` does at its start. It needs
-    /// systemd 248.
+    /// Repeats for a running service of the system what its `BindReadOnlyPaths=` has mounted on `target`
+    /// at its start, if anything. It needs systemd 248.
     ///
     /// # Errors
     /// systemctl fails, for example because the service has no process.
-    pub async fn bind_read_only(&self, unit: &str, source: &Path, target: &Path) -> io::Result<()> {
+    pub async fn bind_again(&self, unit: &str, target: &Path) -> io::Result<()> {
+        // each mount is printed as `[-]SOURCE:TARGET[:rbind]`
+        let mounts = self.property(unit, "BindReadOnlyPaths").await?;
+        let source = mounts.split_whitespace().rev().find_map(|mount| {
+            let mut paths = mount.trim_start_matches('-').split(':').map(Path::new);
+            paths.next().filter(|_| paths.next() == Some(target))
+        });
+        let Some(source) = source else {
+            return Ok(());
+        };
         let command = ["bind", "--read-only", "--", unit].map(OsStr::new);
         let paths = [source.as_os_str(), target.as_os_str()];
         self.systemctl(&[&command[..], &paths].concat())

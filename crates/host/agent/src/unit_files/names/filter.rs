@@ -1,0 +1,72 @@
+//! Finds the addresses that a service may reach on this machine, before systemd has loaded it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use agent_plan::Version;
+use dns::AddressFilter;
+use unitfile::UnitFile;
+
+use super::DROP_IN;
+use crate::unit_files::Directories;
+
+/// Where `systemctl set-property` and packages put their files.
+const CONTROL: [&str; 2] = ["/etc/systemd/system.control", "/run/systemd/system.control"];
+const PACKAGES: &str = "/usr/lib/systemd/system";
+
+/// Returns the filter from a service's own file, the machine's drop-ins for it, and its slices.
+pub(super) fn of_service(version: &Version, directories: &Directories) -> AddressFilter {
+    let own = [&directories.units, &directories.runtime_units].map(PathBuf::as_path);
+    let path = [&CONTROL.map(Path::new)[..], &own, &[Path::new(PACKAGES)]].concat();
+    let name = &version.spec.names.systemd;
+    let template = name
+        .instance()
+        .map(|_| format!("{}@.service", name.prefix()));
+    let names = [name.as_str(), "service"]
+        .into_iter()
+        .chain(template.as_deref());
+    let drop_ins = read_drop_ins(&path, names);
+    let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
+    let mut filter = AddressFilter::default();
+    add(&mut filter, "Service", &files);
+
+    let slice = files.iter().flat_map(|it| it.values("Service", "Slice"));
+    let slice = slice.last().and_then(|it| it.strip_suffix(".slice"));
+    let slice = slice.unwrap_or("system");
+    let parents = slice.match_indices('-').map(|(end, _)| &slice[..end]);
+    for slice in parents.chain([slice, "-"]).map(|it| format!("{it}.slice")) {
+        let file = path.iter().find_map(|it| read(&it.join(&slice)));
+        let drop_ins = read_drop_ins(&path, [slice.as_str()].into_iter());
+        add(
+            &mut filter,
+            "Slice",
+            &Vec::from_iter(file.iter().chain(&drop_ins)),
+        );
+    }
+    filter
+}
+
+fn add(filter: &mut AddressFilter, section: &str, files: &[&UnitFile]) {
+    let values = |option| files.iter().flat_map(move |it| it.values(section, option));
+    filter.add(values("IPAddressAllow"), values("IPAddressDeny"));
+}
+
+/// Drop-ins apply in the order of their names, and the first directory with a name counts.
+fn read_drop_ins<'a>(path: &[&Path], units: impl Iterator<Item = &'a str>) -> Vec<UnitFile> {
+    let mut found = BTreeMap::new();
+    for unit in units {
+        let lists = path
+            .iter()
+            .map(|it| fs::read_dir(it.join(format!("{unit}.d"))));
+        for entry in lists.flatten().flatten().flatten() {
+            found.entry(entry.file_name()).or_insert(entry.path());
+        }
+    }
+    found.retain(|name, path| name != DROP_IN && path.extension().is_some_and(|it| it == "conf"));
+    found.values().filter_map(|path| read(path)).collect()
+}
+
+fn read(path: &Path) -> Option<UnitFile> {
+    UnitFile::parse(&fs::read(path).ok()?).ok()
+}

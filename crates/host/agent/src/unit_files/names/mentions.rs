@@ -1,0 +1,69 @@
+//! Searches the texts that configure a service.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::path::Path;
+
+use agent_plan::Version;
+use model::requirements::SECTION;
+use unitfile::expand_specifiers;
+
+use crate::unit_files::{Credential, Credentials};
+
+/// Where scripts and configuration files are. Other directories may be on a file server that hangs.
+const SEARCHED_DIRECTORIES: [&str; 3] = ["/etc", "/usr", "/opt"];
+
+/// Larger files are programs.
+const MAX_SEARCHED_BYTES: u64 = 256 << 10;
+
+/// How many entries of a tree are searched. Configuration files are near its top.
+const MAX_SEARCHED_ENTRIES: usize = 200;
+
+type Search = fn(&[u8]) -> bool;
+
+/// Searches the options of a service, its credentials, and the files that it names.
+pub(super) fn in_unit(version: &Version, credentials: &Credentials, search: Search) -> bool {
+    let Version { file, spec, .. } = version;
+    let in_machine_file = |path: &Path| {
+        SEARCHED_DIRECTORIES.iter().any(|it| path.starts_with(it)) && in_file(path, search)
+    };
+    let in_credential = |credential: &Credential| match credential {
+        Credential::Cluster(value) => search(value),
+        Credential::Machine(path) => in_machine_file(path),
+    };
+    let sections = ["Service", "Container", "Pod", SECTION];
+    let options = || sections.iter().flat_map(|section| file.section(section));
+    let with_files = options().filter(|it| {
+        it.name.starts_with("Exec")
+            || ["EnvironmentFile", "HealthCheck"].contains(&it.name.as_str())
+    });
+    let mut lines = with_files.map(|option| expand_specifiers(&option.value, &spec.names.systemd));
+    options().any(|option| search(option.value.as_bytes()))
+        || credentials.values().any(in_credential)
+        || lines.any(|line| paths_in(&line).any(in_machine_file))
+}
+
+/// Searches the files that travel with a unit, from the top.
+pub(super) fn in_tree(root: &Path, search: Search) -> bool {
+    let mut open = VecDeque::from([root.to_owned()]);
+    let paths = std::iter::from_fn(|| {
+        let path = open.pop_front()?;
+        let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+        let mut entries = Vec::from_iter(entries.map(|entry| entry.path()));
+        entries.sort();
+        open.extend(entries);
+        Some(path)
+    });
+    (paths.take(MAX_SEARCHED_ENTRIES)).any(|path| in_file(&path, search))
+}
+
+/// Returns the absolute paths in a command line, also after a prefix such as `-` or `--config=`.
+fn paths_in(line: &str) -> impl Iterator<Item = &Path> {
+    let words = line.split(|c: char| c.is_whitespace() || "\"';".contains(c));
+    words.filter_map(|word| Some(Path::new(&word[word.find('/')?..])))
+}
+
+fn in_file(path: &Path, search: Search) -> bool {
+    let is_small_file = |it: fs::Metadata| it.is_file() && it.len() <= MAX_SEARCHED_BYTES;
+    fs::metadata(path).is_ok_and(is_small_file) && fs::read(path).is_ok_and(|it| search(&it))
+}

@@ -1,0 +1,107 @@
+//! Connects the machine to the relay's network namespace.
+//!
+//! A resolv.conf cannot name a port, and a socket on port 53 of any address keeps other DNS servers
+//! from listening on all addresses. The sockets of the relay are therefore in a network namespace of
+//! their own, at the far end of a veth pair. Its process runs in the machine's.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::process::Command;
+
+use model::names::{RELAY_INTERFACE, RESOLVER_SOCKET};
+
+use crate::view::{NETWORK, PREFIX, RelayAddress};
+use crate::{NameFiles, Transport, forward};
+
+/// Both ends have this hardware address, and so need no ARP, which settings of the machine could block.
+const HARDWARE_ADDRESS: &str = "02:00:a9:fe:98:00";
+
+/// A header without a question is the shortest query that gets a reply.
+const HEADER_SIZE: usize = 12;
+
+/// For a machine that has no IPv4 address from which it could ask.
+const SOURCE: &str = "169.254.0.154/32";
+
+/// The options of the relay's socket that create the pair. Its commands run in the namespace.
+///
+/// They are one line: after a daemon-reload, a socket that is starting repeats all but its first.
+pub(crate) fn socket_options() -> String {
+    format!(
+        "PrivateNetwork=yes\n\
+         ExecStartPre=sh -ec 'ip link add machine address {HARDWARE_ADDRESS} type veth \
+         peer name {RELAY_INTERFACE} address {HARDWARE_ADDRESS} netns 1; \
+         ip link set machine arp off up; \
+         ip route add local {NETWORK}/{PREFIX} dev lo; \
+         ip route add default dev machine'\n\
+         ExecStopPost=-ip link delete machine\n"
+    )
+}
+
+/// Leads the units to the relay if it answers, and otherwise to the resolver on the loopback interface.
+///
+/// # Errors
+/// The files of the views cannot be written.
+pub async fn connect_relay(files: &NameFiles) -> io::Result<()> {
+    let reached = reach_relay().await;
+    if let Err(error) = &reached {
+        // the prefix is the priority in the journal
+        eprintln!(
+            "<4>cannot reach the relay at {RELAY_INTERFACE}: {error}; services use {RESOLVER_SOCKET}, \
+             containers lack the cluster's names, and units in namespaces resolve no name"
+        );
+        if let Err(error) = run(&format!("systemctl start {RESOLVER_SOCKET}")) {
+            eprintln!("<4>{error}");
+        }
+    }
+    files.set_link_up(reached.is_ok())
+}
+
+/// Leads the units past the relay.
+///
+/// # Errors
+/// The files of the views cannot be written.
+pub fn disconnect_relay(files: &NameFiles) -> io::Result<()> {
+    files.set_link_up(false)
+}
+
+/// The interface gets no address: programs that list the machine's addresses would find it.
+async fn reach_relay() -> io::Result<()> {
+    // this fails without IPv6
+    let _ = run(&format!("ip link set {RELAY_INTERFACE} addrgenmode none"));
+    run(&format!("ip link set {RELAY_INTERFACE} arp off up"))?;
+    run(&format!(
+        "ip route replace {NETWORK}/{PREFIX} dev {RELAY_INTERFACE}"
+    ))?;
+    let relay = SocketAddr::from((RelayAddress { view: 0, server: 0 }.ip(), 53));
+    if !source_for(relay).is_ok_and(|ip| !ip.is_unspecified() && !ip.is_loopback()) {
+        run(&format!(
+            "ip address replace {SOURCE} scope site dev {RELAY_INTERFACE}"
+        ))?;
+    }
+    match forward(&[0; HEADER_SIZE], Transport::Udp(relay.ip()), &[relay]).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(io::Error::other(format!(
+            "{error}; the firewall must permit port 53 on that interface"
+        ))),
+    }
+}
+
+/// Returns the address from which this machine sends to another one. This sends nothing.
+pub(crate) fn source_for(destination: SocketAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    socket.connect(destination)?;
+    Ok(socket.local_addr()?.ip())
+}
+
+fn run(line: &str) -> io::Result<()> {
+    let mut words = line.split(' ');
+    let output = Command::new(words.next().unwrap_or_default())
+        .args(words)
+        .output();
+    let problem = match output {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(io::Error::other(format!("\"{line}\" failed: {problem}")))
+}

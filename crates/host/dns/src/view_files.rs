@@ -1,0 +1,177 @@
+//! The files that lead units to the relay. fleetd and the commands of the link both write them.
+//!
+//! ```text
+//! views.json              all views; their positions are their numbers
+//! views/3/resolv.conf     what a service has in place of /etc/resolv.conf
+//! views/3/podman.env      the options for podman, which writes the resolv.conf of a container
+//! units/HASH              link to the view of the unit whose name has this hash
+//! link-up                 exists while the relay can be reached
+//! ```
+
+use std::fs::{self, File};
+use std::io;
+use std::net::IpAddr;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use model::names::PODMAN_VARIABLE;
+use unitfile::{Hash, UnitName};
+
+use crate::files::{ParsedFile, overwrite, replace, unless};
+use crate::resolv_conf::{self, MAX_SERVERS};
+use crate::view::{MAX_VIEWS, addresses};
+use crate::{NameFiles, View};
+
+const RESOLV_CONF: &str = "resolv.conf";
+const PODMAN_ENVIRONMENT: &str = "podman.env";
+
+/// What a unit needs to use its view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnitView {
+    /// The file to mount on `/etc/resolv.conf`.
+    pub resolv_conf: PathBuf,
+    /// An environment file with [`PODMAN_VARIABLE`].
+    pub podman_environment: PathBuf,
+    /// The addresses to which the unit may come to send its queries.
+    pub addresses: Vec<IpAddr>,
+}
+
+impl NameFiles {
+    /// Gives a unit a view until the next boot.
+    ///
+    /// # Errors
+    /// A file cannot be written, or the machine's units have too many different views.
+    pub fn set_view(&self, unit: &UnitName, view: &View) -> io::Result<UnitView> {
+        let link = self.unit_link(unit);
+        link.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let _lock = self.lock()?;
+        let mut views = self.views();
+        let number = match views.iter().position(|known| known == view) {
+            Some(number) => number,
+            None => {
+                let number = self.free_number(views.len())?;
+                views.resize(views.len().max(number + 1), View::default());
+                views[number] = view.clone();
+                self.write_view(number, view)?;
+                replace(&self.views_path(), &serde_json::to_vec(&views)?)?;
+                number
+            }
+        };
+        let temporary = link.with_extension("new");
+        unless(io::ErrorKind::NotFound, fs::remove_file(&temporary))?;
+        symlink(self.view_directory(number), &temporary)?;
+        fs::rename(temporary, &link)?;
+        Ok(UnitView {
+            resolv_conf: link.join(RESOLV_CONF),
+            podman_environment: link.join(PODMAN_ENVIRONMENT),
+            addresses: addresses(number, MAX_SERVERS),
+        })
+    }
+
+    /// Whether a unit has got a view since the boot.
+    pub fn has_view(&self, unit: &UnitName) -> bool {
+        self.unit_link(unit).exists()
+    }
+
+    /// Takes the view of a unit away, if it has one.
+    ///
+    /// # Errors
+    /// Its link cannot be removed.
+    pub fn remove_view(&self, unit: &UnitName) -> io::Result<()> {
+        let removed = fs::remove_file(self.unit_link(unit));
+        unless(io::ErrorKind::NotFound, removed)
+    }
+
+    /// Notes whether the relay can be reached, and leads the units to it or past it.
+    pub(crate) fn set_link_up(&self, is_up: bool) -> io::Result<()> {
+        if is_up {
+            fs::write(self.link_mark(), "")?;
+        } else {
+            unless(io::ErrorKind::NotFound, fs::remove_file(self.link_mark()))?;
+        }
+        self.update_views()
+    }
+
+    /// Brings the files of all views in step with the machine's resolv.conf.
+    pub(crate) fn update_views(&self) -> io::Result<()> {
+        let _lock = self.lock()?;
+        let mut views = self.views().into_iter().enumerate();
+        views.try_for_each(|(number, view)| self.write_view(number, &view))
+    }
+
+    pub(crate) fn views(&self) -> Vec<View> {
+        parse_views(&fs::read(self.views_path()).unwrap_or_default())
+    }
+
+    pub(crate) fn views_reader(&self) -> ParsedFile<Vec<View>> {
+        ParsedFile::new(self.views_path(), parse_views)
+    }
+
+    /// Without the link, a unit in a namespace resolves nothing: any other server would answer with the
+    /// addresses of units outside the namespace.
+    fn write_view(&self, number: usize, view: &View) -> io::Result<()> {
+        let machines = fs::read(resolv_conf::PATH).unwrap_or_default();
+        let (content, servers) = if self.link_mark().exists() || view.namespace.is_some() {
+            let count = view.servers(&resolv_conf::name_servers(&machines)).len();
+            let servers = addresses(number, count);
+            let content = resolv_conf::with_servers(&machines, &servers);
+            (content.into_bytes(), servers)
+        } else {
+            (fs::read(self.resolv_conf()).unwrap_or(machines), Vec::new())
+        };
+        let options = Vec::from_iter(servers.iter().map(|ip| format!("--dns={ip}"))).join(" ");
+        let environment = format!("{PODMAN_VARIABLE}={options}\n");
+        let directory = self.view_directory(number);
+        fs::create_dir_all(&directory)?;
+        overwrite(&directory.join(RESOLV_CONF), &content)?;
+        overwrite(&directory.join(PODMAN_ENVIRONMENT), environment.as_bytes())
+    }
+
+    /// A number is used again only when there is no other, because a process may outlive its unit's link.
+    fn free_number(&self, count: usize) -> io::Result<usize> {
+        if count < MAX_VIEWS {
+            return Ok(count);
+        }
+        let links = fs::read_dir(self.directory.join("units"))?.flatten();
+        let used = Vec::from_iter(links.filter_map(|link| fs::read_link(link.path()).ok()));
+        let free = (0..MAX_VIEWS).find(|number| !used.contains(&self.view_directory(*number)));
+        free.ok_or_else(|| {
+            io::Error::other(format!(
+                "the units of this machine have more than {MAX_VIEWS} different namespaces and \
+                 address filters"
+            ))
+        })
+    }
+
+    fn lock(&self) -> io::Result<File> {
+        let directory = File::open(&self.directory)?;
+        directory.lock().map(|()| directory)
+    }
+
+    /// Options of systemd would need quotes for the name itself.
+    fn unit_link(&self, unit: &UnitName) -> PathBuf {
+        let name = Hash::of(unit.as_str()).to_string();
+        self.directory.join("units").join(name)
+    }
+
+    fn view_directory(&self, number: usize) -> PathBuf {
+        self.directory.join(format!("views/{number}"))
+    }
+
+    fn views_path(&self) -> PathBuf {
+        self.directory.join("views.json")
+    }
+
+    fn link_mark(&self) -> PathBuf {
+        self.directory.join("link-up")
+    }
+
+    /// The directory itself, for messages.
+    pub fn path(&self) -> &Path {
+        &self.directory
+    }
+}
+
+fn parse_views(bytes: &[u8]) -> Vec<View> {
+    serde_json::from_slice(bytes).unwrap_or_default()
+}

@@ -42,6 +42,7 @@ mod podman;
 mod process;
 mod record;
 mod release;
+mod resolved;
 mod root;
 mod shell;
 mod ssh;

@@ -74,6 +74,7 @@ mod systemd_versions;
 mod templates;
 mod timers;
 mod total_loss;
+mod twin;
 mod unit_lifecycle;
 mod unit_syntax;
 mod unit_types;

@@ -38,21 +38,6 @@ fn provide(machine: &Machine, file: &str, script: &str) -> Result<()> {
         .map(drop)
 }
 
-/// The package is only unpacked: its installation would replace the host's resolv.conf.
-fn install_resolved(machine: &Machine) -> Result<()> {
-    let download = "apt-get download systemd-resolved=$(dpkg-query -W -f '${Version}' systemd); \
-                    mv systemd-resolved*.deb resolved.deb";
-    provide(machine, "resolved.deb", download)?;
-    let install = "cd /opt; dpkg-deb -x resolved.deb unpacked; cp -R unpacked/usr/* /usr/; \
-                   cp -R unpacked/lib/* /usr/lib/; systemd-sysusers; systemctl reload dbus; \
-                   (echo [Resolve]; sed 's/nameserver /DNS=/' /etc/resolv.conf; echo FallbackDNS=; \
-                   echo LLMNR=no; echo MulticastDNS=no) >/etc/systemd/resolved.conf; \
-                   rm /etc/systemd/system/systemd-resolved.service; systemctl daemon-reload; \
-                   systemctl start systemd-resolved; \
-                   ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf";
-    machine.read(["sh", "-ec", install]).map(drop)
-}
-
 #[test]
 fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
     run_story("dns-resolved-s", 2, Backing::EmbeddedStore, |cluster| {
@@ -72,7 +57,7 @@ fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
             )
         })?;
 
-        install_resolved(m2)?;
+        m2.install_resolved(&format!("DNS={}\nFallbackDNS=", m1.address()))?;
         let ask = "getent ahostsv4 web.fleet.internal; getent ahostsv4 www.corp.test; \
                    resolvectl service _http._tcp.web.fleet.internal";
         let expected = [&web, INTRANET, "1.web.fleet.internal:8081"];
@@ -88,7 +73,7 @@ fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
             "echo dns=false >>/etc/fleet/fleet.conf; systemctl restart fleet",
         ])?;
         let remains = m2.read(["sh", "-c", "ip -o link; ss -Hlun; ls /run/systemd/system"])?;
-        let traces = ["fleet-dns", "127.0.0.153", "fleet-names"];
+        let traces = ["fleet-dns", "fleet-relay", "127.0.0.153", "fleet-names"];
         ensure!(!traces.iter().any(|it| remains.contains(it)), "{remains}");
         wait_for_addresses(m2, "www.corp.test", &[INTRANET])
     })

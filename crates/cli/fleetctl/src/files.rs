@@ -5,6 +5,7 @@
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
 //! | `excludes` | the files that `.fleetignore` keeps off the cluster |
 //! | `warnings` | secrets among the files, and scripts that cannot run |
+//! | `mounts` | services whose mounts their machine would not see |
 //! | `summary` | reads the files: their digests, and what `check` wants to know |
 //! | `python` | keeps compiled modules valid, although files do not keep their times |
 //! | `directory` | gives the units of a directory the digests of their manifests |
@@ -15,6 +16,7 @@ mod changes;
 mod directory;
 mod download;
 mod excludes;
+mod mounts;
 mod python;
 mod scan;
 mod summary;

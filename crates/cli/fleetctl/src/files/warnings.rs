@@ -7,7 +7,7 @@ use model::content::Digest;
 use model::files::DIRECTORY;
 use quadlet::QuadletName;
 
-use super::{DirectoryFiles, FileType, LocalTree};
+use super::{DirectoryFiles, FileType, LocalTree, mounts};
 use crate::format::names;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
@@ -34,11 +34,12 @@ impl DirectoryFiles {
             };
             // the scripts of a container have the interpreters of its image
             let runs_on_machine = QuadletName::of(&unit.file).is_none();
-            let python = [about_interpreters(tree), about_modules(tree)]
+            let hidden_mounts = mounts::warning(&unit.file, tree);
+            let of_service = [about_interpreters(tree), about_modules(tree), hidden_mounts]
                 .into_iter()
                 .flatten();
             let warnings = about_secrets(tree, &variables).into_iter();
-            for warning in warnings.chain(python.filter(|_| runs_on_machine)) {
+            for warning in warnings.chain(of_service.filter(|_| runs_on_machine)) {
                 output::eprint(&format!("WARNING: {name}: {warning}"));
             }
         }

@@ -1,0 +1,91 @@
+//! Finds services that mount file systems, which `Files=` would hide from their machine.
+
+use unitfile::UnitFile;
+
+use super::{FileType, LocalTree};
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+
+/// The words of commands that mount something for other programs.
+const COMMANDS: [&[&str]; 11] = [
+    &["mount"],
+    &["ip", "netns", "add"],
+    &["bindfs"],
+    &["dockerd"],
+    &["gcsfuse"],
+    &["gocryptfs"],
+    &["mergerfs"],
+    &["mount-s3"],
+    &["rclone", "mount"],
+    &["s3fs"],
+    &["sshfs"],
+];
+
+/// The words of a shell after which a command begins.
+const KEYWORDS: [&str; 9] = [
+    "!", "-c", "do", "else", "exec", "if", "sudo", "then", "until",
+];
+
+/// Returns a warning if a command of a service mounts something, or a script that it names.
+pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
+    if file.values("Service", "PrivateMounts").next().is_some() {
+        return None;
+    }
+    // a command with `+` runs outside of the namespace
+    let commands = file.section("Service");
+    let commands =
+        commands.filter(|it| it.name.starts_with("ExecStart") && !it.value.starts_with('+'));
+    let commands =
+        Vec::from_iter(commands.map(|it| it.value.trim_start_matches(['-', '@', '!', ':'])));
+    let scripts = tree.types.iter().filter(|(path, it)| {
+        matches!(it, FileType::Script(_)) && commands.iter().any(|it| it.contains(*path))
+    });
+    let mut scripts = scripts.filter_map(|(path, _)| {
+        let content = tree.manifest.entries().get(path)?.content()?;
+        local_file::read_found(tree.sources.get(&content.digest)?, MAX_SOURCE_BYTES).ok()
+    });
+    let command = commands.iter().copied().find_map(mounting_command);
+    let command = command
+        .or_else(|| scripts.find_map(|it| mounting_command(&String::from_utf8_lossy(&it))))?;
+    Some(format!(
+        "Files= gives it a mount namespace, so its machine does not see what \"{command}\" mounts; \
+         set PrivateMounts=no in [Service], or PrivateMounts=yes if that is intended"
+    ))
+}
+
+fn mounting_command(text: &str) -> Option<String> {
+    let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
+    let mut commands = lines.flat_map(|line| line.split([';', '&', '|', '(']));
+    commands.find_map(|command| {
+        let words = command
+            .split_whitespace()
+            .map(|it| it.trim_matches(['"', '\'']));
+        let words = Vec::from_iter(words.map(|it| it.rsplit('/').next().unwrap_or(it)));
+        let mut parts = words.split(|it| KEYWORDS.contains(it));
+        // without arguments, mount only lists
+        let known = |part: &[&str]| {
+            COMMANDS
+                .iter()
+                .find(|it| part.starts_with(it) && part != ["mount"])
+        };
+        Some(parts.find_map(known)?.join(" "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::mounting_command;
+
+    #[test]
+    fn only_a_command_counts() {
+        for (text, expected) in [
+            ("mkdir /a; mount -t tmpfs a /a", Some("mount")),
+            (
+                "sh -c 'exec /usr/bin/rclone mount a: /a'",
+                Some("rclone mount"),
+            ),
+            ("# a; mount a\necho cannot mount it\nmount | grep a", None),
+        ] {
+            assert_eq!(mounting_command(text).as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -291,6 +291,9 @@ fn watch_failures(draft: &mut Draft<'_>) {
         if let Some(time) = unit.restart_backoff.restart_at() {
             draft.has_come(time);
         }
+        if let Some(time) = unit.awaited_dependency().and(unit.launch.next_try()) {
+            draft.has_come(time);
+        }
         for service in late_dependencies::awaited(unit, draft.state.basis, draft.now) {
             draft.ask(service, Question::ReadySince);
         }

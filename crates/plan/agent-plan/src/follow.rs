@@ -281,6 +281,7 @@ fn start_dependents(state: &mut State, now: Duration) {
             awaited.insert(dependency);
             if unit.order.intent.is_run()
                 && unit.is_settled()
+                && unit.launch.next_try().is_none_or(|time| time <= now)
                 && is_back(state, &triggered, dependency, unit, now)
             {
                 due.push(name.clone());
@@ -328,7 +329,9 @@ fn is_back(
         Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
         // a unit that is only part of another one (`PartOf=`) does not need it
         Some(ActiveState::Failed) => {
-            let needs_it = dependent.spec().is_some_and(|it| it.starts.contains(name));
+            // a start that has failed shows the need of `Requisite=`
+            let needs_it = dependent.launch.problem.is_some()
+                || dependent.spec().is_some_and(|it| it.starts.contains(name));
             unit.is_some_and(Unit::has_failed) && !needs_it
         }
         _ => false,

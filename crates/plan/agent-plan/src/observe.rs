@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{ActiveState, Ending, Status, Verb};
+use model::{ActiveState, Ending, Kind, Status, UnitSpec, Verb};
 use unitfile::UnitName;
 
 use crate::failure::{Failure, FailureKind};
@@ -64,6 +64,9 @@ fn adopt(found: Found, now: Time) -> Unit {
 
 fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time) {
     update_other_units(state, name, &event);
+    if matches!(event, UnitEvent::StartQueued(Ok(()))) {
+        renew_init_containers(state, name, now);
+    }
     let has_trigger = is_replacement(state, name, &event) && renew_triggers(state, name, now);
     let Some(unit) = state.units.get_mut(name) else {
         return;
@@ -200,6 +203,23 @@ fn renew_triggers(state: &mut State, service: &UnitName, now: Time) -> bool {
     let triggers = units.filter(|unit| unit.triggered_unit() == Some(service));
     let until = Some(now.monotonic + TRIGGER_RETRY_TIME);
     triggers.map(|trigger| trigger.retry_until = until).count() > 0
+}
+
+/// Gives the failed init containers of a pod another start with it. On one machine, a pod wants them.
+fn renew_init_containers(state: &mut State, pod: &UnitName, now: Time) {
+    let prepares_pod = |spec: &UnitSpec| {
+        spec.requirements.is_quadlet
+            && spec.kind == Kind::Job { remains: true }
+            && spec.stops_with.contains(pod)
+    };
+    for (name, unit) in &mut state.units {
+        if unit.order.intent.is_run() && unit.has_failed() && unit.spec().is_some_and(prepares_pod)
+        {
+            unit.start_again(now.monotonic);
+            state.notes.push((name.clone(), Note::NotLaunched));
+            state.changed.insert(name.clone());
+        }
+    }
 }
 
 fn read(unit: &mut Unit, reading: Reading, now: Time) {

@@ -5,6 +5,7 @@
 //!
 //! - a timer, socket or path unit and the unit that it starts,
 //! - templates whose instances are tied, so that `web@2` and `web-log@2` restart together,
+//! - a service and the jobs that prepare it, such as a pod and its init containers,
 //! - services that are ordered both ways, as `db@1`, `setup` and `db@2` may be.
 //!
 //! Groups with new versions are withdrawn together if they are tied, or get the same new value of a
@@ -17,7 +18,7 @@ use unitfile::{UnitFile, UnitName, expand_specifiers};
 use crate::graph::{Graph, component_indices};
 use crate::plan::Files;
 use model::credentials::used_credentials;
-use model::deployment::{Content, CredentialAction, DeployedUnit, Group};
+use model::deployment::{Action, Content, CredentialAction, DeployedUnit, Group};
 use model::requirements::ties;
 use model::{Kind, Rollout, glob};
 
@@ -161,12 +162,27 @@ impl Services {
                 companions
                     .extend(tied.filter(|it| it.instance() == name.instance() && !is_job(it)));
             }
+            companions.extend(prepared_units(content, unit, file));
             for companion in companions.iter().filter_map(|it| self.find(it)) {
                 graph.join(service, companion);
             }
         }
         graph
     }
+}
+
+/// Returns the changed units to which a changed job with `RemainAfterExit=` is bound. It runs again with
+/// each of their starts, and in a later group it would run in both of its versions.
+fn prepared_units(content: &Content, job: &DeployedUnit, file: &UnitFile) -> Vec<UnitName> {
+    if !job.action.is_change() || Kind::of(&job.name, file) != (Kind::Job { remains: true }) {
+        return Vec::new();
+    }
+    let names = file
+        .values("Unit", "BindsTo")
+        .flat_map(str::split_whitespace);
+    let units = names.filter_map(|name| content.unit(name));
+    let restarted = units.filter(|it| it.action == Action::Restart);
+    restarted.map(|it| it.name.clone()).collect()
 }
 
 /// Joins the groups that are withdrawn together.

@@ -11,6 +11,9 @@ use model::rollout::MAX_SETTLE_TIME;
 use super::activation::Activation;
 use crate::time::Time;
 
+/// The time between two starts of a unit that one dependency has stopped, while another one fails.
+const DEPENDENT_PAUSE: Duration = Duration::from_secs(5);
+
 /// The latest start of a unit.
 #[derive(Debug, Default)]
 pub(crate) struct Launch {
@@ -59,6 +62,12 @@ impl Launch {
     pub(crate) fn is_recent(&self, now: Duration) -> bool {
         self.at
             .is_some_and(|at| now < at.monotonic + MAX_SETTLE_TIME)
+    }
+
+    /// Returns the earliest time at which a dependency may cause another start, if this one has failed.
+    pub(crate) fn next_try(&self) -> Option<Duration> {
+        let failed_at = self.at.filter(|_| self.problem.is_some())?;
+        Some(failed_at.monotonic + DEPENDENT_PAUSE)
     }
 
     /// Forgets all crashes so far, and notices the next one.

@@ -8,7 +8,7 @@
 //! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
 //! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
-//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
+//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
 //! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use agent_plan::{
     Action, Answer, Basis, Failure, FailureKind, FileState, Found, Intent, Intents, LeaveLimits,
-    Observation, Phase, Question, UnitEvent, Version, Wait,
+    Observation, Phase, Question, StartResult, UnitEvent, Version, Wait,
 };
 use model::MachineId;
 use model::content::Digest;
@@ -131,6 +131,10 @@ impl Player {
                     .failures
                     .insert((name.clone(), (*action).into()), failure(kind)),
             ),
+            ("start-failed", []) => {
+                let result = StartResult::Failed("dependency".to_owned());
+                world.tell(name, UnitEvent::StartEnded(result));
+            }
             ("slow", []) => drop(world.slow.insert(name.clone())),
             ("heal", []) => {
                 world.slow.remove(name);

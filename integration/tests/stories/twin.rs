@@ -27,7 +27,8 @@ type Difference = (&'static str, &'static str);
 const NAMES: Difference = ("cluster-names", "The names in `fleet.internal` resolve");
 const SERVERS: Difference = ("nameserver 169.254.15", "addresses of the relay");
 const MOUNT_NAMESPACE: Difference = ("mount /run/systemd/incoming", "a mount namespace");
-const RESOLV_CONF: [Difference; 2] = [
+const RESOLV_CONF: [Difference; 3] = [
+    ("mount /run/nscd", "`/run/nscd` is hidden"),
     ("mount /etc/resolv.conf", "`/etc/resolv.conf` is a mount"),
     (
         "mount /run/systemd/resolve/",
@@ -144,7 +145,7 @@ impl Twins {
                 .current_dir(shared),
         )?;
         twins.on_both(&format!(
-            "mkdir -p /srv/probe /srv/twin; touch /srv/twin/lock\n\
+            "mkdir -p /srv/probe /srv/twin; touch /srv/twin/lock; chmod -R a+w /srv/twin\n\
              cp /mnt/shared/tool /mnt/shared/probe.sh /usr/bin/busybox /srv/probe\n\
              ip neighbor add {DEAD} lladdr 02:00:00:00:00:02 dev host0\n\
              printf 'nameserver {DEAD}\\nnameserver {LIVE}\\nsearch corp.test\\noptions {options}\\n' \
@@ -210,7 +211,9 @@ impl Twins {
             .filter(|it| !is_allowed(it) && !is_replaced(it));
         let mut problems = Vec::from_iter(added.map(|line| format!("only on the cluster: {line}")));
         problems.extend(lost.map(|line| format!("only alone: {line}")));
-        if subject.differences.contains(&NAMES) && !member.contains("cluster-names resolve") {
+        let libraries = 1 + usize::from(alone.iter().any(|line| line.contains("by glibc:")));
+        let resolving = member.iter().filter(|line| line.starts_with(NAMES.0));
+        if subject.differences.contains(&NAMES) && resolving.count() < libraries {
             problems.push("the cluster's names do not resolve".to_owned());
         }
         // equal reports prove nothing if no lookup works
@@ -236,7 +239,7 @@ impl Drop for Twins {
 /// a lab run no generators by themselves.
 const INSTALL_BY_HAND: &str = r#"cd /root/units/app
     mkdir -p /run/credstore; cp credentials/* /run/credstore
-    for unit in *.service; do
+    for unit in $(ls | grep '[.]service$'); do
         cp "$unit" /etc/systemd/system
         if grep -q ^Files= "$unit"; then mkdir -p "/opt/fleet/${unit%.*}"; cp -r data "/opt/fleet/${unit%.*}"; fi
     done

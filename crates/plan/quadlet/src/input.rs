@@ -10,11 +10,12 @@ use model::files::{self, words};
 use model::names::PODMAN_VARIABLE;
 use model::requirements::{Probe, SECTION};
 use model::{Requirements, fence};
-use unitfile::{UnitName, UnitOption, expand_specifiers};
+use unitfile::{UnitName, UnitOption};
 
 use crate::implied::MARK;
+use crate::moved_mounts::MovedMounts;
 use crate::source::secret_name;
-use crate::{DATA_DIRECTORY, DEPENDENCIES, Mount, MountSource, Quadlet, QuadletKind, Used};
+use crate::{DEPENDENCIES, Mount, Quadlet, QuadletKind, Used, health};
 
 /// The network that release 1.2.0 created for the cluster's names. Quadlets may name it.
 const NAMES_NETWORK: &str = "fleet-names";
@@ -201,53 +202,23 @@ impl Source<'_> {
         }
     }
 
-    /// A relative mount is among the unit's files, which never change. What a container writes to a
-    /// directory goes to the unit's data.
     fn move_relative_mounts(&mut self, unit: &UnitName) {
-        let quadlet = self.quadlet;
-        let mut directories = Vec::new();
-        let mut adapt = |mount: Option<Mount>| {
-            let mount = mount?;
-            let MountSource::Relative(path) = &mount.source else {
-                return None;
-            };
-            let (data, own_path) = (
-                format!("{DATA_DIRECTORY}/%N/{path}"),
-                expand_specifiers(path, unit),
-            );
-            if !quadlet.has_file(&own_path) {
-                directories.push(data.clone());
-                Some(mount.with_source(&data))
-            } else if mount.is_writable
-                && mount.can_be_layered()
-                && quadlet.has_directory(&own_path)
-            {
-                let work = format!("{DATA_DIRECTORY}/%N/.work/{path}");
-                let value = mount.as_layered(&data, &work);
-                directories.extend([data, work]);
-                Some(value)
-            } else {
-                Some(mount.as_shared())
-            }
-        };
-        let volumes = quadlet.values("Volume").into_iter();
-        let volumes =
-            volumes.map(|it| adapt(Mount::of_volume(it)).unwrap_or_else(|| it.to_owned()));
+        let mut moved = MovedMounts::new(unit, self.quadlet);
+        let volumes = self.quadlet.values("Volume").into_iter().map(|value| {
+            let adapted = Mount::of_volume(value).and_then(|it| moved.adapt(it));
+            adapted.unwrap_or_else(|| value.to_owned())
+        });
         self.replace("Volume", Vec::from_iter(volumes));
         let is_mount = |it: &&mut UnitOption| it.section == "Container" && it.name == "Mount";
         for option in self.options.iter_mut().filter(is_mount) {
             if let [value] = words(&option.value).as_slice()
-                && let Some(adapted) = adapt(Mount::of_mount(value))
+                && let Some(adapted) = Mount::of_mount(value).and_then(|it| moved.adapt(it))
             {
                 option.value = format!("\"{adapted}\"");
             }
         }
-        for directory in directories {
-            self.add_to(
-                "Service",
-                "ExecStartPre",
-                format!("mkdir -p \"{directory}\""),
-            );
+        for (section, name, value) in moved.options {
+            self.add_to(section, name, value);
         }
     }
 
@@ -329,8 +300,7 @@ impl Source<'_> {
 
     /// podman's own timer is off if fleetd runs podman's check, unless the start waits for it.
     fn share_health_check(&mut self, probe: &Probe) {
-        let is_run_by_fleetd =
-            matches!(probe, Probe::Command(line) if line.contains(" healthcheck run "));
+        let is_run_by_fleetd = matches!(probe, Probe::Command(line) if line.contains(health::RUN));
         if self.quadlet.value("Notify") == Some("healthy") {
             if self.quadlet.value("HealthInterval").is_none() {
                 self.add("HealthInterval", "5s");

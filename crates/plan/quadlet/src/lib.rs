@@ -12,10 +12,13 @@
 //! | `image` | its image, and the digest that pins it |
 //! | `environment` | the variables of its service, which a pull needs too |
 //! | `context` | the files that a `.build` does not get |
+//! | `kube` | the relative paths that the manifests of a `.kube` mount |
 //! | `uses` | what a stored Quadlet remembers about those that it names |
 //! | `names` | whether a container gets the cluster's names, and which servers it has for others |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
+//! | `moved_mounts` | where its relative mounts are on a machine |
+//! | `health` | the command with which a machine checks a container |
 //! | `exec` | the container for `fleetctl exec` while the unit has none |
 //! | `installed` | the unit file that the machine writes |
 //!
@@ -24,16 +27,20 @@
 mod context;
 mod environment;
 mod exec;
+mod health;
 mod image;
 mod implied;
 mod input;
 mod installed;
+mod kube;
 mod mounts;
+mod moved_mounts;
 mod names;
 mod source;
 mod uses;
 
 pub use context::BuildContext;
+pub use health::check_command;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
 pub use implied::{Implied, as_source, has_own_install};
 pub use input::{GeneratorInput, SECRET_PREFIX};

@@ -272,3 +272,59 @@ fn templates_manifests_and_builds_run_and_resolve_names() -> Result<()> {
         ensure_contains(&cluster.fleetctl("list-endpoints")?, &["8082"])
     })
 }
+
+const BOX: &str =
+    "[X-Fleet]\nUpdateSettleSec=1\n[Container]\nImage=10.99.0.1:5000/box:1\nRunInit=true\n";
+
+#[test]
+fn an_init_container_runs_once_in_each_pod() -> Result<()> {
+    run("quadlets-init", 1, |cluster, registry| {
+        push(cluster, &registry, "box:1", "exec sleep 9999")?;
+        // the members of a pod share /dev/shm
+        let init = "Pod=shop.pod\nExec=busybox mkdir /dev/shm/once\n\
+                    [Service]\nType=oneshot\nRemainAfterExit=yes\n";
+        let app =
+            "Pod=shop.pod\nEnvironment=V=1\n[Unit]\nRequisite=init.service\nAfter=init.service\n";
+        cluster.write_unit("shop/shop.pod", "[Pod]\nPodName=first\n")?;
+        cluster.write_unit("shop/init.container", &format!("{BOX}{init}"))?;
+        cluster.write_unit("shop/app.container", &format!("{BOX}{app}"))?;
+        cluster.fleetctl("apply shop")?;
+        edit(cluster, "shop/shop.pod", "first", "second")?;
+        cluster.fleetctl("apply shop")?;
+
+        edit(cluster, "shop/shop.pod", "second", "third")?;
+        edit(
+            cluster,
+            "shop/app.container",
+            "Environment=V=1",
+            "Exec=busybox false",
+        )?;
+        ensure_failed_with(&cluster.try_fleetctl("apply shop")?, "app.service")?;
+        cluster.wait_active("app.service")?;
+
+        ensure_failed_with(&cluster.try_fleetctl("restart init")?, "File exists")?;
+        cluster.fleetctl("restart shop.pod")?;
+        cluster.wait_active("app.service").map(drop)
+    })
+}
+
+#[test]
+fn a_paused_container_stays_healthy() -> Result<()> {
+    run("quadlets-pause", 1, |cluster, registry| {
+        push(cluster, &registry, "box:1", "exec sleep 9999")?;
+        let check = "HealthCmd=test ! -e /sick\nHealthInterval=1s\nHealthRetries=1\n\
+                     [X-Fleet]\nHealthCheckAction=report\n";
+        cluster.write_unit("shop/a.container", &format!("{BOX}{check}"))?;
+        cluster.write_unit(
+            "shop/b.container",
+            &format!("{BOX}{check}").replace("=1\n[X", "=5\n[X"),
+        )?;
+        cluster.fleetctl("apply shop")?;
+        let pause = "podman pause systemd-a; podman exec systemd-b busybox touch /sick";
+        cluster.machine("m1")?.read(["sh", "-ec", pause])?;
+        wait_for_output(cluster, "why b", "unhealthy")?;
+        let paused = all_output(cluster, "why a")?;
+        ensure!(!paused.contains("unhealthy"), "{paused}");
+        Ok(())
+    })
+}

@@ -3,12 +3,21 @@
 use anyhow::{Result, ensure};
 use integration::{Lab, wait_for};
 
-use super::{LIVE, NAMES, OTHER, PROBE, RESOLVED_LINK, SERVERS, Subject, TIMEOUT, Twins, services};
+use super::{
+    Difference, LIVE, NAMES, OTHER, PROBE, RESOLVED_LINK, SERVERS, Subject, TIMEOUT, Twins,
+    services,
+};
 
 const MENTION: &str = "Environment=DB=db.fleet.internal";
 
+/// podman passes systemd-resolved by, and takes its file with the servers behind it.
+const STUB: Difference = (
+    "options edns0",
+    "even if they are on the loopback interface",
+);
+
 const CREATE_IMAGE: &str = "mkdir -p /var/lib/image/bin /var/lib/image/tmp /var/lib/image/srv/twin
-    cd /var/lib/image; cp -r /srv/probe srv
+    cd /var/lib/image; chmod 1777 tmp; cp -r /srv/probe srv
     for name in $(busybox --list); do ln -s /srv/probe/busybox bin/$name; done
     tar -cf ../image.tar .; podman import -q ../image.tar localhost/probe";
 
@@ -24,6 +33,11 @@ impl Subject {
             text,
             differences: Vec::from_iter([NAMES, SERVERS].into_iter().filter(|_| has_names)),
         }
+    }
+
+    fn with(mut self, differences: &[Difference]) -> Subject {
+        self.differences.extend(differences);
+        self
     }
 }
 
@@ -50,7 +64,7 @@ impl Twins {
             "ExecStart=\nExecStart=podman run --rm --init -v /srv/twin:/srv/twin localhost/probe \
              sh -c '{PROBE} %N; exec sleep 9999'\n[X-Fleet]\nFiles=data"
         );
-        subjects.push(Subject::service("starts-container", &run));
+        subjects.push(Subject::service("starts-container", &run).with(&[STUB]));
         self.compare(&subjects, &[])
     }
 
@@ -80,7 +94,18 @@ impl Twins {
         ] {
             subjects.push(Subject::container(name, &format!("{MENTION}\n{option}")));
         }
+        let joining = format!("{MENTION}\nNetwork=owner.container");
+        subjects.push(Subject::container("joining", &joining));
+        subjects.push(Subject::container("owner", "").with(&[NAMES, SERVERS]));
+        let layers = ("mount /dev/.fleet/", "in `/dev/.fleet`");
+        subjects.push(Subject::container("chown", "User=42\nVolume=./own:/data:U").with(&[layers]));
+        subjects.push(Subject::container(
+            "chown-ro",
+            "User=43\nVolume=./file:/data/file:ro,U",
+        ));
         let others = [
+            ("own/page", "changes its owner"),
+            ("file", "changes its owner"),
             ("with-dns.network", "[Network]\n"),
             ("without-dns.network", "[Network]\nDisableDNS=true\n"),
             ("own-dns.network", &format!("[Network]\nDNS={OTHER}\n")),
@@ -88,7 +113,7 @@ impl Twins {
             (
                 "app.build",
                 "[Build]\nImageTag=localhost/built\nFile=source/Containerfile\n\
-                 SetWorkingDirectory=file\n",
+                 SetWorkingDirectory=source\n",
             ),
             (
                 "source/Containerfile",
@@ -151,4 +176,25 @@ fn containers_with_systemd_resolved() -> Result<()> {
     with_podman("twin-c-r")?
         .with_resolved()?
         .compare_containers()
+}
+
+#[test]
+fn services_beside_nscd() -> Result<()> {
+    let twins = Twins::boot(Lab::unique("twin-n")?, "timeout:1 attempts:3")?;
+    twins.on_both(
+        "mkdir -p /run/nscd /var/cache/nscd; echo 'enable-cache hosts yes' >/etc/nscd.conf
+        systemd-run --quiet --unit=cache --property=Type=forking nscd",
+    )?;
+    twins.compare(&services(), &[])
+}
+
+#[test]
+fn systemd_resolved_keeps_its_fallback_servers() -> Result<()> {
+    let mut twins = Twins::boot(Lab::unique("twin-f")?, "timeout:1")?;
+    twins.on_both(": >/etc/resolv.conf")?;
+    for machine in twins.machines() {
+        machine.install_resolved(&format!("FallbackDNS={LIVE}"))?;
+    }
+    twins.differences.extend(RESOLVED_LINK);
+    twins.compare(&services(), &[])
 }

@@ -9,9 +9,11 @@ mounts() { awk '{ print $5, substr($6, 1, 2) }' "/proc/$1/mountinfo" | sort -u; 
         [ ! -x /usr/bin/getent ] || echo "lookup of $name by glibc: $(glibc $name)" &
     done
     [ "$($tool m1.member.$domain.internal.)" != 10.99.0.11 ] || echo 'cluster-names resolve' &
+    [ ! -x /usr/bin/getent ] || [ "$(glibc m1.member.$domain.internal.)" != 10.99.0.11 ] ||
+        echo 'cluster-names resolve by glibc' &
     wait
     echo "port 53: $(flock /srv/twin/lock $tool)"
-    grep -v '^#' /etc/resolv.conf
+    grep -v '^#\|^$' /etc/resolv.conf
     echo "servers $(grep -c ^nameserver /etc/resolv.conf)"
     ip -o link | awk -F '[:@] ?' '$2 !~ /^(veth|podman)/ { print "interface", $2 }'
     ip -o -4 address | awk '$2 !~ /^(host|eth|podman)/ { print "address", $2, $4 }'

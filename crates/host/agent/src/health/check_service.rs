@@ -28,7 +28,7 @@ pub(super) fn text(
     socket: &Path,
 ) -> String {
     let context = context(unit, files, execution);
-    let command = with_names_of(unit, command, true);
+    let command = with_names_of(unit, &quadlet::check_command(command), true);
     let path = with_names_of(unit, &search_path(files), true);
     let socket = format!("file:{}", socket.display()).replace('%', "%%");
     format!(

@@ -104,54 +104,62 @@ impl Mount {
         self.option == MountOption::Volume && self.source != MountSource::Relative(".".to_owned())
     }
 
+    /// Whether podman gives the source to the container's user.
+    pub fn changes_owner(&self) -> bool {
+        let is_owner = |it: &str| ["U", "chown"].contains(&it.trim_end_matches("=true"));
+        self.options().into_iter().any(is_owner)
+    }
+
     /// The value of `Volume=` that keeps the changes to the source in the directory `upper`.
     pub fn as_layered(&self, upper: &str, work: &str) -> String {
-        let mut options = self.fields.get(2).into_iter().flat_map(|it| it.split(','));
-        let owner = if options.any(|option| option == "U") {
-            ",U"
-        } else {
-            ""
-        };
-        format!(
-            "{}:O,upperdir={upper},workdir={work}{owner}",
-            self.fields[..2].join(":")
-        )
+        let paths = self.fields[..2].join(":");
+        format!("{paths}:O,upperdir={upper},workdir={work}")
     }
 
-    /// The value with another source.
-    pub fn with_source(&self, source: &str) -> String {
-        let mut fields = self.fields.clone();
-        let (prefix, separator) = match self.option {
-            MountOption::Volume => ("", ":"),
-            MountOption::Mount => ("source=", ","),
+    /// The mount with a path of the machine as its source.
+    pub fn with_source(mut self, path: &str) -> Mount {
+        self.fields[self.source_field] = match self.option {
+            MountOption::Volume => path.to_owned(),
+            MountOption::Mount => format!("source={path}"),
         };
-        fields[self.source_field] = format!("{prefix}{source}");
-        fields.join(separator)
+        self.source = MountSource::Path(path.to_owned());
+        self
     }
 
-    /// The value for files that other units share: read-only, with their owner, and with a shared
-    /// label of SELinux.
+    /// The value of its option.
+    pub fn to_value(&self) -> String {
+        self.fields.join(match self.option {
+            MountOption::Volume => ":",
+            MountOption::Mount => ",",
+        })
+    }
+
+    /// The value for files that other units may share: read-only, and with a shared label of SELinux.
     pub fn as_shared(&self) -> String {
-        let (kept, options) = match self.option {
-            MountOption::Volume => {
-                let options = self.fields.get(2).into_iter().flat_map(|it| it.split(','));
-                (self.fields[..2].join(":") + ":", Vec::from_iter(options))
-            }
-            MountOption::Mount => (
-                String::new(),
-                Vec::from_iter(self.fields.iter().map(String::as_str)),
-            ),
+        let paths = match self.option {
+            MountOption::Volume => self.fields[..2].join(":") + ":",
+            MountOption::Mount => String::new(),
         };
-        let shared = options.into_iter().filter_map(|option| {
+        let shared = self.options().into_iter().filter_map(|option| {
             match (option.split('=').next().unwrap_or(option), option) {
-                ("rw" | "U" | "chown", _) | (_, "ro=false" | "readonly=false") => None,
+                ("rw", _) | (_, "ro=false" | "readonly=false") => None,
                 (_, "Z") => Some("z"),
                 (_, "relabel=private") => Some("relabel=shared"),
                 _ => Some(option),
             }
         });
         let options = Vec::from_iter(shared.chain(self.is_writable.then_some("ro")));
-        kept + &options.join(",")
+        paths + &options.join(",")
+    }
+
+    /// All fields of `Mount=`, or the options after the paths of `Volume=`.
+    fn options(&self) -> Vec<&str> {
+        let skipped = match self.option {
+            MountOption::Volume => 2,
+            MountOption::Mount => 0,
+        };
+        let fields = self.fields.iter().skip(skipped);
+        fields.flat_map(|it| it.split(',')).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::requirements::RESOLVE_NAMES;
 use quadlet::{MountSource, Quadlet, QuadletKind, Used};
 
 use super::{Member, Surroundings};
@@ -56,6 +57,7 @@ pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
         check_ports(member);
         check_variables(member);
         check_networks(member, &networks);
+        check_name_servers(member);
         check_name(member, &mut names);
         let present = around.present.get(&member.service);
         if let Some(present) = present.and_then(|it| Quadlet::of(&it.file)) {
@@ -122,6 +124,14 @@ fn check_networks(member: &mut Member, created: &[String]) {
             );
             member.advise(format!("Network={name}"), message);
         }
+    }
+}
+
+fn check_name_servers(member: &mut Member) {
+    if member.implied.has_fleet(RESOLVE_NAMES) && member.quadlet.value("DNS").is_some() {
+        let message = "the cluster's names resolve only if this server has them; DNS= in a .network \
+                       keeps them";
+        member.advise("DNS=", message);
     }
 }
 

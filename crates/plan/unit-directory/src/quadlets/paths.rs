@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use model::files::named_paths;
 use model::names::are_mentioned_in;
 use model::requirements::{FILES, RESOLVE_NAMES, SECTION, instances};
-use quadlet::{BuildContext, DATA_DIRECTORY, MountSource, Quadlet, QuadletKind, QuadletName};
+use quadlet::{BuildContext, DATA_DIRECTORY, MountSource, Quadlet, QuadletKind, QuadletName, Used};
 use unitfile::{UnitName, expand_specifiers};
 
 use super::{Found, Member, Surroundings};
@@ -26,6 +26,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     for member in members.iter_mut() {
         let mut paths = member.quadlet.relative_paths();
         paths.extend(sort_mounts(member, around, &without_data, &mut writers));
+        paths.extend(host_paths(member, around));
         let paths = Vec::from_iter(paths.iter().flat_map(|it| expand(member, it, around)));
         let named = named_paths(&member.quadlet.file);
         for path in paths.iter().filter(|path| !named.contains(path)) {
@@ -40,12 +41,15 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
         }
         if mentions_names(member, &paths, files, around) {
             with_names.insert(member.quadlet.name.clone());
-            // the members of a pod have its resolv.conf
-            with_names.extend(member.quadlet.pod());
         }
     }
     for member in members.iter_mut() {
         warn_of_unseen_writes(member, &writers);
+    }
+    let mut open = Vec::from_iter(with_names.iter().cloned());
+    while let Some(name) = open.pop() {
+        let owner = network_owner(&name, members);
+        open.extend(owner.filter(|owner| with_names.insert(owner.clone())));
     }
     for member in members
         .iter_mut()
@@ -55,6 +59,52 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
             member.implied.add_fleet(RESOLVE_NAMES, "yes");
         }
     }
+}
+
+/// Returns the pod or container whose network a container joins, and whose resolv.conf it has.
+fn network_owner(name: &QuadletName, members: &[Member]) -> Option<QuadletName> {
+    let quadlet = &members.iter().find(|it| it.quadlet.name == *name)?.quadlet;
+    let networks = quadlet.networks();
+    let is_joined = |other: &&Member| {
+        let in_podman = Used::new(&other.quadlet, &other.service).podman_name;
+        let names = [
+            other.quadlet.name.to_string(),
+            format!("container:{in_podman}"),
+        ];
+        other.quadlet.kind() == QuadletKind::Container
+            && names.iter().any(|name| networks.contains(&name.as_str()))
+    };
+    let container = members.iter().find(is_joined);
+    container
+        .map(|it| it.quadlet.name.clone())
+        .or(quadlet.pod())
+}
+
+/// Returns the relative `hostPath` volumes of a `.kube` that are files of the unit.
+fn host_paths(member: &mut Member, around: &Surroundings<'_>) -> Vec<String> {
+    let quadlet = member.quadlet.clone();
+    let mut paths = quadlet.host_paths(|path| match (around.look)(&beside(member, path)) {
+        Found::File(content) => Some(content),
+        Found::Directory(_) | Found::Missing => None,
+    });
+    paths.retain(|path| {
+        let travels = content_of(member, path, around) != Found::Missing;
+        if travels {
+            let message = format!(
+                "the hostPath ./{path} travels with the unit, and each version replaces it; keep \
+                 data in a PersistentVolumeClaim"
+            );
+            member.advise("Yaml=", message);
+        } else {
+            let message = format!(
+                "the hostPath ./{path} has no files, and the next version of the unit would lose \
+                 what is written there; use a PersistentVolumeClaim or an absolute path"
+            );
+            member.warn("Yaml=", message);
+        }
+        travels
+    });
+    paths
 }
 
 /// Whether the machine keeps something for a volume or an image that cannot be made again.

@@ -43,7 +43,7 @@ pub(crate) use outcome::Goal;
 pub(crate) use progress::Progress;
 use progress::StatusLine;
 use rollout::FollowedRollouts;
-pub(crate) use turn::{after_deployments, after_deployments_of_credential};
+pub(crate) use turn::{after_deployments, after_deployments_of_credential, until_created};
 
 /// How often time limits are checked. Statuses are handled as they arrive.
 const TICK: Duration = Duration::from_millis(100);

@@ -8,9 +8,9 @@ use client::{Client, unit_file};
 use model::credentials::without_credential_versions;
 use model::files::without_files_version;
 
-use crate::output;
 use crate::similar_units::with_similar_units;
 use crate::unit_argument::find_argument;
+use crate::{output, wait};
 
 /// Print a unit file
 #[derive(Debug, Args)]
@@ -28,12 +28,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let [argument] = options.units.as_slice() else {
         bail!("One unit file must be provided")
     };
-    let name = find_argument(client, argument).await.name;
-    let Some(unit) = client
-        .unit(&name)
-        .await
-        .with_context(|| format!("Error retrieving Unit {name}"))?
-    else {
+    let argument = find_argument(client, argument).await;
+    let name = argument.name.clone();
+    let mut found = client.unit(&name).await;
+    if matches!(found, Ok(None)) {
+        wait::until_created(client, &[argument]).await;
+        found = client.unit(&name).await;
+    }
+    let Some(unit) = found.with_context(|| format!("Error retrieving Unit {name}"))? else {
         return Err(with_similar_units(client, &name, &format!("Unit {name} not found")).await);
     };
     let file = unit_file(&unit)

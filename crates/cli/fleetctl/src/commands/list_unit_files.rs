@@ -11,8 +11,8 @@ use unitfile::UnitFile;
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
 use crate::format::{MachineAddresses, or_dash};
-use crate::output;
 use crate::unit_argument::{is_selected, parse_arguments};
+use crate::{output, wait};
 
 /// List unit files and their desired states
 #[derive(Debug, Args)]
@@ -56,6 +56,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let failed = "Error retrieving list of units from repository";
     let mut units = client.units().await.context(failed)?;
     let selection = parse_arguments(&options.units);
+    let mut missing = selection.clone();
+    missing.retain(|argument| !units.iter().any(|unit| argument.matches(&unit.name)));
+    if !missing.is_empty() {
+        wait::until_created(client, &missing).await;
+        units = client.units().await.context(failed)?;
+    }
     units.retain(|unit| is_selected(&selection, &unit.name));
     if options.table.output == OutputFormat::Json {
         output::print_json(&units)?;

@@ -16,8 +16,8 @@ use crate::color::{self, Color};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::{find_arguments, instances_pattern};
-use crate::{escape, output, remote};
+use crate::unit_argument::{UnitArgument, find_arguments, instances_pattern};
+use crate::{escape, output, remote, wait};
 
 /// Show the systemd status of units
 #[derive(Debug, Args)]
@@ -60,12 +60,19 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         let instances = instances_pattern(&argument.name);
         let is_pattern = argument.is_pattern() || instances.is_some();
         let name = instances.unwrap_or(argument.name);
-        let units = if is_pattern {
-            matching_units(client, &name).await?
-        } else {
-            vec![loaded_unit(client, &name).await?]
+        let find = async || {
+            if is_pattern {
+                matching_units(client, &name).await
+            } else {
+                Ok(vec![loaded_unit(client, &name).await?])
+            }
         };
-        for unit in units {
+        let mut units = find().await;
+        if units.as_ref().is_err_and(|it| !it.is::<ClientError>()) {
+            wait::until_created(client, &[UnitArgument::new(&name)]).await;
+            units = find().await;
+        }
+        for unit in units? {
             let shown = show(cluster, options, &unit, &machine_ids, is_first).await;
             let exit_code = match shown {
                 Err(error) if is_pattern => {

@@ -18,6 +18,9 @@ use crate::unit_argument::{UnitArgument, is_selected};
 /// the remedy. Longer than the default of `UpdateSettleSec=`.
 const PATIENCE: Duration = Duration::from_secs(15);
 
+/// How long a command that only reads waits for a deployment.
+const READ_LIMIT: Duration = Duration::from_secs(60);
+
 /// Waits until no deployment is about to change these units. On a terminal and with `--no-block`, it
 /// waits only for units that do not exist yet.
 pub(crate) async fn after_deployments(
@@ -32,6 +35,17 @@ pub(crate) async fn after_deployments(
             after(client, &deployment, units, is_urgent),
         )
         .await;
+    }
+}
+
+/// For a command that only reads, and has not found these units: waits for a deployment that has yet to
+/// create them. A script waits for up to a minute, a terminal not at all.
+pub(crate) async fn until_created(client: &Client, units: &[UnitArgument]) {
+    if stderr().is_terminal() {
+        return;
+    }
+    for deployment in in_progress(client).await {
+        let _ = timeout(READ_LIMIT, after(client, &deployment, units, false)).await;
     }
 }
 

@@ -4,7 +4,8 @@
 //! again around them:
 //!
 //! 1. All orders to run or to remove units are deleted. They may be outdated.
-//! 2. A recorded unit takes the unit file that its machine has, and is launched if it runs there.
+//! 2. A recorded unit takes the unit file that its machine has, and is launched if it runs there. A job
+//!    that is only loaded there stays so.
 //! 3. A recorded placement is deleted if the unit is not there any more. The next plan finds the unit
 //!    on the machine that has it, or places it like a new unit.
 //!
@@ -16,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    Change, Cluster, DesiredState, EvictionReason, MachineId, Unit, UnitRecord, UnitState,
+    Change, Cluster, DesiredState, EvictionReason, Kind, MachineId, Unit, UnitRecord, UnitState,
 };
 use unitfile::UnitName;
 
@@ -114,6 +115,8 @@ fn keeps_target(unit: &Unit, holder: Option<&MachineId>, target_has_returned: bo
 fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRecord {
     let desired = match state.current_state {
         DesiredState::Launched => DesiredState::Launched,
+        // a rollback has given it its previous file: an old migration must not run on the new schema
+        DesiredState::Loaded if runs_once(cluster, unit) => unit.desired.min(DesiredState::Loaded),
         // it may have been stopped, or its machine has just booted
         DesiredState::Loaded | DesiredState::Inactive => unit.desired,
     };
@@ -125,6 +128,12 @@ fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRe
         record.restore_version(state.hash);
     }
     record
+}
+
+fn runs_once(cluster: &Cluster, unit: &Unit) -> bool {
+    let file = cluster.files.get(&unit.hash);
+    let kind = file.map(|record| Kind::of(&unit.name, &record.file));
+    kind == Some(Kind::Job { remains: false }) && !unit.is_global(false)
 }
 
 fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> Change {

@@ -159,6 +159,10 @@ impl<'a> Run<'a, '_> {
                     set: own_set.or_else(|| unit.set.clone()),
                 });
             }
+            if goals.iter().any(|goal| self.would_interrupt_job(goal)) {
+                is_complete = false;
+                continue;
+            }
             if self.deployment.canary {
                 // no instance starts with the new version beside the canary
                 let stays = |goal: &&Goal<'_>| goal.desired == goal.unit.desired;
@@ -178,6 +182,16 @@ impl<'a> Run<'a, '_> {
             is_complete &= converged.map_err(setback)?;
         }
         Ok(is_complete)
+    }
+
+    /// Whether an undo would end a job in the middle of its run, such as a migration. The job has as
+    /// much time as in the deployment that has started it.
+    fn would_interrupt_job(&mut self, Goal { unit, hash, .. }: &Goal<'_>) -> bool {
+        self.deployment.undoes.is_some()
+            && unit.desired == DesiredState::Launched
+            && unit.hash != *hash
+            && self.observer.awaits_job(unit, false)
+            && self.observer.judge(unit, Duration::ZERO) == Verdict::Unsettled
     }
 
     /// Whether a unit that is to keep running was stopped while it waited for its turn.

@@ -3,7 +3,10 @@
 use anyhow::{Result, ensure};
 use integration::Backing;
 
-use crate::support::{SLEEP, ensure_undisturbed, run_story, running_units, start_test_unit};
+use crate::eventually::wait_for_text;
+use crate::support::{
+    self, SLEEP, ensure_undisturbed, run_story, running_units, start_test_unit, stderr_of,
+};
 
 /// The machines may need longer than their leases to find the restored records. systemd stops the fenced
 /// units then, and they start again as soon as the leader has made a new schedule.
@@ -74,8 +77,30 @@ fn a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move() -> 
     })
 }
 
+fn a_member_that_the_backup_lacks_joins_again() -> Result<()> {
+    let lost = support::cluster("restored-lost", 1, Backing::EmbeddedStore)?;
+    lost.fleetctl("cluster backup /root/fleet.backup")?;
+    let backup = lost.machine("m1")?.read_file("/root/fleet.backup")?;
+    drop(lost);
+
+    let cluster = support::cluster("restored-new", 2, Backing::EmbeddedStore)?;
+    let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
+    m1.write_file("/root/fleet.backup", backup)?;
+    let said = stderr_of(&cluster.try_fleetctl("cluster restore --yes /root/fleet.backup")?);
+    for part in ["the backup lacks the members", "User files name"] {
+        ensure!(said.contains(part), "{said}");
+    }
+    // fleetd restarts once more, with a certificate of the restored CA
+    wait_for_text(&["joined the cluster"], || {
+        let printed = cluster.fleetctl("cluster token")?;
+        m2.read(["sh", "-c", printed.lines().last().unwrap_or_default()])
+    })?;
+    cluster.wait_for_members(2)
+}
+
 mod long {
     crate::support::tests! {
+        a_member_that_the_backup_lacks_joins_again,
         a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move,
         a_restore_moves_no_unit_and_holds_up_no_fenced_one,
     }

@@ -26,6 +26,8 @@ use crate::Identity;
 use crate::encryption::{Input, plaintext};
 
 const HEADER: &[u8] = b"fleet backup 2\n";
+/// How the file of the store begins: it is a database of redb.
+const STORE_HEADER: &[u8] = b"redb";
 const END: &str = "end\n";
 const DAMAGED: &str = "the backup is damaged or incomplete";
 
@@ -129,6 +131,10 @@ impl Backup {
         let mut header = backup.file.by_ref().take(HEADER.len() as u64);
         header.read_to_end(&mut backup.records).context(DAMAGED)?;
         if backup.records != HEADER {
+            ensure!(
+                backup.records.starts_with(STORE_HEADER),
+                "the file is not a backup; \"fleetctl cluster backup\" writes one"
+            );
             backup
                 .file
                 .read_to_end(&mut backup.records)

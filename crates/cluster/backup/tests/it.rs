@@ -93,3 +93,9 @@ fn age_and_fleetctl_read_each_others_files_and_damage_is_found() {
         );
     }
 }
+
+#[test]
+fn another_file_is_refused_after_its_first_bytes() {
+    let error = Backup::open(Path::new("/dev/zero"), &[]).err().unwrap();
+    assert!(error.to_string().starts_with("the file is not a backup"));
+}

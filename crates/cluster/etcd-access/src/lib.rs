@@ -52,7 +52,7 @@ pub use lease::{LeaseExpired, LeaseInfo};
 pub use metrics::OperationStats;
 pub use options::Options;
 pub use range::Range;
-pub use rollback::RollbackDetector;
+pub use rollback::{MAX_ADVANCE, RollbackDetector};
 pub use server_status::ServerStatus;
 pub use txn::txn_records;
 pub use watch::{KeyChange, RangeUpdate, RangeWatch};

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// No etcd writes so many revisions between two answers. `etcdutl snapshot restore --bump-revision`
 /// skips 1,000,000,000 by default.
-const MAX_ADVANCE: i64 = 100_000_000;
+pub const MAX_ADVANCE: i64 = 100_000_000;
 
 /// Detects rollbacks: etcd lost its data, or was restored from a backup.
 ///

@@ -227,8 +227,7 @@ impl Credentials {
         self.value(&self.cipher().await?, name, &version).await
     }
 
-    /// Stores a value that a machine has, if the records lack it. It becomes the latest one only if there is
-    /// no other.
+    /// Stores a value that a machine has, if the records lack it.
     async fn restore_used(
         &self,
         credential: &UsedCredential,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use etcd_access::{Error, Range};
+use etcd_access::{Error, MAX_ADVANCE, Range};
 use etcd_client::{Compare, DeleteOptions, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use model::UnknownFields;
 use model::deployment::{CredentialAction, DeployedCredential, Deployment, WithdrawnValue};
@@ -151,17 +151,41 @@ impl IdentityRecords {
         Ok(())
     }
 
-    /// Writes the value and the record of a version, each only if it is missing.
+    /// Writes the value and the record of a version, each only if it is missing. A missing value is
+    /// later than a record that comes from a backup, and becomes the latest one in its place: the next
+    /// deployment would otherwise return the units to the value of the backup.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
     pub async fn restore_credential(&self, write: &CredentialWrite) -> Result<(), Error> {
+        const RESTORING: &str = "restoring a credential";
         let value_key = self.credential_value_key(&write.name, &write.record.version);
         let key = self.credential_key(&write.name);
         let value = TxnOp::put(value_key.clone(), write.value.clone(), None);
+        let found = self.etcd.get(RESTORING, key.clone()).await?;
+        let revision = found.header().map_or(0, |header| header.revision());
+        // a restore leaps far ahead
+        if let Some(stored) = found.kvs().first()
+            && revision - stored.mod_revision() > MAX_ADVANCE
+            && let Some(restored) = decode::<CredentialRecord>(stored)
+        {
+            let latest = CredentialRecord {
+                set: restored.set,
+                overridden: restored.overridden,
+                unknown_fields: restored.unknown_fields,
+                ..write.record.clone()
+            };
+            let txn = Txn::new()
+                .when([
+                    compare::absent(value_key.clone()),
+                    compare::unchanged(stored),
+                ])
+                .and_then([value.clone(), put(key.clone(), &latest)]);
+            self.etcd.txn(RESTORING, txn).await?;
+        }
         for (key, put) in [(value_key, value), (key.clone(), put(key, &write.record))] {
             let txn = Txn::new().when([compare::absent(key)]).and_then([put]);
-            self.etcd.txn("restoring a credential", txn).await?;
+            self.etcd.txn(RESTORING, txn).await?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
-use api_types::v2::{JoinRequest, JoinResponse};
+use api_types::v2::{JoinRequest, JoinResponse, Member};
 use clap::Args;
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
@@ -140,6 +140,7 @@ async fn reconnect(
             Err(error) if has_other_ca && is_unanswered(&error) => {
                 return Err(explain(error, slice::from_ref(member)));
             }
+            _ if has_other_ca && has_left_this_machine(global, member).await => return Ok(false),
             _ if has_other_ca => bail!(
                 "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
                  /var/lib/fleet/identity && systemctl restart fleet\" here"
@@ -160,6 +161,20 @@ async fn reconnect(
     MachineIdentity::save_members(&machine.identity_directory(), &identity.members)?;
     MachineIdentity::remove_copy_mark(&machine.identity_directory())?;
     Ok(true)
+}
+
+/// Whether a member with another CA was one of this machine's cluster, which no longer works: a backup
+/// of another cluster was restored there.
+async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
+    let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
+    let is_member = |it: &Member| {
+        [&it.address, &it.hostname].into_iter().any(|name| {
+            Endpoint::of_member(name).is_ok_and(|it| it.host_and_port() == member.host_and_port())
+        })
+    };
+    status()
+        .await
+        .is_ok_and(|it| !it.writable && it.members.iter().any(is_member))
 }
 
 /// The addresses of the command line, and then the others. A name stays a name, because its address may

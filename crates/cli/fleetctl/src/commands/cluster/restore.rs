@@ -88,10 +88,16 @@ async fn show(client: &Client, summary: &BackupSummary) {
     let others = Vec::from_iter(others.map(|id| format::short_id(id).to_owned()));
     if !others.is_empty() {
         output::eprint(&format!(
-            "WARNING: the backup lacks the members {}. If they lose their access, run \"rm -r \
-             /var/lib/fleet/identity && systemctl restart fleet\" there, and let them join with a new token.",
+            "WARNING: the backup lacks the members {}. They lose their access: afterwards, run \"fleetctl \
+             cluster token\" here, and the command that it prints there.",
             list(&others)
         ));
+    }
+    if kept.is_empty() && !summary.members.is_empty() {
+        output::eprint(
+            "User files name the machines of the backup. If the new machines have other addresses, change \
+             \"members\" in these files.",
+        );
     }
     if kept.len() < summary.members.len() && !summary.sticky_units.is_empty() {
         output::eprint(&format!(

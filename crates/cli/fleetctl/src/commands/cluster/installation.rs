@@ -7,7 +7,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use nix::errno::Errno;
 use nix::sys::stat::{Mode, umask};
+use nix::unistd::{AccessFlags, access};
 use tempfile::NamedTempFile;
 
 use super::this_machine::{run, systemctl};
@@ -24,10 +26,38 @@ macro_rules! unitfile {
     };
 }
 
-/// The path below [`PREFIX`] and the text of each file in `unitfiles/installed-files`.
+/// The path below `/usr` and the text of each file in `unitfiles/installed-files`.
 const FILES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/installed_files.rs"));
-const PREFIX: &str = "/usr/local";
 const UNIT_DIRECTORY: &str = "lib/systemd/system";
+
+/// The directories that take the place of a package's `/usr/bin` and `/usr/lib`.
+#[derive(Clone, Copy)]
+struct Layout {
+    bin: &'static str,
+    lib: &'static str,
+}
+
+impl Layout {
+    const USUAL: Layout = Layout {
+        bin: "/usr/local/bin",
+        lib: "/usr/local/lib",
+    };
+    /// As on Flatcar.
+    const READ_ONLY_USR: Layout = Layout {
+        bin: "/opt/bin",
+        lib: "/etc",
+    };
+
+    fn of_this_machine() -> Layout {
+        let existing = Path::new(Self::USUAL.bin)
+            .ancestors()
+            .find(|it| it.exists());
+        match existing.map(|it| access(it, AccessFlags::W_OK)) {
+            Some(Err(Errno::EROFS)) => Self::READ_ONLY_USR,
+            _ => Self::USUAL,
+        }
+    }
+}
 
 /// Installs fleet unless systemd knows `fleet.service`, and says what it has installed. An existing
 /// `config` stays.
@@ -50,7 +80,8 @@ async fn install(config: &Path) -> anyhow::Result<()> {
     let fleetctl = env::current_exe().context("cannot find the file of this program")?;
     let fleetd = find_fleetd(&fleetctl).await?;
     // fleet.service cannot see home directories, and root must not run what another user can replace
-    let bin = Path::new(PREFIX).join("bin");
+    let layout = Layout::of_this_machine();
+    let bin = Path::new(layout.bin);
     for (name, source) in [("fleetd", fleetd), ("fleetctl", fleetctl)] {
         let target = bin.join(name);
         if target != source {
@@ -63,10 +94,10 @@ async fn install(config: &Path) -> anyhow::Result<()> {
         install_file(config, unitfile!("fleet.conf").as_bytes(), 0o600)?;
     }
     let is_unit = |(path, _): &&(&str, &str)| path.starts_with(UNIT_DIRECTORY);
-    install_texts(FILES.iter().filter(|file| !is_unit(file)))?;
+    install_texts(layout, FILES.iter().filter(|file| !is_unit(file)))?;
     run("systemd-sysusers", &["fleet.conf"]).await?;
     output::eprint("Group fleet created; its members may use fleetctl");
-    install_texts(FILES.iter().filter(is_unit))?;
+    install_texts(layout, FILES.iter().filter(is_unit))?;
     systemctl(&["daemon-reload"]).await?;
     // logind reads how long a reboot may be delayed; not every machine runs it
     let _ = systemctl(&["kill", "--signal=HUP", "systemd-logind.service"]).await;
@@ -97,11 +128,15 @@ async fn find_fleetd(fleetctl: &Path) -> anyhow::Result<PathBuf> {
     Ok(fleetd)
 }
 
-fn install_texts<'a>(files: impl Iterator<Item = &'a (&'a str, &'a str)>) -> anyhow::Result<()> {
+fn install_texts<'a>(
+    layout: Layout,
+    files: impl Iterator<Item = &'a (&'a str, &'a str)>,
+) -> anyhow::Result<()> {
     for (path, text) in files {
         // the files have the paths of a distribution's package
-        let text = text.replace("/usr/bin/fleet", &format!("{PREFIX}/bin/fleet"));
-        install_file(&Path::new(PREFIX).join(path), text.as_bytes(), 0o644)?;
+        let text = text.replace("/usr/bin/fleet", &format!("{}/fleet", layout.bin));
+        let path = Path::new(layout.lib).join(path.trim_start_matches("lib/"));
+        install_file(&path, text.as_bytes(), 0o644)?;
     }
     Ok(())
 }

@@ -221,6 +221,15 @@ impl Store {
             .await;
     }
 
+    /// Waits until [`backup`](Self::backup) can read the records: from this member's copy or, on a
+    /// client, from another one.
+    pub async fn wait_for_records(&self) {
+        tokio::select! {
+            () = self.wait_for_copy() => {}
+            _ = self.leader_after(None) => {}
+        }
+    }
+
     fn parts(&self) -> Parts {
         self.shared.parts.borrow().clone()
     }

@@ -3,7 +3,15 @@
 //! The leader is best: it answers without asking another member. Any other copy serves while the leader
 //! cannot be reached. A change ends all watches, so a copy that is merely late stays in use.
 
+use std::time::Duration;
+
 use super::link::Pace;
+use crate::incarnation::compare;
+use crate::proto::peerpb::View;
+
+/// How long a client stays with copies that answer and have no leader, while an unfamiliar cluster
+/// offers itself. They may be the last ones of a cluster that was restored onto new machines.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a client knows of a copy.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +32,37 @@ impl Offer {
     }
 }
 
+/// The incarnation and the ID of a cluster.
+pub(super) fn cluster_of(view: &View) -> (i64, u64) {
+    (view.incarnation, view.cluster_id)
+}
+
+/// The cluster that a client follows: the latest incarnation, and never one before the `known` one.
+///
+/// A machine that was recovered after it had been off for long must not take the clients of a cluster
+/// that works. So an incarnation without any of the known copies counts only when those are gone.
+pub(super) fn choose_cluster(
+    known: &View,
+    without_leader: Duration,
+    offered: &[&View],
+) -> (i64, u64) {
+    let own = cluster_of(known);
+    let may_continue = offered.iter().any(|it| {
+        belongs_to(it, own) && (it.leader.is_some() || without_leader < ELECTION_PATIENCE)
+    });
+    let is_familiar = |view: &View| {
+        let mut copies = view.copies.iter();
+        copies.any(|copy| known.copies.iter().any(|it| it.name == copy.name))
+    };
+    let candidates = offered.iter().filter(|it| !may_continue || is_familiar(it));
+    candidates.map(|it| cluster_of(it)).fold(own, Ord::max)
+}
+
+/// Whether a copy belongs to a cluster.
+pub(super) fn belongs_to(view: &View, cluster: (i64, u64)) -> bool {
+    compare(cluster_of(view), cluster).is_eq()
+}
+
 /// The index of the best copy.
 pub(super) fn choose(offers: &[Offer]) -> Option<usize> {
     let rank = |index: &usize| {
@@ -42,6 +81,7 @@ pub(super) fn choose(offers: &[Offer]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::peerpb::CopyStatus;
 
     /// Each word is a copy: `L` leads and `F` follows in a term, `-` has no leader. `?` is late, `!` is
     /// silent, `~` is behind. The first one is in use.
@@ -58,6 +98,33 @@ mod tests {
             is_in_use: index == 0,
         };
         choose(&Vec::from_iter(text.split(' ').enumerate().map(offer)))
+    }
+
+    #[test]
+    fn a_client_follows_an_unfamiliar_cluster_only_when_its_own_is_gone() {
+        let view = |incarnation, leader: Option<&str>, copies: &[&str]| View {
+            incarnation,
+            leader: leader.map(str::to_owned),
+            copies: Vec::from_iter(copies.iter().map(|name| CopyStatus {
+                name: (*name).to_owned(),
+                ..CopyStatus::default()
+            })),
+            ..View::default()
+        };
+        let own = view(0, Some("m1"), &["m1", "m2", "m3"]);
+        let electing = view(0, None, &["m1", "m2", "m3"]);
+        let stale = view(9, Some("m4"), &["m4"]);
+        let recovered = view(9, Some("m2"), &["m2"]);
+        for (case, seconds, offered, expected) in [
+            ("an election", 2, vec![&stale, &electing], &own),
+            ("a cable is back", 600, vec![&stale, &own], &own),
+            ("most copies are lost", 600, vec![&stale, &electing], &stale),
+            ("all copies are lost", 2, vec![&stale], &stale),
+            ("a copy is recovered", 0, vec![&own, &recovered], &recovered),
+        ] {
+            let chosen = choose_cluster(&own, Duration::from_secs(seconds), &offered);
+            assert_eq!(chosen, cluster_of(expected), "{case}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `link` | the connection to one copy |
-//! | `choice` | which copy to use; pure |
+//! | `choice` | which cluster and which copy to use; pure |
 //! | `search` | opens and closes links, and finds copies that are not known yet |
 //! | `proxy` | passes the requests of etcd's API on |
 //! | `peer` | answers other members |
@@ -85,6 +85,16 @@ struct Links {
     /// The one for requests.
     chosen: Option<Arc<Link>>,
     all: Vec<Arc<Link>>,
+}
+
+impl Known {
+    /// For how long there has been no leader; zero if there is one.
+    fn without_leader(&self) -> Duration {
+        match self.view.leader {
+            Some(_) => Duration::ZERO,
+            None => self.leaderless_since.elapsed(),
+        }
+    }
 }
 
 impl Profile {
@@ -185,10 +195,7 @@ impl Client {
         ClusterStatus {
             leader: known.view.leader.clone(),
             is_writable: known.view.is_writable,
-            without_leader: match known.view.leader {
-                Some(_) => Duration::ZERO,
-                None => known.leaderless_since.elapsed(),
-            },
+            without_leader: known.without_leader(),
             members: known.view.copies.iter().map(Into::into).collect(),
             superseded_by: known.refused_by.clone(),
         }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::choice::{Offer, choose};
+use super::choice::{Offer, belongs_to, choose, choose_cluster, cluster_of};
 use super::link::{Link, LinkState, Pace};
 use super::{Client, Links, without_leader};
 use crate::cluster::sample;
@@ -144,17 +144,17 @@ impl<'a> Search<'a> {
         self.links.retain(|_, link| !link.closing.is_cancelled());
     }
 
-    /// The links to copies of the latest incarnation. A client never returns to an earlier one.
+    /// The links to copies of the cluster that this client follows.
     fn open_links(&self) -> Vec<(Arc<Link>, Arc<View>, Pace)> {
         let open = self.links.values().filter_map(|link| match link.state() {
             LinkState::Open(view, pace) => Some((Arc::clone(link), view, pace)),
             _ => None,
         });
         let mut open: Vec<_> = open.collect();
-        let known = cluster_of(&self.client.known.borrow().view);
-        let clusters = open.iter().map(|(_, view, _)| cluster_of(view));
-        let latest = clusters.fold(known, Ord::max);
-        open.retain(|(_, view, _)| compare(cluster_of(view), latest).is_ge());
+        let known = self.client.known.borrow();
+        let offered = Vec::from_iter(open.iter().map(|(_, view, _)| &**view));
+        let cluster = choose_cluster(&known.view, known.without_leader(), &offered);
+        open.retain(|(_, view, _)| belongs_to(view, cluster));
         open
     }
 
@@ -203,10 +203,6 @@ impl<'a> Search<'a> {
             pointers(&std::mem::replace(known, links)) != pointers(known)
         });
     }
-}
-
-fn cluster_of(view: &View) -> (i64, u64) {
-    (view.incarnation, view.cluster_id)
 }
 
 /// While there is no leader, asks a few members for the copies that they know. All that this client

@@ -250,7 +250,19 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
         ),
     };
     let consequences = consequences(status.down.as_ref());
+    if is_from_client(status) {
+        return format!(
+            "The cluster is not writable through this machine: it has reached {since}. If it is cut \
+             off, the others continue without it; ask one of them. {consequences} {remedy}"
+        );
+    }
     format!("The cluster is not writable: {since}. {consequences} {remedy}")
+}
+
+/// Whether the machine that reports has no copy of the store.
+fn is_from_client(status: &ClusterStatus) -> bool {
+    let is_this_client = |it: &Member| it.machine_id == status.machine_id && it.store_client;
+    status.members.iter().any(is_this_client)
 }
 
 /// What becomes of units while no lease can be renewed.
@@ -280,8 +292,7 @@ fn consequences(down: Option<&LeaseBound>) -> String {
 /// What to do about voters that do not answer.
 fn find_or_replace(status: &ClusterStatus, offline: &[&Member], name: Naming<'_>) -> String {
     let (ids, reconnect) = (ids(offline, name), reconnect(offline));
-    let is_this_client = |it: &Member| it.machine_id == status.machine_id && it.store_client;
-    let recover = if status.members.iter().any(is_this_client) {
+    let recover = if is_from_client(status) {
         "run \"fleetctl cluster recover\" on a voter or standby; this machine has no copy of the store"
     } else {
         "run \"fleetctl cluster recover\""
@@ -418,6 +429,8 @@ mod tests {
         let text = cluster("cvVV", false);
         let remedy = "recover\" on a voter or standby; this machine has no copy of the store.";
         assert!(text.ends_with(remedy), "{text}");
+        let knowledge = "through this machine: it has reached no leader for 1min 30s.";
+        assert!(text.contains(knowledge), "{text}");
     }
 
     #[test]

@@ -158,8 +158,13 @@ pub(super) async fn run(
         let is_due = timeout_at(latest_time.min(Instant::now() + pause), due.notified())
             .await
             .is_ok();
-        // all records would have to be sent to each client
-        store.wait_for_copy().await;
+        if backups().is_empty() {
+            // all records would have to be sent to each client
+            store.wait_for_copy().await;
+        } else {
+            // a job may still copy the latest backup of a machine that has become a client
+            store.wait_for_records().await;
+        }
         let revision = store.revision();
         if !is_due && revision == saved_revision && Instant::now() < latest_time {
             continue;

@@ -118,10 +118,7 @@ impl StoreControl for Control {
     }
 
     fn backup_error(&self) -> Option<String> {
-        self.backup_error
-            .borrow()
-            .clone()
-            .filter(|_| self.store.has_copy())
+        self.backup_error.borrow().clone()
     }
 
     fn inspect(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<BackupSummary>> {

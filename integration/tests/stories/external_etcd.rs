@@ -3,54 +3,53 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use integration::{Backing, Cluster, Etcd, wait_for};
 
 use crate::eventually::{wait_for_output, wait_for_text, wait_until_destroyed};
 use crate::support::{
-    RunningUnits, SLEEP, TTL, ensure_failed_with, ensure_undisturbed, run_story, running_units,
-    start_jobs, start_test_unit, stderr_of,
+    SLEEP, TTL, ensure_failed_with, ensure_undisturbed, run_story, running_units, start_jobs,
+    start_test_unit,
 };
 
-/// Moves all machines to new records, one after the other, after `edit` has changed `fleet.conf`.
-/// The first one is away for so long that the others consider it lost.
-fn change_records(cluster: &Cluster, edit: &str) -> Result<()> {
-    let running = running_units(cluster)?;
-    cluster.fleetctl("export units")?;
-    let all_machines = "$(fleetctl list-machines --full --no-legend --fields=machine)";
-    cluster.fleetctl(&format!("cordon --grace 1h {all_machines}"))?;
+const CORDON_ALL: &str =
+    "cordon --grace 1h $(fleetctl list-machines --full --no-legend --fields=machine)";
 
-    let mut join = "fleetctl cluster init".to_owned();
+/// What must be the same in the next store, as the user `alice` sees it.
+fn describe_records(cluster: &Cluster) -> Result<String> {
+    let lists = ["history --set app", "credential list", "list-unit-files"];
+    let lists = lists.map(|list| cluster.fleetctl(&format!("--cluster ./alice.json {list}")));
+    lists.into_iter().collect()
+}
+
+/// Copies the records on m1 with `copy`, and then moves one machine after the other, with `edit` for
+/// its `fleet.conf`. The first one is away for so long that the others consider it lost.
+fn move_store(cluster: &Cluster, copy: &str, edit: &str) -> Result<()> {
+    let (running, records) = (running_units(cluster)?, describe_records(cluster)?);
+    let m1 = cluster.machine("m1")?;
+    ensure_failed_with(&m1.run(["sh", "-c", copy])?, "would start twice")?;
+    cluster.fleetctl(CORDON_ALL)?;
+    m1.read(["sh", "-c", copy])?;
+    ensure!(
+        !m1.run(["sh", "-c", copy])?.status.success(),
+        "a second copy replaces records"
+    );
     for machine in cluster.lab.machines() {
-        let forget = "rm -rf /var/lib/fleet/identity /var/lib/fleet/store";
-        let script = format!("{edit} && {forget} && systemctl restart fleet && {join}");
-        let output = machine.read(["sh", "-c", &script])?;
-        if join.ends_with("init") {
-            join = output.lines().last().context("no join command")?.to_owned();
+        machine.read(["sh", "-c", &format!("{edit} && systemctl restart fleet")])?;
+        if machine.name() == m1.name() {
             sleep(2 * TTL);
         }
     }
     cluster.wait_for_members(3)?;
-    wait_for_orphans(cluster, &running)?;
-    let units = cluster.units()?;
-    ensure!(units.len() == running.len(), "a unit runs twice: {units:?}");
-    cluster.fleetctl("import --from-machines")?;
-    cluster.fleetctl("import units")?;
+    cluster.fleetctl(&CORDON_ALL.replace("cordon --grace 1h", "uncordon"))?;
     start_test_unit(cluster, "next.service")?;
     cluster.fleetctl("destroy next.service")?;
     wait_until_destroyed(cluster, "next.service")?;
+    let units = cluster.units()?;
+    ensure!(units.len() == running.len(), "a unit runs twice: {units:?}");
+    let now = describe_records(cluster)?;
+    ensure!(now == records, "before:\n{records}\nnow:\n{now}");
     ensure_undisturbed(cluster, &running)
-}
-
-fn wait_for_orphans(cluster: &Cluster, running: &RunningUnits) -> Result<()> {
-    wait_for(
-        "the orphaned units",
-        Duration::from_secs(40),
-        || match cluster.try_fleetctl("list-units") {
-            Ok(output) if running.keys().all(|unit| stderr_of(&output).contains(unit)) => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
-    )
 }
 
 /// Debian's etcd may renew leases through a server that does not lead.
@@ -122,19 +121,43 @@ fn the_leader_compacts_the_history() -> Result<()> {
     })
 }
 
-/// With the steps of the guide, no unit stops.
+/// With the steps of the guide, no unit stops, and users, credentials and history stay.
 fn a_cluster_moves_to_an_external_etcd_and_back() -> Result<()> {
     run_story("external-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nFence=yes\n"))?;
         start_jobs(cluster, 6)?;
-        let before = running_units(cluster)?;
-        let etcd = cluster.lab.start_etcd_cluster()?;
-        let add = format!("echo 'etcd_servers={}' >>/etc/fleet/fleet.conf", etcd.url());
-        change_records(cluster, &add)?;
+        let app = format!("{SLEEP}LoadCredential=key\n[X-Fleet]\nUpdateSettleSec=0\n");
+        cluster.write_unit("app/app.service", &app)?;
+        for value in ["one", "two"] {
+            cluster.write_unit("app/credentials/key", value)?;
+            cluster.fleetctl("apply app")?;
+        }
+        cluster.fleetctl("credential set unused app/app.service")?;
+        cluster.fleetctl("cluster user add alice --role viewer")?;
+
+        let url = cluster.lab.start_etcd_cluster()?.url();
+        let copy = "fleetctl cluster backup --no-files - | fleetd copy-to-etcd";
+        let add = format!(
+            "sed -i /^etcd_servers=/d /etc/fleet/fleet.conf && \
+             echo 'etcd_servers={url}' >>/etc/fleet/fleet.conf"
+        );
+        move_store(cluster, &format!("{add} && {copy}"), &add)?;
         cluster.fleetctl("cluster token")?;
         ensure_defect_is_named(cluster)?;
-        change_records(cluster, "sed -i /^etcd_servers=/d /etc/fleet/fleet.conf")?;
-        ensure_undisturbed(cluster, &before)
+
+        let m1 = cluster.machine("m1")?;
+        ensure_failed_with(&m1.run(["fleetd", "copy-from-etcd"])?, "store exists")?;
+        for machine in cluster.lab.machines() {
+            machine.read(["rm", "-r", "/var/lib/fleet/store"])?;
+        }
+        let remove = "sed -i /^etcd_servers=/d /etc/fleet/fleet.conf";
+        move_store(cluster, "fleetd copy-from-etcd", remove)?;
+        cluster.wait_for_votes()?;
+
+        cluster.fleetctl("undo --set app")?;
+        let machine = cluster.machine(&cluster.wait_active("app.service")?)?;
+        ensure!(machine.read(["cat", "/run/fleet/credentials/app.service/key"])? == "one");
+        Ok(())
     })
 }
 

@@ -51,6 +51,7 @@ mod rollouts;
 mod runs;
 mod schedule;
 mod snapshot;
+mod transfer;
 mod unit_states;
 mod units;
 mod unresponsive;

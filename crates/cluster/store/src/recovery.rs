@@ -52,6 +52,16 @@ impl Store {
         run_blocking(move || DiskLog::write_backup(&path, new_cluster(&state))).await
     }
 
+    /// Starts a store in memory with the records of a backup.
+    ///
+    /// # Errors
+    /// The file is damaged, or not a backup.
+    pub async fn of_backup(backup: &Path) -> Result<Self, Error> {
+        let backup = backup.to_owned();
+        let state = run_blocking(move || read_state(&DiskLog::open_backup(&backup)?)).await?;
+        Store::on(&MemoryLog::with_state(state)).await
+    }
+
     /// When the backup was written that these records come from, in seconds since the Unix epoch.
     /// Releases before 1.3.0 do not record it.
     pub fn backup_time(&self) -> Option<u64> {

@@ -1,9 +1,11 @@
-//! The command line: `fleetd [--config FILE] [--check-config] [--version]`.
+//! The command line: `fleetd [--config FILE] [--check-config] [--version]`, and a few commands.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use dns::Role;
+
+use crate::store_transfer::Direction;
 
 /// What the command line requests.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,6 +19,13 @@ pub enum Command {
     CheckConfig {
         /// The value of `--config`.
         config: Option<PathBuf>,
+    },
+    /// Copy the cluster's records to another store.
+    CopyStore {
+        /// The value of `--config`.
+        config: Option<PathBuf>,
+        /// Which store gets the records.
+        direction: Direction,
     },
     /// Give this machine an address. Only systemd runs this command, for units with `Address=`.
     HoldAddress {
@@ -93,6 +102,9 @@ pub fn usage(program: &str) -> String {
          -check-config\n    \tCheck the config file, print its problems and exit\n  \
          -config string\n    \tPath to the config file (default {DEFAULT_CONFIG}, if it exists)\n  \
          -version\n    \tPrint the version and exit\n\n\
+         Commands that move a cluster to the etcd in the config file, and back:\n  \
+         copy-to-etcd\n    \tWrite the records of a backup on standard input to the etcd\n  \
+         copy-from-etcd\n    \tCreate an embedded store with the records of the etcd\n\n\
          Environment variables override the config file: FLEET_PUBLIC_IP sets the option public_ip."
     )
 }
@@ -108,7 +120,12 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
     let mut arguments = arguments.into_iter();
     let program = arguments.next().unwrap_or_else(|| "fleetd".into());
     let (mut config, mut check, mut version) = (String::new(), false, false);
+    let mut direction = None;
     while let Some(argument) = arguments.next() {
+        if let Some(named) = copy_direction(&argument) {
+            direction = Some(named);
+            continue;
+        }
         let Some((flag, value)) = split_flag(&argument) else {
             return match argument.as_str() {
                 "version" => Ok(Command::Version),
@@ -156,9 +173,19 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
         Command::Version
     } else if check {
         Command::CheckConfig { config }
+    } else if let Some(direction) = direction {
+        Command::CopyStore { config, direction }
     } else {
         Command::Run { config }
     })
+}
+
+fn copy_direction(argument: &str) -> Option<Direction> {
+    match argument {
+        "copy-to-etcd" => Some(Direction::ToEtcd),
+        "copy-from-etcd" => Some(Direction::FromEtcd),
+        _ => None,
+    }
 }
 
 fn hold_address(arguments: &mut impl Iterator<Item = String>) -> Option<Command> {

@@ -22,3 +22,4 @@ pub mod process;
 pub mod registry_connection;
 pub mod signals;
 pub mod sockets;
+pub mod store_transfer;

@@ -10,6 +10,7 @@ use fleetd::lock::MachineLock;
 use fleetd::machine::VERSION;
 use fleetd::paths::{self, Paths};
 use fleetd::process::Process;
+use fleetd::store_transfer::{self, Direction};
 use fleetd::{args, config, log};
 
 fn main() -> ExitCode {
@@ -21,6 +22,12 @@ fn main() -> ExitCode {
             }
         }
         Ok(args::Command::CheckConfig { config }) => return check_config(config),
+        Ok(args::Command::CopyStore { config, direction }) => {
+            if let Err(error) = copy_store(config, direction) {
+                report(&error);
+                return ExitCode::FAILURE;
+            }
+        }
         Ok(args::Command::HoldAddress { directory, ip }) => {
             return run_service(
                 c"fleet-address",
@@ -66,6 +73,16 @@ fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn copy_store(config_argument: Option<PathBuf>, direction: Direction) -> anyhow::Result<()> {
+    let config_file = config_argument.or_else(default_config_file);
+    let mut config = config::load(config_file.as_deref(), std::env::vars())?.config;
+    Paths::resolve(&mut config, paths::from_environment)?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let outcome = runtime.block_on(store_transfer::run(config, direction))?;
+    println!("{outcome}");
+    Ok(())
 }
 
 /// Runs one of the services that work without fleetd, until systemd stops the process. `name` tells it

@@ -96,6 +96,11 @@ impl IdentityRecords {
         self.read("reading the CA", self.authority_key()).await
     }
 
+    /// Returns how the keys of these records begin.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     async fn get(&self, operation: &'static str, key: String) -> Result<Option<KeyValue>, Error> {
         let mut response = self.etcd.get(operation, key).await?;
         Ok(response.take_kvs().pop())

@@ -43,6 +43,11 @@ impl Keyspace {
         }
     }
 
+    /// Returns the cluster's prefix, which ends with a slash.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     /// Returns the key of a record.
     pub(crate) fn key<R: Record>(&self, id: &R::Id) -> String {
         [&self.prefix, R::PREFIX, &id.format()].concat()

@@ -125,8 +125,7 @@ impl StoreControl for Control {
         Box::pin(async move {
             let directory = self.dir.parent().unwrap_or(&self.dir);
             let path = receive(backup, directory).await?;
-            let scratch = TempDir::with_prefix_in("upload-", directory)?;
-            Box::pin(summary::read(&path, scratch.path(), &self.key_prefix)).await
+            Box::pin(summary::read(&path, &self.key_prefix)).await
         })
     }
 

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context;
 use api_types::v2::BackupSummary;
 use records::{Channel, RecordKind, Registry};
 use store::Store;
@@ -11,16 +10,9 @@ use store::Store;
 /// Maximum time for a request to the copy in memory.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Describes the records below `prefix`. `scratch` is an empty directory.
-pub(super) async fn read(
-    backup: &Path,
-    scratch: &Path,
-    prefix: &str,
-) -> anyhow::Result<BackupSummary> {
-    let dir = scratch.join("store");
-    store::restore(backup, &dir).await?;
-    let copy = store::copy_records(&dir).await?;
-    let store = Store::on(&copy.context("the backup is empty")?).await?;
+/// Describes the records below `prefix`.
+pub(super) async fn read(backup: &Path, prefix: &str) -> anyhow::Result<BackupSummary> {
+    let store = Store::of_backup(backup).await?;
     let summary = describe(&store, prefix).await;
     store.close().await?;
     summary

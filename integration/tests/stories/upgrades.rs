@@ -38,6 +38,16 @@ fn machines_are_upgraded_from_1_1_on_the_embedded_store() -> Result<()> {
 }
 
 #[test]
+fn machines_are_upgraded_from_1_2_on_the_embedded_store() -> Result<()> {
+    run(
+        "upgrade-2s",
+        Version::V1_2,
+        Backing::EmbeddedStore,
+        upgrade_and_return,
+    )
+}
+
+#[test]
 fn machines_are_upgraded_from_1_0_on_etcd() -> Result<()> {
     run(
         "upgrade-0e",
@@ -58,6 +68,16 @@ fn machines_are_upgraded_from_1_1_on_etcd() -> Result<()> {
 }
 
 #[test]
+fn machines_are_upgraded_from_1_2_on_etcd() -> Result<()> {
+    run(
+        "upgrade-2e",
+        Version::V1_2,
+        Backing::Etcd,
+        upgrade_and_return,
+    )
+}
+
+#[test]
 fn three_releases_work_in_one_cluster() -> Result<()> {
     run(
         "three",
@@ -71,6 +91,61 @@ fn three_releases_work_in_one_cluster() -> Result<()> {
             ["m1", "m2", "m3"]
                 .into_iter()
                 .try_for_each(|leader| exercise(cluster, leader))
+        },
+    )
+}
+
+#[test]
+fn deployments_of_1_2_continue_in_a_mixed_cluster() -> Result<()> {
+    run(
+        "mixed-sets",
+        Version::V1_2,
+        Backing::EmbeddedStore,
+        |cluster, _| {
+            let (old, new) = (cluster.machine("m1")?, cluster.machine("m2")?);
+            let web = format!(
+                "{SLEEP}LoadCredential=key\nEnvironment=TAG={{{{tag}}}}\n\
+             [X-Fleet]\nInstances=3\nUpdateSettleSec=0\nFiles=page\n"
+            );
+            for machine in [old, new] {
+                machine.write_file("/root/app/web@.service", &web)?;
+                machine.write_file("/root/app/page", "hello")?;
+                machine.write_file("/root/app/credentials/key", "{{tag}}")?;
+            }
+            fleetctl(old, "apply --var tag=1 app")?;
+            let before = running_units(cluster)?;
+            install(cluster, new, &present()?)?;
+            fleetctl(new, "apply --dry-run --var tag=1 app")?;
+            ensure_undisturbed(cluster, &before)?;
+
+            // this release's fleetctl with the fleetd of 1.2.0
+            fleetctl(new, "cluster user add ci --role operator")?;
+            let mut user: serde_json::Value =
+                serde_json::from_slice(&new.read_file("/root/ci.json")?)?;
+            user["members"] = serde_json::json!([format!("{}:7443", old.address())]);
+            new.write_file("/root/ci.json", user.to_string())?;
+            // fleetctl would remember the other members, and might choose one of them
+            let through_old = |line: &str| {
+                let script =
+                    format!("cd /root; rm -rf .local; fleetctl --cluster ./ci.json {line}");
+                new.run(["sh", "-c", &script])
+            };
+            for (line, code) in [
+                ("apply --dry-run --var tag=1 app", 0),
+                ("apply --dry-run --var tag=2 app", 2),
+                ("apply --var tag=2 app", 0),
+            ] {
+                let output = through_old(line)?;
+                ensure!(output.status.code() == Some(code), "{line}: {output:?}");
+            }
+            let refused = through_old("undo --set app --keep-credentials")?;
+            ensure_failed_with(&refused, "needs fleetd 1.3.0")?;
+
+            for (leader, client) in [("m1", new), ("m2", old)] {
+                elect(cluster, leader)?;
+                fleetctl(client, "undo --set app")?;
+            }
+            fleetctl(new, "apply --dry-run --var tag=2 app").map(drop)
         },
     )
 }

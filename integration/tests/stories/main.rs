@@ -10,6 +10,7 @@ mod applications;
 mod apply;
 mod busy_sockets;
 mod ca_replacement;
+mod commands;
 mod configuration;
 mod conformance;
 mod container_engine;

@@ -11,6 +11,7 @@ mod apply;
 mod busy_sockets;
 mod ca_replacement;
 mod commands;
+mod compatibility;
 mod configuration;
 mod conformance;
 mod container_engine;

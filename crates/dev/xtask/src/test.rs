@@ -189,7 +189,7 @@ fn run_stories(all: bool) -> Result<()> {
         command
     };
     if !all {
-        // all stories of upgrades need programs that only `--all` builds
+        // upgrades need the released programs, which only `--all` builds; `compatibility` has recordings
         return run_in_workspace(&mut stories("--skip ::long:: --skip upgrades::"));
     }
     run_in_workspace(&mut stories(""))?;

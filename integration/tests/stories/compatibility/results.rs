@@ -1,12 +1,13 @@
 //! Whether a program that was written for one result can do with another.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
 
 /// Fields of JSON that differ from run to run. Only their types are compared.
-const VARYING: [&str; 8] = [
-    "since", "time", "version", "revision", "cursor", "id", "expires", "leader",
+const VARYING: [&str; 10] = [
+    "since", "time", "version", "revision", "cursor", "id", "expires", "leader", "started", "ended",
 ];
 
 /// The result of a command.
@@ -25,6 +26,12 @@ impl Outcome {
             values.is_some_and(|(now, earlier)| extends(&now, &earlier))
         };
         self.code == earlier.code && (self.stdout == earlier.stdout || is_same_json())
+    }
+
+    /// Whether the exit code is that of `earlier`, and the output has all its lines.
+    pub(super) fn has_lines_of(&self, earlier: &Outcome) -> bool {
+        let lines = BTreeSet::from_iter(self.stdout.lines());
+        self.code == earlier.code && earlier.stdout.lines().all(|it| lines.contains(it))
     }
 }
 

@@ -1,11 +1,21 @@
 //! Reads the scripts in `integration/compatibility`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use integration::Version;
+
+use super::results::Outcome;
+
+/// The directory of the scripts.
+pub(super) fn directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility")
+}
 
 pub(super) struct Script {
     pub(super) name: String,
+    /// The first release that has its commands, as an index of [`Version::RELEASED`].
+    since: usize,
     pub(super) steps: Vec<Step>,
 }
 
@@ -13,9 +23,10 @@ pub(super) struct Step {
     /// The file and the line.
     pub(super) place: String,
     pub(super) action: Action,
-    /// The command, or the content of the file.
+    /// The command, the content of the file, or the number of the release.
     pub(super) text: String,
-    pub(super) differences: Vec<Difference>,
+    /// The released versions that have given another result.
+    differences: Vec<String>,
 }
 
 pub(super) enum Action {
@@ -25,28 +36,38 @@ pub(super) enum Action {
     Prepare(usize),
     /// Repeats a command until it succeeds.
     Wait,
+    /// Unpacks the examples of a release.
+    Examples,
     /// Runs a command whose result is compared.
-    Compare,
+    Compare(Comparison),
 }
 
-/// A result that is not that of some released versions.
-pub(super) struct Difference {
-    versions: Vec<String>,
-    /// The words of the changelog about it.
-    pub(super) quote: String,
+/// What may change in the output of a command.
+pub(super) enum Comparison {
+    /// JSON may gain fields.
+    Same,
+    /// The output may gain lines, and change their order.
+    MoreLines,
 }
 
 impl Step {
+    /// Whether a program that was written for the `earlier` result can do with the present one.
+    pub(super) fn accepts(&self, present: &Outcome, earlier: &Outcome) -> bool {
+        match self.action {
+            Action::Compare(Comparison::MoreLines) => present.has_lines_of(earlier),
+            _ => present.continues(earlier),
+        }
+    }
+
     pub(super) fn differs_from(&self, version: &str) -> bool {
-        let mut versions = self.differences.iter().flat_map(|it| &it.versions);
-        versions.any(|it| it == version)
+        self.differences.iter().any(|it| it == version)
     }
 }
 
 impl Script {
     /// Reads all scripts, or the one that `SCRIPT` names.
     pub(super) fn read_all() -> Result<Vec<Script>> {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility");
+        let directory = directory();
         let selected = std::env::var("SCRIPT").ok();
         let mut scripts = Vec::new();
         for entry in directory.read_dir()? {
@@ -67,14 +88,20 @@ impl Script {
         Ok(scripts)
     }
 
+    /// Whether a release has the commands of this script.
+    pub(super) fn is_for(&self, version: Version) -> bool {
+        Version::RELEASED[self.since..].contains(&version)
+    }
+
     pub(super) fn compared_steps(&self) -> impl Iterator<Item = &Step> {
         let steps = self.steps.iter();
-        steps.filter(|step| matches!(step.action, Action::Compare))
+        steps.filter(|step| matches!(step.action, Action::Compare(_)))
     }
 
     fn parse(name: &str, text: &str) -> Result<Script> {
         let mut script = Script {
             name: name.to_owned(),
+            since: 0,
             steps: Vec::new(),
         };
         for (number, line) in (1..).zip(text.lines()) {
@@ -104,23 +131,27 @@ impl Script {
             (
                 "differs",
                 Some(Step {
-                    action: Action::Compare,
+                    action: Action::Compare(_),
                     differences,
                     ..
                 }),
             ) => {
-                let (versions, quote) = rest.split_once(": ").context("no quote")?;
-                differences.push(Difference {
-                    versions: versions.split(' ').map(str::to_owned).collect(),
-                    quote: quote.to_owned(),
-                });
+                let (versions, _) = rest.split_once(": ").context("no reason")?;
+                differences.extend(versions.split(' ').map(str::to_owned));
                 return Ok(());
             }
             ("file", _) => (Action::Write(rest.to_owned()), ""),
             ("first", _) => (Action::Prepare(0), rest),
             ("second", _) => (Action::Prepare(1), rest),
             ("wait", _) => (Action::Wait, rest),
-            ("$", _) => (Action::Compare, rest),
+            ("examples", _) => (Action::Examples, rest),
+            ("$", _) => (Action::Compare(Comparison::Same), rest),
+            ("+", _) => (Action::Compare(Comparison::MoreLines), rest),
+            ("since", _) => {
+                let found = Version::RELEASED.iter().position(|it| it.number == rest);
+                self.since = found.context("no such release")?;
+                return Ok(());
+            }
             _ => bail!("unexpected line"),
         };
         self.steps.push(Step {

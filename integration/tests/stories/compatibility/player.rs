@@ -1,19 +1,15 @@
-//! The scripts in `integration/compatibility` give the same results with each released version as
-//! with this one. Its README describes them.
+//! Plays scripts on a cluster.
 
-mod results;
-mod script;
-
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
+use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
-use super::{present, released};
+use super::EXAMPLES;
+use super::recording::release_directory;
+use super::results::Outcome;
+use super::script::{Action, Script, Step};
 use crate::support::stderr_of;
-use results::Outcome;
-use script::{Action, Script, Step};
 
 /// What scripts call the machines, in the order of their IDs. That order decides placements and
 /// sorts lists.
@@ -21,72 +17,35 @@ const MACHINES: [&str; 2] = ["FIRST", "SECOND"];
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-#[test]
-fn results_are_those_of_each_released_version() -> Result<()> {
-    let scripts = Script::read_all()?;
-    let steps = || scripts.iter().flat_map(Script::compared_steps);
-    let present = play_all("scripts", &present()?, &scripts)?;
-    for (step, outcome) in steps().zip(&present) {
-        println!("{}: {}\n{outcome}", step.place, step.text);
-    }
-    let mut problems = Vec::new();
-    for version in Version::RELEASED {
-        let number = version.number;
-        let earlier = play_all("scripts-old", &released(version)?, &scripts).context(number)?;
-        for ((step, earlier), present) in steps().zip(&earlier).zip(&present) {
-            let (place, command) = (&step.place, &step.text);
-            match (present.continues(earlier), step.differs_from(number)) {
-                (false, false) => problems.push(format!(
-                    "{place}: {command}\n-- {number}: {earlier}-- now: {present}"
-                )),
-                (true, true) => problems.push(format!("{place}: no difference from {number}")),
-                _ => {}
-            }
-        }
-    }
-    ensure!(problems.is_empty(), "{}", problems.join("\n"));
-    Ok(())
-}
+const EMPTY_THE_CLUSTER: &str = "fleetctl destroy $(fleetctl list-unit-files --no-legend --fields=unit); \
+     fleetctl credential list | sed 1d | cut -f1 | xargs -r -n1 fleetctl credential delete && \
+     test -z \"$(fleetctl list-units --no-legend)\"";
 
-#[test]
-fn each_difference_stands_in_the_changelog() -> Result<()> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../CHANGELOG.md");
-    let changelog = std::fs::read_to_string(path)?;
-    let changelog = Vec::from_iter(changelog.split_whitespace()).join(" ");
-    let scripts = Script::read_all()?;
-    let steps = scripts.iter().flat_map(Script::compared_steps);
-    let quotes = steps.flat_map(|step| step.differences.iter().map(|it| &it.quote));
-    let missing: Vec<&String> = quotes.filter(|it| !changelog.contains(*it)).collect();
-    ensure!(missing.is_empty(), "not in CHANGELOG.md: {missing:#?}");
-    Ok(())
-}
-
-/// Plays all scripts on a new cluster. Returns the outcomes of the compared steps.
-fn play_all(name: &str, fleet: &Fleet, scripts: &[Script]) -> Result<Vec<Outcome>> {
+/// Plays scripts on a new cluster. Returns the outcomes of the compared steps of each.
+pub(super) fn play_all(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
     // under load, the default of some releases would lose a machine
-    let fleet = fleet.clone().conf("agent_ttl=30s");
+    let fleet = fleet.conf("agent_ttl=30s");
     let count = MACHINES.len();
     let cluster = Cluster::boot(Lab::unique(name)?, count, Backing::EmbeddedStore, &fleet)?;
     let mut machines: Vec<&Machine> = cluster.lab.machines().iter().collect();
     machines.sort_by_key(|machine| machine.id());
-    let mut outcomes = Vec::new();
-    for script in scripts {
-        let directory = format!("/root/{}", script.name);
+    let play = |script: &&Script| {
+        let (started, directory) = (Instant::now(), format!("/root/{}", script.name));
         let player = Player {
             machines: &machines,
             directory: &directory,
         };
+        let mut outcomes = Vec::new();
         for step in &script.steps {
             let played = player.play(step);
             outcomes.extend(played.with_context(|| format!("{}: {}", step.place, step.text))?);
         }
         player.wait_for(EMPTY_THE_CLUSTER)?;
-    }
-    Ok(outcomes)
+        println!("{name}: {} took {:.1?}", script.name, started.elapsed());
+        Ok(outcomes)
+    };
+    scripts.iter().map(play).collect()
 }
-
-const EMPTY_THE_CLUSTER: &str = "fleetctl destroy $(fleetctl list-unit-files --no-legend --fields=unit); \
-                                 test -z \"$(fleetctl list-units --no-legend)\"";
 
 /// Plays the steps of one script.
 struct Player<'a> {
@@ -98,9 +57,15 @@ impl Player<'_> {
     fn play(&self, step: &Step) -> Result<Option<Outcome>> {
         let text = &step.text;
         match &step.action {
-            Action::Compare => return self.run(self.machines[0], text).map(Some),
+            Action::Compare(_) => return self.run(self.machines[0], text).map(Some),
             Action::Write(path) => {
                 self.machines[0].write_file(format!("{}/{path}", self.directory), text)?;
+            }
+            Action::Examples => {
+                let archive = std::fs::read(release_directory(text).join(EXAMPLES))?;
+                self.machines[0].write_file(format!("{}/{EXAMPLES}", self.directory), archive)?;
+                let outcome = self.run(self.machines[0], &format!("tar -xf {EXAMPLES}"))?;
+                ensure!(outcome.code == Some(0), "{outcome}");
             }
             Action::Prepare(machine) => {
                 let outcome = self.run(self.machines[*machine], text)?;

@@ -1,0 +1,102 @@
+//! The scripts in `integration/compatibility` give the results that each released version has given.
+//! Its README describes them.
+
+mod player;
+mod recording;
+mod results;
+mod script;
+
+use anyhow::{Result, ensure};
+use integration::{Fleet, Version};
+
+use player::play_all;
+use script::Script;
+
+/// The archive with the example units of a release, beside its recordings.
+const EXAMPLES: &str = "examples.tar.gz";
+
+#[test]
+fn results_are_those_of_each_released_version() -> Result<()> {
+    let scripts = Script::read_all()?;
+    let present = play_all("scripts", Fleet::built()?, &Vec::from_iter(&scripts))?;
+    let mut problems = Vec::new();
+    for (script, present) in scripts.iter().zip(&present) {
+        for version in Version::RELEASED {
+            if !script.is_for(version) {
+                continue;
+            }
+            let (number, recorded) = (version.number, recording::read(version, script)?);
+            for ((step, earlier), present) in script.compared_steps().zip(&recorded).zip(present) {
+                let (place, command) = (&step.place, &step.text);
+                match (step.accepts(present, earlier), step.differs_from(number)) {
+                    (false, false) => problems.push(format!(
+                        "{place}: {command}\n-- {number}: {earlier}-- now: {present}"
+                    )),
+                    (true, true) => problems.push(format!("{place}: no difference from {number}")),
+                    _ => {}
+                }
+            }
+        }
+    }
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
+    Ok(())
+}
+
+mod long {
+    use std::process::Command;
+
+    use super::recording::release_directory;
+    use super::*;
+
+    /// With `UPDATE=1`, records the results that are missing or differ.
+    #[test]
+    fn the_released_programs_give_the_recorded_results() -> Result<()> {
+        let (all, updates) = (Script::read_all()?, std::env::var_os("UPDATE").is_some());
+        for version in Version::RELEASED {
+            let fleet = Fleet::released(version)?;
+            if updates {
+                pack_examples(version)?;
+            }
+            let scripts = Vec::from_iter(all.iter().filter(|it| it.is_for(version)));
+            let played = play_all("scripts-old", fleet, &scripts)?;
+            for (script, outcomes) in scripts.into_iter().zip(played) {
+                let compared = recording::read(version, script).and_then(|recorded| {
+                    for ((step, now), then) in script.compared_steps().zip(&outcomes).zip(&recorded)
+                    {
+                        let (place, number) = (&step.place, version.number);
+                        ensure!(
+                            step.accepts(now, then),
+                            "{place}, {number}: {now}-- recorded: {then}"
+                        );
+                    }
+                    Ok(())
+                });
+                match compared {
+                    Err(error) if updates => {
+                        println!("{error:#}");
+                        recording::write(version, script, &outcomes)?;
+                    }
+                    compared => compared?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn pack_examples(version: Version) -> Result<()> {
+        let directory = release_directory(version.number);
+        if directory.join(EXAMPLES).exists() {
+            return Ok(());
+        }
+        std::fs::create_dir_all(&directory)?;
+        let mut tar = Command::new("tar");
+        tar.args(["--sort=name", "-czf"])
+            .arg(directory.join(EXAMPLES));
+        tar.args(["examples", "shop"]);
+        let status = tar
+            .current_dir(version.folder().join("source/unitfiles"))
+            .status()?;
+        ensure!(status.success(), "tar: {status}");
+        Ok(())
+    }
+}

@@ -240,10 +240,7 @@ impl Shared {
     pub(crate) fn users_of(&self, name: &VolumeName) -> Vec<agent::VolumeUser> {
         let users = self.link.users.borrow();
         let users = users.iter().flatten();
-        users
-            .filter(|it| it.version.spec.requirements.volume_names().contains(name))
-            .cloned()
-            .collect()
+        users.filter(|it| uses(it, name)).cloned().collect()
     }
 
     pub(crate) fn demand(&self, name: &VolumeName) -> Demand {
@@ -304,6 +301,10 @@ impl Shared {
             memberships: self.memberships.clone(),
         }
     }
+}
+
+pub(crate) fn uses(user: &agent::VolumeUser, name: &VolumeName) -> bool {
+    user.version.spec.requirements.volume_names().contains(name)
 }
 
 /// Wakes a loop when something changes that plans depend on.

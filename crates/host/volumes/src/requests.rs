@@ -1,22 +1,29 @@
 //! Backs up, restores, adopts and removes volumes for an operator.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::volume::{VolumeName, VolumeRecord};
 use model::{MachineId, Requirements};
+use records::RecordKind;
 use tokio::io::AsyncBufReadExt;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::{Custody, Source};
 
 use crate::backup::{DUMP_PATH, date};
 use crate::ledger::Entries;
-use crate::machine::Lock;
+use crate::machine::{Lock, uses};
 use crate::place::{Layout, Volume};
 use crate::task::{Report, Repository, ResticTask, Task, Upkeep};
 use crate::{Volumes, unix_time};
+
+/// systemd's default for the stop of a unit, and a little more.
+const STOP_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// A unit whose volumes are managed.
 pub(crate) struct Subject {
@@ -103,7 +110,7 @@ impl Volumes {
                 {
                     progress.send(VolumeReply::Backup(backup)).await;
                 }
-                Ok(String::new())
+                Ok(self.backups_of_former_units().await)
             }
             VolumeAction::Export { unit, backup } => self.export(&unit, &backup, progress).await,
             VolumeAction::Restore { unit, backup, from } => {
@@ -144,7 +151,10 @@ impl Volumes {
         let list = format!("\"fleetctl volume backups {unit}\"");
         all.retain(|(backup, _)| backup.id.starts_with(id));
         match (all.pop(), id.is_empty()) {
-            (None, true) => bail!("no backup of {unit} was found"),
+            (None, true) => bail!(
+                "no backup of {unit} was found{}",
+                self.backups_of_former_units().await
+            ),
             (None, false) => bail!("{unit} has no backup {id}; {list} lists its backups"),
             (Some(_), true) if !is_complete => {
                 bail!("the latest backup may be out of reach; name one from {list}")
@@ -153,6 +163,29 @@ impl Volumes {
                 bail!("several backups begin with {id}; {list} lists them")
             }
             (Some(found), _) => Ok(found),
+        }
+    }
+
+    /// The end of a sentence that leads to the backups from before a unit was renamed.
+    async fn backups_of_former_units(&self) -> String {
+        let Ok(cluster) = self
+            .registry
+            .snapshot(&[RecordKind::Backups, RecordKind::Units])
+            .await
+        else {
+            return String::new();
+        };
+        let former = cluster
+            .volumes
+            .backups
+            .iter()
+            .filter(|it| it.1.time > 0 && !cluster.units.contains_key(it.0));
+        match &Vec::from_iter(former.map(|it| it.0.as_str()))[..] {
+            [] => String::new(),
+            units => format!(
+                "; \"restore --from\" takes those of former units: {}",
+                model::text::names(units)
+            ),
         }
     }
 
@@ -283,6 +316,13 @@ impl Volumes {
                 .await
                 .map(|_| String::new());
         }
+        // a unit that was destroyed a moment ago may still be stopping
+        let mut users = self.link.users.subscribe();
+        let _ = timeout(
+            STOP_TIMEOUT,
+            users.wait_for(|all| !all.iter().flatten().any(|it| uses(it, name))),
+        )
+        .await;
         let _custody = self.lock([Lock::Custody(name.clone())]).await;
         if let Some(user) = self.users_of(name).first() {
             bail!("{} still uses it", user.version.spec.names.record);
@@ -308,7 +348,7 @@ impl Volumes {
         self.end_record(name, machine).await?;
         let records = self
             .registry
-            .snapshot(&[records::RecordKind::Inventories])
+            .snapshot(&[RecordKind::Inventories])
             .await?
             .volumes;
         if let Some(inventory) = records.inventories.get(machine) {

@@ -44,7 +44,7 @@ use volume_plan::{Claim, Pass, Pull, Source};
 pub(crate) use self::command::is_installed;
 pub(crate) use self::directory::has_expired;
 pub(crate) use self::freeze::Writer;
-pub(crate) use self::restic::{Location, Repository};
+pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY};
 use crate::place::{Place, Volume};
 use crate::sessions::Reading;
 

@@ -11,10 +11,7 @@ use unitfile::UnitName;
 
 use crate::Volumes;
 use crate::requests::Progress;
-use crate::task::{Location, Report, Repository, ResticTask, Task};
-
-/// The repository that tells whether a target can be used with a key. No unit has this name.
-const TEST_REPOSITORY: &str = "fleet";
+use crate::task::{Location, Report, Repository, ResticTask, TEST_REPOSITORY, Task};
 
 /// Runs a task that reports backups.
 pub(super) async fn list(repository: &Repository, task: ResticTask) -> Result<Vec<VolumeBackup>> {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::OFlag;
 use volume_plan::Source;
 
-use super::command::{Process, lock, remove, rename, run, sync};
+use super::command::{Process, lock, output, remove, rename, run, sync};
 use super::directory::{self, RESTORED};
 use super::freeze::{Frozen, Writer};
 use super::pool::{BACKUP_PREFIX, LIVE, Pool};
@@ -132,7 +132,7 @@ fn store_frozen(
     unsure.iter().for_each(|it| make_restic_read(it));
     let since = unix_time();
     let last = Process::start(&mut store(repository, parent.as_deref(), places)?)?;
-    let output = frozen.wait_for(last)?;
+    let printed = frozen.wait_for(last)?;
     let changed = changed_files(places, since)?;
     drop(frozen);
     // their pages may still be dirty, so further writes need not show before the next backup
@@ -149,7 +149,7 @@ fn store_frozen(
             started.elapsed().as_secs_f64()
         )))?;
     }
-    stored_snapshot(&output)
+    stored_snapshot(&printed)
 }
 
 fn changed_files(places: &[Place], since: Duration) -> Result<Vec<PathBuf>> {
@@ -228,7 +228,11 @@ fn fetch(repository: &Repository, id: &str, path: &str, place: &Place) -> Result
         "--target",
         &target.to_string_lossy(),
     ];
-    let fetched = repository.run(&arguments);
+    // since restic 0.15
+    let sparse = run!("restic", "help", "restore")?
+        .contains("--sparse")
+        .then_some("--sparse");
+    let fetched = output(repository.restic(&arguments)?.args(sparse));
     let fetched =
         fetched.and_then(|_| rename(&target.join(path.trim_start_matches('/')), &restored));
     remove(&target)?;

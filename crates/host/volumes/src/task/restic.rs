@@ -16,6 +16,9 @@ use crate::sessions::Session;
 /// Where a machine keeps the repositories of other machines' units.
 const DIRECTORY: &str = "/var/lib/fleet-backups";
 
+/// The repository that shows whether a target is there, and whether a key opens it. No unit has this name.
+pub(crate) const TEST_REPOSITORY: &str = "fleet";
+
 /// Only a snapshot with this tag is a backup. Others were taken while files changed.
 const COMPLETE: &str = "complete";
 
@@ -101,11 +104,16 @@ impl Repository {
                 format!("sftp:{}:{DIRECTORY}", machine.short())
             }
             Location::Outside(base, environment) => {
-                // restic would create it, on the machine's own disk
-                let is_there = !base.starts_with('/') || Path::new(base).is_dir();
+                // restic would create a new repository, on the machine's own disk
+                let proof = if self.name == TEST_REPOSITORY {
+                    ""
+                } else {
+                    TEST_REPOSITORY
+                };
+                let is_there = !base.starts_with('/') || Path::new(base).join(proof).is_dir();
                 ensure!(
                     is_there,
-                    "{base} is no directory on this machine; is it mounted?"
+                    "this machine does not have {base}/{proof}; is it mounted?"
                 );
                 restic.envs(environment);
                 base.trim_end_matches('/').to_owned()
@@ -120,7 +128,12 @@ impl Repository {
     pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
         match output(&mut self.restic(arguments)?) {
             Err(error) if error.to_string().contains("already locked") => {
-                output(&mut self.restic(&["unlock"])?)?;
+                // restic takes half an hour to give up the backup of a machine that has lost its power
+                let is_shared = !error.to_string().contains("exclusively");
+                output(
+                    self.restic(&["unlock"])?
+                        .args(is_shared.then_some("--remove-all")),
+                )?;
                 output(&mut self.restic(arguments)?)
             }
             result => result,

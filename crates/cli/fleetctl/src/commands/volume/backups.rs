@@ -47,11 +47,11 @@ pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> 
         Ok(())
     };
     let listed = volumes::request_with(client, action, "", collect).await;
-    listed.with_context(|| format!("Unable to list the backups of {unit}"))?;
+    let hint = listed.with_context(|| format!("Unable to list the backups of {unit}"))?;
     match options.output {
         OutputFormat::Json => output::print_json(&backups)?,
         OutputFormat::Text if backups.is_empty() => {
-            output::eprint(&format!("No backups of {unit}"))
+            output::eprint(&format!("No backups of {unit}{hint}"))
         }
         OutputFormat::Text => {
             output::print(&table::with_header(

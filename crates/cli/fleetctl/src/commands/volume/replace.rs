@@ -1,9 +1,11 @@
 //! `fleetctl volume restore` and `adopt`: give a unit other data than its valid volumes have.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use api_types::v2::{VolumeAction, VolumeReply};
@@ -11,9 +13,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
+use model::DesiredState;
+use tokio::time::{sleep, timeout};
 
 use crate::unit_argument::find_argument;
 use crate::{confirm, format, output, volumes};
+
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Replace the data of a unit with a backup
 #[derive(Debug, Args)]
@@ -152,8 +159,40 @@ impl Subject {
         if !self.yes {
             confirm::ask(question)?;
         }
-        volumes::request(client, action, &machine).await
+        let unit = find_argument(client, &self.unit).await.name;
+        let before = starts(client, &unit).await;
+        let result = volumes::request(client, action, &machine).await?;
+        // the next command of a script needs the unit
+        let restarted = async {
+            while starts(client, &unit)
+                .await
+                .is_some_and(|now| before.iter().any(|it| it.is_superset(&now)))
+            {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        if timeout(START_TIMEOUT, restarted).await.is_err() {
+            output::eprint(&format!(
+                "Unit {unit} has not started yet; see \"fleetctl why {unit}\""
+            ));
+        }
+        Ok(result)
     }
+}
+
+/// Where and since when a service is active or has failed. `None` if no start is to be expected.
+async fn starts(client: &Client, unit: &str) -> Option<BTreeSet<(String, u64)>> {
+    let status = client.explain(unit).await.ok()??.status;
+    let settled = status
+        .states
+        .iter()
+        .filter(|it| ["active", "failed"].contains(&&*it.active));
+    let is_launched = status.desired_state == DesiredState::Launched && !status.job;
+    is_launched.then(|| {
+        settled
+            .map(|it| (it.machine_id.clone(), it.since))
+            .collect()
+    })
 }
 
 /// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.

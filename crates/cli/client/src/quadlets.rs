@@ -33,6 +33,15 @@ impl Client {
         self.ask_podman("/fleet/v2/quadlets/image", request).await
     }
 
+    /// Returns the paths that the image of a Quadlet declares as volumes.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn image_volumes(&self, request: &ImageRequest) -> Result<Vec<String>, ClientError> {
+        self.ask_podman("/fleet/v2/quadlets/image-volumes", request)
+            .await
+    }
+
     async fn ask_podman<T: DeserializeOwned>(
         &self,
         path: &str,

@@ -8,6 +8,7 @@
 
 mod arguments;
 mod generator;
+mod image_volumes;
 mod images;
 
 use std::collections::BTreeMap;
@@ -144,6 +145,13 @@ impl Quadlets {
                 file.content = with_pinned_image(&quadlet.file, pin)
                     .to_string()
                     .into_bytes();
+            }
+            if let Some((unit, quadlet)) = quadlet_of(file).filter(|_| pulls != Pulls::None) {
+                let present = self.present.get(&unit).and_then(|it| Quadlet::of(&it.file));
+                let key = |it: &Quadlet| (it.image(&unit), it.mounts());
+                if present.is_none_or(|it| key(&it) != key(&quadlet)) {
+                    image_volumes::warn(client, &unit, &quadlet).await;
+                }
             }
         }
         Ok(())

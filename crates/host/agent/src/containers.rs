@@ -52,6 +52,11 @@ impl Containers {
         containers
     }
 
+    /// Returns the paths that an image declares as volumes; none if the machine lacks the image.
+    pub async fn image_volumes(&self, reference: &str) -> Vec<String> {
+        self.podman.image_volumes(reference).await
+    }
+
     /// Returns the whole version of podman, as it changes.
     pub fn version(&self) -> watch::Receiver<Option<String>> {
         self.version.subscribe()

@@ -19,6 +19,19 @@ impl Podman {
         podman(&["image", "exists", reference]).await.is_ok()
     }
 
+    /// The paths that an image declares as volumes; none if the machine lacks the image.
+    pub async fn image_volumes(&self, reference: &str) -> Vec<String> {
+        let format = "--format={{range $path, $_ := .Config.Volumes}}{{println $path}}{{end}}";
+        let printed = podman(&["image", "inspect", format, "--", reference])
+            .await
+            .unwrap_or_default();
+        printed
+            .lines()
+            .filter(|it| it.starts_with('/'))
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// The images that fleetd has pulled at least `age` ago.
     pub fn pulled_images(&self, age: Duration) -> Vec<String> {
         let entries = fs::read_dir(self.list()).into_iter().flatten().flatten();

@@ -1,5 +1,7 @@
 //! The volumes and bind mounts of a Quadlet.
 
+use std::path::Path;
+
 use model::files::{named_paths, words};
 use model::quadlet::normalize;
 use model::requirements::{FILES, SECTION};
@@ -13,6 +15,18 @@ impl Quadlet {
         let mounts = self.words("Mount");
         let mounts = mounts.iter().filter_map(|value| Mount::of_mount(value));
         volumes.filter_map(Mount::of_volume).chain(mounts).collect()
+    }
+
+    /// Whether the Quadlet says what becomes of a `VOLUME` of its image: it mounts something there, or
+    /// inside it. A mount around it does not count, as podman puts an anonymous volume on top.
+    pub fn provides(&self, volume: &str) -> bool {
+        let mounts = self.mounts();
+        let temporary = self
+            .values("Tmpfs")
+            .into_iter()
+            .filter_map(|it| it.split(':').next());
+        let mut targets = mounts.iter().filter_map(Mount::target).chain(temporary);
+        self.value("ImageVolume").is_some() || targets.any(|it| Path::new(it).starts_with(volume))
     }
 
     /// Whether a relative path is among the files that travel with the unit, or has some of them.

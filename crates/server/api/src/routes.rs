@@ -116,6 +116,8 @@ fn v2() -> Vec<Route> {
         POST "/quadlets/check" Viewer => v2::quadlets::check;
         /// pulls the image of a Quadlet: `{"unit":"web.service","text":"..."}`; repeat it with the answer's `machineID` while that has `progress`, until it has `image` or `error`
         POST "/quadlets/image" Operator => v2::quadlets::image;
+        /// the paths that the image of a Quadlet declares as volumes, if a machine has it; the same body
+        POST "/quadlets/image-volumes" Operator => v2::quadlets::image_volumes;
         /// units that machines run and the records do not have
         GET "/orphans" Viewer => orphans::list;
 

@@ -87,6 +87,19 @@ impl Mount {
         })
     }
 
+    /// The path in the container.
+    pub fn target(&self) -> Option<&str> {
+        match self.option {
+            MountOption::Volume => self.fields.get(1).map(String::as_str),
+            MountOption::Mount => self.fields.iter().find_map(|field| {
+                let (key, value) = field.split_once('=')?;
+                ["dst", "dest", "destination", "target"]
+                    .contains(&key)
+                    .then_some(value)
+            }),
+        }
+    }
+
     /// Whether the container writes to a path of the machine that may hold its data.
     pub fn writes_to_machine(&self) -> bool {
         let MountSource::Path(path) = &self.source else {

@@ -79,11 +79,7 @@ pub(crate) async fn image(State(api): State<Arc<Api>>, body: Body) -> Result<Res
             "{name} has no image with a tag"
         )));
     };
-    let requirements = Requirements::from_unit_file(&name, &quadlet.file);
-    let needs_it = move |cluster: &Cluster, machine: &Machine| {
-        distance(cluster, machine, &name, &requirements)
-    };
-    let machine = choose(&api, &mut request.machine_id, needs_it).await?;
+    let machine = choose_for_image(&api, &mut request, name, &quadlet).await?;
     let Some(containers) = own_containers(&api, &machine)? else {
         return forward(&api, &machine, "image", &request).await;
     };
@@ -95,6 +91,37 @@ pub(crate) async fn image(State(api): State<Arc<Api>>, body: Body) -> Result<Res
         machine_id: machine.to_string(),
         state,
     }))
+}
+
+pub(crate) async fn image_volumes(
+    State(api): State<Arc<Api>>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let mut request: ImageRequest = read_json(body).await?;
+    let (name, quadlet) = parse(&request.unit, &request.text)?;
+    let Some(image) = quadlet.image(&name).or_else(|| quadlet.local_image(&name)) else {
+        return Ok(json::response(&[""; 0]));
+    };
+    let machine = choose_for_image(&api, &mut request, name, &quadlet).await?;
+    match own_containers(&api, &machine)? {
+        Some(containers) => Ok(json::response(
+            &containers.image_volumes(&image.reference).await,
+        )),
+        None => forward(&api, &machine, "image-volumes", &request).await,
+    }
+}
+
+async fn choose_for_image(
+    api: &Api,
+    request: &mut ImageRequest,
+    unit: UnitName,
+    quadlet: &Quadlet,
+) -> Result<MachineId, ApiError> {
+    let requirements = Requirements::from_unit_file(&unit, &quadlet.file);
+    let needs_it = move |cluster: &Cluster, machine: &Machine| {
+        distance(cluster, machine, &unit, &requirements)
+    };
+    choose(api, &mut request.machine_id, needs_it).await
 }
 
 fn parse(name: &str, text: &str) -> Result<(UnitName, Quadlet), ApiError> {

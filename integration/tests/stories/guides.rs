@@ -40,6 +40,16 @@ mod long {
     }
 
     #[test]
+    fn volumes() -> Result<()> {
+        let cluster = boot("guide-volumes")?;
+        guide::follow(&cluster, "guides/volumes.md#Let the data follow")?;
+        guide::follow(&cluster, "guides/volume-backups.md#Back up now")?;
+        guide::follow(&cluster, "guides/volume-backups.md#Restore")?;
+        cluster.machine("m2")?.kill()?;
+        guide::follow(&cluster, "guides/volumes.md#When the machine is lost")
+    }
+
+    #[test]
     fn shop() -> Result<()> {
         let cluster = boot("guide-shop")?;
         copy_unit_files(&cluster, "shop")?;

@@ -86,6 +86,22 @@ pub(crate) fn copy_unit_files(cluster: &Cluster, directory: &str) -> Result<()> 
     cluster.fleetctl_machine()?.copy_example(directory)
 }
 
+/// Gives a new cluster what another one has in `/mnt/shared`.
+pub(crate) fn copy_shared_storage(from: &Cluster, to: &Cluster) -> Result<()> {
+    let paths = [
+        from.machine("m1")?.shared_storage(),
+        to.machine("m1")?.shared_storage(),
+    ];
+    ensure!(
+        std::process::Command::new("cp")
+            .arg("-aT")
+            .args(paths)
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
 /// Replaces a text in a file below the directory in which `fleetctl` runs.
 pub(crate) fn edit(cluster: &Cluster, name: &str, old: &str, new: &str) -> Result<()> {
     let file = cluster

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration::Backing;
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{self, copy_unit_files, stderr_of};
+use crate::support::{self, copy_shared_storage, copy_unit_files, stderr_of};
 
 fn the_shop_returns_on_new_machines() -> Result<()> {
     let old = support::cluster("shop-old", 1, Backing::EmbeddedStore)?;
@@ -14,12 +14,16 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
         "address=10.99.200.50/16\npassword=correct-horse-battery\n",
     )?;
     old.fleetctl("apply --var-file prod.env shop")?;
+    old.fleetctl("exec db psql -h localhost -c \"INSERT INTO products VALUES ('Bell', 7)\"")?;
+    old.fleetctl("volume target /mnt/shared")?;
+    old.fleetctl("volume backup db")?;
     old.fleetctl("cluster backup /root/fleet.backup")?;
     let backup = old.machine("m1")?.read_file("/root/fleet.backup")?;
     let lost = old.machine("m1")?.id().to_owned();
-    drop(old);
 
     let mut new = support::cluster("shop-new", 1, Backing::EmbeddedStore)?;
+    copy_shared_storage(&old, &new)?;
+    drop(old);
     ensure!(new.machine("m1")?.id() != lost, "the machine is not new");
     new.machine("m1")?
         .write_file("/root/fleet.backup", backup)?;
@@ -33,11 +37,10 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
     wait_for_output(&new, "cluster token", "join")?;
     new.grow(2, &support::fleet()?)?;
     new.fleetctl(&format!("cluster remove {lost}"))?;
-    new.wait_active("db.service")?;
-    new.fleetctl("restart migrate.service")?;
+    new.fleetctl("volume restore --yes db")?;
     let page =
         "import urllib.request as r; print(r.urlopen('http://10.99.200.50', timeout=5).read())";
-    wait_for_text(&["Anchor: 120"], || {
+    wait_for_text(&["Bell: 7"], || {
         new.machine("m1")?.read(["python3", "-c", page])
     })
     .map(drop)

@@ -2,7 +2,7 @@
 
 mod long;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_output};
@@ -79,31 +79,11 @@ fn ensure_complete(cluster: &Cluster, name: &str, number: usize, machine: &str) 
     Ok(())
 }
 
-fn volume(cluster: &Cluster, name: &str) -> Result<serde_json::Value> {
-    let all: Vec<serde_json::Value> =
-        serde_json::from_str(&cluster.fleetctl(&format!("volume list -o json {name}"))?)?;
-    all.into_iter()
-        .find(|it| it["state"] == "in-use")
-        .context("no volume is in use")
-}
-
-fn wait_for_replicas(cluster: &Cluster, name: &str) -> Result<()> {
-    wait_for("two recent replicas", TIMEOUT, || {
-        let volume = volume(cluster, name).map_err(|it| it.to_string())?;
-        let is_recent = |index: usize| {
-            volume["replicas"][index]["ageSeconds"]
-                .as_u64()
-                .is_some_and(|it| it < 3)
-        };
-        (is_recent(0) && is_recent(1))
-            .then_some(())
-            .ok_or(volume.to_string())
-    })
-}
-
 #[test]
 fn data_moves_with_its_unit_and_outlives_its_machine() -> Result<()> {
     run_story("volumes", 3, Backing::EmbeddedStore, |cluster| {
+        cluster.machine("m3")?.give_own_disk(2)?;
+        cluster.wait_for_votes()?;
         start_ledger(cluster, "files", FOLLOW)?;
         start_ledger(cluster, "orders", REPLICATE)?;
         cluster.fleetctl("move files m3")?;
@@ -111,9 +91,9 @@ fn data_moves_with_its_unit_and_outlives_its_machine() -> Result<()> {
         cluster.fleetctl("move orders m3")?;
         ensure_complete(cluster, "orders", 2, "m3")?;
         cluster.fleetctl("volume backup files")?;
-        wait_for_replicas(cluster, "orders")?;
+        cluster.wait_for_replicas("orders")?;
 
-        cluster.machine("m3")?.kill()?;
+        cluster.machine("m3")?.cut_power()?;
         let start = wait_for_start(cluster, "orders", 3)?;
         ensure!(start.machine != "m3" && start.count > 0, "{start:?}");
         wait_for_output(cluster, "events orders", "continues with its replica")?;

@@ -1,14 +1,16 @@
 //! `cargo xtask demo`: creates a cluster of three machines, deploys the example `shop`, and cuts the
-//! power of a machine while a client counts its answers.
+//! power of the database's machine while a client places orders.
+
+mod orders;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Args;
 use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 
+use self::orders::{Orders, request};
 use crate::build::{Profile, build_fleet};
 use crate::deps;
 
@@ -17,9 +19,6 @@ const LAB: &str = "lab";
 
 /// The address of the shop in the lab's network.
 const ADDRESS: &str = "10.99.0.80";
-
-/// The client's pause between two requests.
-const CLIENT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Maximum time for the units of the lost machine to run elsewhere.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,22 +69,11 @@ fn show(progress: &Progress, lab: Lab, fleet: &Fleet) -> Result<Cluster> {
     );
     progress.fleetctl(&cluster, "cluster status")?;
 
-    deploy_shop(progress, &cluster)?;
-    let victim = choose_victim(&cluster)?;
-    let is_over = AtomicBool::new(false);
-    let (answered, failed) = std::thread::scope(|scope| {
-        let client = scope.spawn(|| count_answers(&cluster.lab, &is_over));
-        let moved = lose_power(progress, &cluster, &victim);
-        is_over.store(true, Relaxed);
-        moved.and(
-            client
-                .join()
-                .map_err(|_| anyhow!("the client has panicked")),
-        )
-    })?;
-    progress.step(&format!(
-        "The client got {answered} answers; {failed} requests failed"
-    ));
+    let is_replicated = has_btrfs();
+    deploy_shop(progress, &cluster, is_replicated)?;
+    let victim = choose_victim(&cluster, is_replicated)?;
+    let orders = Orders::place_during(&cluster.lab, || lose_power(progress, &cluster, &victim))?;
+    progress.step(&orders.describe(&cluster)?);
     show_page(progress, &cluster.lab)?;
     progress.fleetctl(&cluster, "list-units")?;
     show_tolerance(progress, &cluster)?;
@@ -102,62 +90,55 @@ fn remove_previous_demo(progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-fn deploy_shop(progress: &Progress, cluster: &Cluster) -> Result<()> {
+fn deploy_shop(progress: &Progress, cluster: &Cluster, is_replicated: bool) -> Result<()> {
     let variables = format!("address={ADDRESS}/24\npassword=only-for-the-demo\n");
     for machine in cluster.lab.machines() {
         machine.copy_example("shop")?;
         machine.copy_example("examples")?;
         machine.write_file("/root/units/prod.env", &variables)?;
+        if !is_replicated {
+            let drop_in = "[X-Fleet]\nVolumeMode=follow\nVolumeSize=\n";
+            machine.write_file("/root/units/shop/db.service.d/plain.conf", drop_in)?;
+        }
+    }
+    if !is_replicated {
+        progress.step(
+            "This kernel has no btrfs: the database gets no replicas, and its machine is spared",
+        );
     }
     progress
-        .step("Deploying a database, a migration, three web servers, a load balancer and a backup");
+        .step("Deploying a database, a migration, three web servers, a load balancer and a job");
     progress.fleetctl(cluster, "apply --var-file prod.env shop")?;
     progress.fleetctl(cluster, "list-units")?;
+    if is_replicated {
+        cluster.wait_for_replicas("db.service")?;
+    }
+    progress.fleetctl(cluster, "volume list db")?;
     show_page(progress, &cluster.lab)
 }
 
-fn request_page(lab: &Lab) -> Result<String, String> {
-    let mut curl = lab.command("curl");
-    let output = curl
-        .args(["-sSf", "--noproxy", "*", "--max-time", "2", ADDRESS])
-        .output();
-    match output.map_err(|error| error.to_string())? {
-        output if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
-        output => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    }
-}
-
 fn show_page(progress: &Progress, lab: &Lab) -> Result<()> {
-    let page = wait_for("the shop to answer", MOVE_TIMEOUT, || request_page(lab))?;
+    let page = wait_for("the shop to answer", MOVE_TIMEOUT, || request(lab, "GET"))?;
     progress.step(&format!("curl {ADDRESS}"));
     page.lines().for_each(|line| println!("    {line}"));
     Ok(())
 }
 
-/// Returns how many requests were answered, and how many failed.
-fn count_answers(lab: &Lab, is_over: &AtomicBool) -> (u32, u32) {
-    let (mut answered, mut failed) = (0, 0);
-    while !is_over.load(Relaxed) {
-        match request_page(lab) {
-            Ok(_) => answered += 1,
-            Err(_) => failed += 1,
-        }
-        std::thread::sleep(CLIENT_PAUSE);
-    }
-    (answered, failed)
+fn has_btrfs() -> bool {
+    // the machines cannot load a module
+    let _ = std::process::Command::new("modprobe").arg("btrfs").output();
+    std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("btrfs"))
 }
 
-/// The database of the example has its data on one machine, and would wait for that one.
-fn choose_victim(cluster: &Cluster) -> Result<String> {
-    let spared = [
-        cluster.wait_active("db.service")?,
-        cluster.wait_active("front.service")?,
-    ];
+/// Without replicas, the database would wait for its machine.
+fn choose_victim(cluster: &Cluster, is_replicated: bool) -> Result<String> {
+    let holder = cluster.wait_active("db.service")?;
+    if is_replicated {
+        return Ok(holder);
+    }
     let mut names = cluster.lab.machines().iter().map(|it| it.name().to_owned());
     names
-        .find(|name| !spared.contains(name))
+        .find(|name| *name != holder)
         .context("no machine is left")
 }
 

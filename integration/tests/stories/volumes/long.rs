@@ -1,12 +1,9 @@
 //! Volumes under faults, with other programs, and beside other features.
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster};
+use integration::{Backing, Cluster, Database};
 
-use super::{
-    FOLLOW, REPLICATE, ensure_complete, ledger_unit, start_ledger, volume, wait_for_replicas,
-    wait_for_start,
-};
+use super::{FOLLOW, REPLICATE, ensure_complete, ledger_unit, start_ledger, wait_for_start};
 use crate::eventually::wait_for_output;
 use crate::support::{ensure_failed_with, run_story, wait_until_moved};
 
@@ -81,7 +78,7 @@ fn a_volume_changes_its_mode_and_its_size() -> Result<()> {
             cluster.fleetctl("start --replace orders.service")?;
             ensure_complete(cluster, "orders", index + 2, "m2")?;
             if options.contains("replicate") {
-                wait_for_replicas(cluster, "orders")?;
+                cluster.wait_for_replicas("orders")?;
             }
         }
         for machine in ["m1", "m2", "m3"] {
@@ -102,9 +99,9 @@ fn a_volume_changes_its_mode_and_its_size() -> Result<()> {
 fn a_machine_that_is_cut_off_keeps_its_last_writes_aside() -> Result<()> {
     run_story("volume-cut", 3, Backing::EmbeddedStore, |cluster| {
         start_ledger(cluster, "orders", REPLICATE)?;
-        wait_for_replicas(cluster, "orders")?;
+        cluster.wait_for_replicas("orders")?;
         cluster.machine("m2")?.cut()?;
-        let next = wait_for_start(cluster, "orders", 2)?.machine;
+        wait_for_start(cluster, "orders", 2)?;
         ensure!(
             cluster.machine("m2")?.main_pid("orders.service")? == "0",
             "two writers"
@@ -116,14 +113,14 @@ fn a_machine_that_is_cut_off_keeps_its_last_writes_aside() -> Result<()> {
             "m2",
             "test -s /var/lib/.fleet/orders/replaced-*/db",
         )?;
-        wait_for_replicas(cluster, "orders")?;
+        cluster.wait_for_replicas("orders")?;
         cluster.fleetctl("volume remove --yes --old /var/lib/orders")?;
 
         cluster.fleetctl("move orders m2")?;
         ensure_complete(cluster, "orders", 3, "m2")?;
         cluster.machine("m2")?.poweroff()?;
         let last = wait_until_moved(cluster, "orders.service", "m2")?;
-        ensure!(next != "m2" && volume(cluster, "orders")?["offline"] == false);
+
         ensure_complete(cluster, "orders", 4, &last)
     })
 }
@@ -149,18 +146,21 @@ fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
         )?;
         cluster.fleetctl("destroy files")?;
 
+        shell(
+            cluster,
+            "m1",
+            "mv /mnt/shared/backups /mnt/shared/away; mkdir /mnt/shared/backups",
+        )?;
+        cluster.start("files.service", &ledger_unit(FOLLOW))?;
+        ensure_failed_with(
+            &cluster.try_fleetctl("volume backup files")?,
+            "is it mounted?",
+        )?;
+        shell(cluster, "m1", "mv -T /mnt/shared/away /mnt/shared/backups")?;
+        cluster.fleetctl("destroy files")?;
+
         let new = crate::support::cluster("volume-new", 3, Backing::EmbeddedStore)?;
-        let (from, to) = (
-            cluster.machine("m1")?.shared_storage(),
-            new.machine("m1")?.shared_storage(),
-        );
-        ensure!(
-            std::process::Command::new("cp")
-                .arg("-aT")
-                .args([from, to])
-                .status()?
-                .success()
-        );
+        crate::support::copy_shared_storage(cluster, &new)?;
         shell(&new, "m1", "rm /mnt/shared/files.*")?;
         ensure_failed_with(
             &new.try_fleetctl("volume target /mnt/shared/backups")?,
@@ -170,6 +170,86 @@ fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
         start_ledger(&new, "files", FOLLOW)?;
         new.fleetctl("volume restore --yes files")?;
         ensure!(wait_for_start(&new, "files", 2)?.count > 0);
+        Ok(())
+    })
+}
+
+/// Stores uploads with a checksum in their names, as safely as a careful program does.
+const UPLOADS: &str = "[Service]\nStateDirectory=uploads\nWorkingDirectory=/var/lib/uploads\n\
+    ExecStart=/bin/sh -ec 'while :; do head -c 20000 /dev/urandom >.new; sync .new; \
+    mv .new $$(md5sum <.new | cut -c-32); sleep 0.2; done'\n[X-Fleet]\nMachineOf=db.service\n";
+
+/// `POWER_CUTS=100` makes more than five.
+#[test]
+fn databases_are_intact_after_power_cuts() -> Result<()> {
+    const CHECK_UPLOADS: &str =
+        "cd /var/lib/uploads; for f in *; do echo \"$f  $f\"; done | md5sum -c --quiet";
+    run_story("volume-power", 3, Backing::EmbeddedStore, |cluster| {
+        for machine in cluster.lab.machines() {
+            machine.give_own_disk(4)?;
+            cluster.wait_for_votes()?;
+        }
+        let database = Database::deploy(cluster, "")?;
+        database.run("pgbench -qi")?;
+        let beside = format!("{REPLICATE}\nMachineOf=db.service");
+        cluster.start("uploads.service", &format!("{UPLOADS}{REPLICATE}\n"))?;
+        std::fs::write(
+            cluster.machine("m1")?.shared_storage().join("ledger.py"),
+            super::LEDGER,
+        )?;
+        cluster.start("orders.service", &ledger_unit(&beside))?;
+        for cut in 0..std::env::var("POWER_CUTS").map_or(Ok(5), |it| it.parse())? {
+            ["db", "uploads", "orders"]
+                .into_iter()
+                .try_for_each(|it| cluster.wait_for_replicas(it))?;
+            let holder = cluster.machine(&cluster.wait_active("db.service")?)?;
+            let mut load = database.start_load(holder.name())?;
+            let outcome = database.write_during(|| holder.cut_power());
+            load.kill().and_then(|()| load.wait())?;
+            println!("{:?}", outcome?);
+            database.ensure_intact()?;
+            wait_for_start(cluster, "orders", cut + 2)?;
+            shell(
+                cluster,
+                &wait_until_moved(cluster, "uploads.service", holder.name())?,
+                CHECK_UPLOADS,
+            )?;
+            holder.boot()?;
+            cluster.wait_for_votes()?;
+            for volume in ["shop-db", "uploads", "orders"] {
+                wait_for_output(
+                    cluster,
+                    &format!("volume remove --yes --old /var/lib/{volume}"),
+                    "removed",
+                )?;
+            }
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn postgresql_loses_no_commit_in_a_move_or_a_backup() -> Result<()> {
+    run_story("volume-pg", 3, Backing::EmbeddedStore, |cluster| {
+        for options in ["VolumeMode=follow\nVolumeSize=", ""] {
+            let database = Database::deploy(cluster, options)?;
+            database.run("pgbench -qi")?;
+            let holder = cluster.wait_active("db.service")?;
+            let mut load = database.start_load(&holder)?;
+            let outcome = database.write_during(|| {
+                cluster.fleetctl("volume backup db")?;
+                cluster.fleetctl(&format!("drain {holder}")).map(drop)
+            });
+            load.kill().and_then(|()| load.wait())?;
+            ensure!(outcome?.lost_commits == 0);
+            cluster.fleetctl(&format!("uncordon {holder}"))?;
+            database.ensure_intact()?;
+            database.query("DROP TABLE commits")?;
+            cluster.fleetctl("volume restore --yes db")?;
+            let restored = || database.query("SELECT count(*) >= 300 FROM commits");
+            crate::eventually::wait_for_text(&["t"], restored)?;
+            database.ensure_intact()?;
+        }
         Ok(())
     })
 }

@@ -13,12 +13,14 @@ mod journal;
 mod names;
 mod phases;
 mod plan;
+mod replicate;
 mod scale;
 mod script;
 mod serve;
 mod start;
 mod store;
 mod units;
+mod volumes;
 mod witness;
 
 use std::time::Duration;
@@ -58,6 +60,10 @@ enum Benchmark {
     Containers(containers::Options),
     /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
     Files(files::Options),
+    /// Pause of a move with 10 GiB of data beside rsync, and a backup beside restic
+    Volumes(volumes::Options),
+    /// Throughput of PostgreSQL on a replicated volume, and its pause and loss at a power cut
+    Replicate(replicate::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
     /// Bytes and processor time of 300 and 3,000 simulated machines that join, rest, update and fail
@@ -114,6 +120,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Names => {
             deps::ensure_applications()?;
             names::run(&boot_cluster(options)?)
+        }
+        Benchmark::Volumes(own_options) => volumes::run(&boot_cluster(options)?, own_options),
+        Benchmark::Replicate(own_options) => {
+            deps::ensure_shop()?;
+            replicate::run(&boot_cluster(options)?, own_options)
         }
         Benchmark::Serve => {
             deps::ensure_applications()?;

@@ -28,7 +28,11 @@ async fn describe(store: &Store, prefix: &str) -> anyhow::Result<BackupSummary> 
         .read_access_list()
         .await?;
     let units = cluster.units.values();
-    let sticky = units.filter(|unit| unit.requirements.as_ref().is_some_and(|it| it.sticky));
+    let sticky = units.filter(|unit| {
+        unit.requirements
+            .as_ref()
+            .is_some_and(|it| it.sticky || it.managed_volumes().is_some())
+    });
     Ok(BackupSummary {
         time: store.backup_time(),
         units: cluster.units.keys().map(ToString::to_string).collect(),

@@ -101,8 +101,8 @@ async fn show(client: &Client, summary: &BackupSummary) {
     }
     if kept.len() < summary.members.len() && !summary.sticky_units.is_empty() {
         output::eprint(&format!(
-            "WARNING: the backup does not contain the data of {}. If a machine with such data is lost, load the \
-             data from its own backup, or repeat the migration with \"fleetctl restart\".",
+            "WARNING: the backup does not contain the data of {}. If a machine with such data is lost, use \
+             \"fleetctl volume restore\", or load the data from a backup of your own.",
             list(&summary.sticky_units)
         ));
     }

@@ -1,0 +1,72 @@
+//! Power cuts that drop what was not written to the disk. [`Machine::kill`] alone loses nothing, as all
+//! machines share the host's page cache.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::{Machine, wait_for};
+
+/// Moves `/var/lib` to an image. It is mounted only inside the machine, and so ends with it.
+const MOVE: &str = r#"
+    systemctl stop fleet.socket fleet.service
+    mkfs.ext4 -q -d /var/lib "$1" "$2"
+    printf '[Mount]\nWhat=%s\nWhere=/var/lib\nOptions=loop\n[Install]\nWantedBy=local-fs.target\n' "$1" \
+        >/etc/systemd/system/var-lib.mount
+    systemctl enable --quiet --now var-lib.mount
+    systemctl start fleet.socket fleet.service
+"#;
+
+/// Shuts the file system down without a flush. On any other path, that would stop the host's.
+const SHUT_DOWN: &str = r#"
+import fcntl, os, struct, sys
+directory = os.open("/var/lib", os.O_RDONLY)
+device = os.fstat(directory).st_dev
+with open(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_file") as file:
+    assert file.read().strip().endswith(sys.argv[1])
+fcntl.ioctl(directory, 0x8004587D, struct.pack("I", 2))
+"#;
+
+impl Machine {
+    fn image(&self) -> String {
+        format!("/disk-{}.img", self.id())
+    }
+
+    /// Gives `/var/lib` a disk of its own, for [`cut_power`](Self::cut_power). fleetd is restarted.
+    ///
+    /// # Errors
+    /// The machine is down, or the host has no loop devices.
+    pub fn give_own_disk(&self, gigabytes: u32) -> Result<()> {
+        self.read([
+            "sh",
+            "-euc",
+            MOVE,
+            "move",
+            &self.image(),
+            &format!("{gigabytes}G"),
+        ])
+        .map(drop)
+    }
+
+    /// Kills a machine that has a disk of its own, and drops what is not on that disk.
+    ///
+    /// # Errors
+    /// The machine is down, or has no disk of its own.
+    pub fn cut_power(&self) -> Result<()> {
+        self.cut()?;
+        self.read(["python3", "-c", SHUT_DOWN, &self.image()])?;
+        self.kill()?;
+        // the next boot would use the same loop device, with the file system that is shut down
+        wait_for("the disk to be released", Duration::from_secs(60), || {
+            let devices = std::fs::read_dir("/sys/block")
+                .into_iter()
+                .flatten()
+                .flatten();
+            let mut files =
+                devices.flat_map(|it| std::fs::read_to_string(it.path().join("loop/backing_file")));
+            files
+                .find(|it| it.contains(&self.image()))
+                .map_or(Ok(()), Err)
+        })
+    }
+}

@@ -161,6 +161,19 @@ impl Membership {
         self.registry.wait_until_absent(key).await;
     }
 
+    /// Whether this boot has the claim on a unit or an address.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn has_claim(&self, claimed: &UnitName) -> Result<bool, Error> {
+        let (etcd, keyspace) = (&self.registry.etcd, &self.registry.keyspace);
+        let key = keyspace.key::<Claim>(claimed);
+        let response = etcd.get("reading a claim", key).await?;
+        let record = response.kvs().first();
+        let claim = record.and_then(|record| keyspace.decode::<Claim>(record));
+        Ok(claim.is_some_and(|claim| self.holds(&claim.value)))
+    }
+
     /// Returns the units that this boot has claimed, with their fencing tokens.
     ///
     /// # Errors

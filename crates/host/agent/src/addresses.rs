@@ -1,324 +1,166 @@
 //! The addresses of the units on this machine (`Address=`).
 //!
 //! systemd runs a service for each address, which has the address only while this machine is granted
-//! it: see the crate `address`. The agent claims the addresses that units need, renews the grants with
-//! the machine's lease, and releases the claim of an address when the machine does not have it any more.
+//! it: see the crate `address`. The agent grants the addresses that it has claimed, renews the grants
+//! with the machine's lease, and releases a claim when the machine does not have the address any more.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use address::{AddressFiles, Grant};
-use agent_plan::{Failure, Wait};
-use model::address::{UnitAddress, address_of_service, address_service, gone_after};
-use model::{Assignment, MachineId};
-use records::{ClaimOutcome, Membership, Registry};
+use agent_plan::{Claim, Failure, Subject, Wait};
+use model::Assignment;
+use model::address::address_service;
 use systemd::Systemd;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use unitfile::UnitName;
 
-use crate::failure::with_causes;
-use crate::fence::{Fence, claim_backoff, unaware_of_rollback};
+use crate::claims::Claims;
 use crate::publisher::Publisher;
-use crate::task_result::TaskResult;
 
 mod granted;
-mod problems;
 mod service;
 
-use granted::GrantedAddress;
-use problems::Problems;
-use service::AddressService;
+use granted::{GrantedAddress, Problem};
+use service::{AddressService, CHECK_PAUSE};
 
-/// Pause between attempts to read the claims of an earlier agent.
-const READ_PAUSE: Duration = Duration::from_secs(5);
-/// Pause between two checks of a service that is about to add or remove its address.
-const CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// Pause between two checks of an address that cannot be added for the time being.
 const PROBLEM_CHECK_PAUSE: Duration = Duration::from_millis(500);
-/// How long a unit may wait for another machine to release its address before that is a problem.
-const PATIENCE: Duration = Duration::from_secs(3);
 
-/// An address that a unit on this machine needs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NeededAddress {
-    pub(crate) address: UnitAddress,
-    pub(crate) unit: UnitName,
-    pub(crate) assignment: Option<Assignment>,
-    pub(crate) start_first: bool,
-    /// Whether the unit is starting while its previous machine is expected to keep the address.
-    pub(crate) is_before_handover: bool,
-}
-
-pub(crate) type NeededAddresses = BTreeMap<IpAddr, NeededAddress>;
+/// The addresses that units need. One has a grant once this machine has claimed it.
+type Needed = BTreeMap<IpAddr, Option<GrantedAddress>>;
 
 /// The addresses that the units need, and those that this machine may have.
 #[derive(Debug)]
 pub(crate) struct Addresses<S> {
-    registry: Registry,
+    claims: Arc<Claims>,
     systemd: Arc<S>,
     publisher: Arc<Publisher>,
-    /// Has the membership under which claims are released.
-    fence: Arc<Fence<S>>,
     files: AddressFiles,
-    /// None until the agent has adopted the units.
-    needed: watch::Sender<Option<NeededAddresses>>,
-    granted: Mutex<BTreeMap<IpAddr, GrantedAddress>>,
-    pub(crate) problems: Problems,
+    needed: Mutex<Needed>,
 }
 
 impl<S: Systemd> Addresses<S> {
     pub(crate) fn new(
         directory: &Path,
-        registry: Registry,
+        claims: Arc<Claims>,
         systemd: Arc<S>,
         publisher: Arc<Publisher>,
-        fence: Arc<Fence<S>>,
     ) -> Self {
         Addresses {
-            registry,
+            claims,
             systemd,
             publisher,
-            fence,
             files: AddressFiles::new(directory),
-            needed: watch::Sender::default(),
-            granted: Mutex::default(),
-            problems: Problems::new(AddressFiles::new(directory)),
+            needed: Mutex::default(),
         }
     }
 
-    pub(crate) fn set_needed(&self, needed: NeededAddresses) {
-        self.needed.send_if_modified(|known| {
-            let is_new = known.as_ref() != Some(&needed);
-            *known = Some(needed);
-            is_new
-        });
+    fn needed(&self) -> MutexGuard<'_, Needed> {
+        self.needed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn granted(&self) -> MutexGuard<'_, BTreeMap<IpAddr, GrantedAddress>> {
-        self.granted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Tells the service of an address that a unit needs it, before this machine has claimed it.
-    fn write_need(&self, needed: &NeededAddress) {
-        if self.files.read_grant(needed.address.ip()).is_some() {
-            return;
-        }
-        let need = Grant {
-            address: needed.address.clone(),
-            start_first: needed.start_first,
-            until: Duration::ZERO,
-        };
-        if let Err(error) = self.files.grant(&need) {
-            tracing::warn!(address = %need.address, %error, "cannot ask for an address");
-        }
-    }
-
-    /// Writes the grant of an address, which ends with the machine's lease. Does nothing if the grant
-    /// was revoked.
-    fn write_grant(&self, ip: IpAddr) -> Result<(), Failure> {
-        // the lock keeps a grant that is being revoked from being written again
-        let granted = self.granted();
-        granted
-            .get(&ip)
-            .map_or(Ok(()), |it| self.files.grant(&it.grant()))
-            .map_err(|error| Failure::transient(format!("cannot grant {ip}: {error}")))
+    /// Uses the grant of an address, which cannot be revoked meanwhile. None if it has none.
+    fn with_grant<T>(&self, ip: IpAddr, f: impl FnOnce(&mut GrantedAddress) -> T) -> Option<T> {
+        self.needed().get_mut(&ip)?.as_mut().map(f)
     }
 
     /// Returns the addresses that the units of this machine need, and whether the machine has them.
     pub(crate) fn states(&self) -> BTreeMap<IpAddr, bool> {
-        let needed = self.needed.borrow();
-        let addresses = needed.iter().flat_map(BTreeMap::keys);
-        addresses
-            .map(|ip| (*ip, self.files.report(*ip).added))
-            .collect()
+        let state = |ip: &IpAddr| (*ip, self.files.report(*ip).added);
+        self.needed().keys().map(state).collect()
     }
 
-    /// Gives this machine the addresses that its units need, and gives up all others. Never returns.
-    pub(crate) async fn run(
-        self: &Arc<Self>,
-        mut memberships: watch::Receiver<Membership>,
-        results: mpsc::UnboundedSender<TaskResult>,
-    ) {
-        let mut needed = self.needed.subscribe();
-        // the sender belongs to `self`
-        let _ = needed.wait_for(Option::is_some).await;
-        let (mut tasks, mut in_progress) = (JoinSet::new(), BTreeSet::new());
-        // an earlier agent may have claimed addresses that no unit needs any more
-        let mut unchecked = true;
-        loop {
-            let membership = memberships.borrow_and_update().clone();
-            let mut addresses = Vec::new();
-            if unchecked && let Ok(claims) = membership.claims().await {
-                addresses.extend(claims.keys().filter_map(address_of_service));
-                unchecked = false;
-            }
-            addresses.extend(
-                needed
-                    .borrow_and_update()
-                    .iter()
-                    .flatten()
-                    .map(|(ip, _)| *ip),
-            );
-            for ip in addresses {
-                if in_progress.insert(ip) {
-                    let address = AddressTask {
-                        ip,
-                        needed: needed.clone(),
-                        memberships: memberships.clone(),
-                        results: results.clone(),
-                    };
-                    tasks.spawn(Arc::clone(self).keep_address(address));
-                }
-            }
-            tokio::select! {
-                Ok(()) = needed.changed() => {}
-                Some(Ok(ip)) = tasks.join_next() => drop(in_progress.remove(&ip)),
-                Ok(()) = memberships.changed() => unchecked = true,
-                () = sleep(READ_PAUSE), if unchecked => {}
-            }
-        }
+    /// Returns why the machine does not have an address that it has claimed.
+    pub(crate) fn problem(&self, ip: IpAddr) -> Option<String> {
+        let problem = self.with_grant(ip, |it| it.problem.clone())??;
+        // systemd starts the unit as soon as the service has solved its problem, before the next check
+        let is_solved = problem.is_from_service && self.files.report(ip).problem.is_empty();
+        (!is_solved).then_some(problem.text)
     }
 
-    /// Claims an address and grants it for as long as a unit needs it. Then releases it.
-    async fn keep_address(self: Arc<Self>, mut task: AddressTask) -> IpAddr {
-        let ip = task.ip;
-        let mut backoff = claim_backoff();
-        let mut waiting_since = None;
-        loop {
-            let needed = task.needed.borrow_and_update().clone();
-            let Some(needed) = needed.and_then(|mut needed| needed.remove(&ip)) else {
-                break;
-            };
-            let membership = task.memberships.borrow_and_update().clone();
-            self.write_need(&needed);
-            let claimed = self.claim_address(&needed, &membership).await;
-            if matches!(claimed, Ok(Claimed::Held)) {
-                waiting_since = None;
-            }
-            let event = async {
-                match claimed {
-                    Ok(Claimed::HeldBy(service, _)) if needed.is_before_handover => {
-                        self.problems.clear(ip, &task.results);
-                        membership.wait_until_unclaimed(&service).await;
-                    }
-                    Ok(Claimed::Held) => self.serve_address(ip, &membership, &task.results).await,
-                    Ok(Claimed::HeldBy(service, machine)) => {
-                        let released = membership.wait_until_unclaimed(&service);
-                        let since = *waiting_since.get_or_insert_with(Instant::now);
-                        let complain = async {
-                            sleep((since + PATIENCE).saturating_duration_since(Instant::now()))
-                                .await;
-                            let wait = Wait::Address(ip, machine);
-                            self.problems.set(&needed, wait.into(), &task.results);
-                            std::future::pending::<()>().await;
-                        };
-                        tokio::select! {
-                            () = released => {}
-                            () = complain => {}
-                        }
-                    }
-                    Err(failure) => {
-                        self.problems.set(&needed, failure, &task.results);
-                        self.registry.back_off(&mut backoff).await;
-                    }
-                }
-            };
-            tokio::select! {
-                () = event => {}
-                Ok(()) = task.needed.changed() => {}
-                Ok(()) = task.memberships.changed() => {}
-            }
-        }
-        self.problems.clear(ip, &task.results);
-        self.release_address(ip).await;
-        ip
-    }
-
-    /// Claims an address, unless this machine holds the claim since it became a member.
-    async fn claim_address(
+    /// Claims an address. [`serve`](Self::serve) then gives it to the machine.
+    pub(crate) async fn acquire(
         &self,
-        needed: &NeededAddress,
-        membership: &Membership,
-    ) -> Result<Claimed, Failure> {
-        let ip = needed.address.ip();
-        let rollback = self.registry.last_rollback();
-        let is_current = |granted: &GrantedAddress| {
-            let lease = (granted.membership.lease, granted.membership.generation);
-            lease == (membership.lease, membership.generation) && granted.rollback == rollback
+        claim: &Claim,
+        assignment: Option<&Assignment>,
+    ) -> Result<(), Failure> {
+        let Subject::Address {
+            address,
+            start_first,
+        } = claim.subject.clone()
+        else {
+            return Err(Failure::permanent("only an address can be granted"));
         };
-        if let Some(granted) = self.granted().get_mut(&ip).filter(|it| is_current(it)) {
-            granted.needed = needed.clone();
-            return Ok(Claimed::Held);
+        let ip = address.ip();
+        let need = Grant {
+            address,
+            start_first,
+            until: Duration::ZERO,
+        };
+        self.write_need(&need);
+        let tenure = self.claims.tenure()?;
+        // otherwise only the unit or the options of the address have changed
+        if self.with_grant(ip, |it| self.claims.is_current(&it.tenure)) != Some(true) {
+            let written = self.claims.write(&tenure, claim, assignment, false).await;
+            let wait = written.as_ref().err().and_then(Failure::wait);
+            if matches!(wait, Some(Wait::Address(..))) {
+                self.revoke(ip).await;
+                self.write_need(&need);
+            }
+            written?;
+            let grant = self.files.read_grant(ip);
+            if grant.is_none_or(|grant| grant.until.is_zero()) {
+                self.claims.check_rollback(claim)?;
+            }
         }
-        let service = address_service(ip).ok_or_else(|| Failure::permanent("invalid address"))?;
-        let gone_after = gone_after(membership.ttl);
-        let claim = membership.claim_address(
-            &service,
-            &needed.unit,
-            needed.assignment.as_ref(),
-            gone_after,
-        );
-        let outcome = claim.await;
-        let wait = match outcome {
-            Ok(ClaimOutcome::Held(_)) => {
-                let noticed_after = unaware_of_rollback(membership.ttl) + gone_after;
-                let may_be_elsewhere = rollback.is_some_and(|it| it.elapsed() < noticed_after);
-                let grant = self.files.read_grant(ip);
-                let was_granted = grant.is_some_and(|grant| !grant.until.is_zero());
-                if !may_be_elsewhere || was_granted {
-                    let is_reported = self.granted().get(&ip).map(|it| it.is_reported);
-                    let granted = GrantedAddress {
-                        needed: needed.clone(),
-                        membership: membership.clone(),
-                        rollback,
-                        is_reported: is_reported.unwrap_or_else(|| self.files.report(ip).added),
-                    };
-                    self.granted().insert(ip, granted);
-                    return Ok(Claimed::Held);
-                }
-                Wait::AddressAfterRollback(ip)
-            }
-            Ok(ClaimOutcome::HeldBy(machine)) => {
-                self.revoke_address(ip).await;
-                self.write_need(needed);
-                return Ok(Claimed::HeldBy(service, machine));
-            }
-            Ok(ClaimOutcome::Malformed(key)) => Wait::MalformedAddressClaim(ip, key),
-            Ok(ClaimOutcome::NotAssigned) => Wait::Reassigned,
-            Err(error) => return Err(Failure::transient(with_causes(&error))),
+        let earlier = self.with_grant(ip, |it| (it.is_reported, it.problem.take()));
+        let (is_reported, problem) = earlier.unwrap_or((self.files.report(ip).added, None));
+        let granted = GrantedAddress {
+            need,
+            unit: claim.unit.clone(),
+            tenure: tenure.clone(),
+            is_reported,
+            problem,
         };
-        Err(wait.into())
+        self.needed().insert(ip, Some(granted));
+        self.claims.confirm(claim, tenure);
+        Ok(())
     }
 
-    /// Renews the grant of an address with the machine's lease, and checks its service. Returns when the
-    /// address must be claimed again.
-    async fn serve_address(
-        &self,
-        ip: IpAddr,
-        membership: &Membership,
-        results: &mpsc::UnboundedSender<TaskResult>,
-    ) {
-        let mut renewals = membership.renewals();
+    /// Tells the service of an address that a unit needs it, before this machine has claimed it.
+    fn write_need(&self, need: &Grant) {
+        let ip = need.address.ip();
+        self.needed().entry(ip).or_default();
+        if self.files.read_grant(ip).is_none()
+            && let Err(error) = self.files.grant(need)
+        {
+            tracing::warn!(address = %need.address, %error, "cannot ask for an address");
+        }
+    }
+
+    /// Renews the grant of an address with the machine's lease, and checks its service. Calls
+    /// `on_problem` when its [problem](Self::problem) changes. Returns when the address must be claimed
+    /// again.
+    pub(crate) async fn serve(&self, ip: IpAddr, on_problem: impl Fn()) {
+        let Some(tenure) = self.with_grant(ip, |it| it.tenure.clone()) else {
+            return;
+        };
+        let mut renewals = tenure.membership.renewals();
         let mut service = AddressService::new(&*self.systemd, &self.files, ip);
-        loop {
+        while self.claims.is_current(&tenure) {
             renewals.borrow_and_update();
-            let Some(granted) = self.granted().get(&ip).cloned() else {
-                return;
-            };
-            if granted.rollback != self.registry.last_rollback() {
-                return;
-            }
             if self.files.has_expired(ip) {
                 self.report(ip, Some("the machine's lease was not renewed in time"));
             }
-            let problem = match self.write_grant(ip) {
-                Ok(()) => service.check(|| self.granted().contains_key(&ip)).await,
-                Err(failure) => failure.problem,
+            let is_granted = || self.with_grant(ip, |_| ()).is_some();
+            let problem = match self.with_grant(ip, |it| self.files.grant(&it.grant())) {
+                None => return,
+                Some(Ok(())) => service.check(is_granted).await,
+                Some(Err(error)) => format!("cannot grant {ip}: {error}"),
             };
             let report = self.files.report(ip);
             let is_added = problem.is_empty() && report.added;
@@ -327,15 +169,17 @@ impl<S: Systemd> Addresses<S> {
             } else if !report.added && !report.problem.is_empty() {
                 self.report(ip, Some(&report.problem));
             }
-            if problem.is_empty() {
-                self.problems.clear(ip, results);
-            } else {
-                self.problems
-                    .set(&granted.needed, Failure::transient(problem), results);
+            let problem = (!problem.is_empty()).then(|| Problem {
+                is_from_service: report.problem == problem,
+                text: problem,
+            });
+            if self.with_grant(ip, |it| it.set_problem(problem)) == Some(true) {
+                on_problem();
             }
             tokio::select! {
                 Ok(()) = renewals.changed() => {}
                 () = sleep(PROBLEM_CHECK_PAUSE), if !is_added => {}
+                else => return,
             }
         }
     }
@@ -343,77 +187,48 @@ impl<S: Systemd> Addresses<S> {
     /// Records an event if the machine has got or lost an address since the previous one. `loss` is the
     /// reason for which it does not have the address.
     fn report(&self, ip: IpAddr, loss: Option<&str>) {
-        let event = self.granted().get_mut(&ip).and_then(|it| it.event(loss));
-        if let Some(event) = event {
+        if let Some(event) = self.with_grant(ip, |it| it.event(loss)).flatten() {
             self.publisher.push_event(event);
         }
     }
 
     /// Renews the grants of all addresses, for a machine that leaves the cluster. Never returns.
     pub(crate) async fn renew_granted(&self) {
-        let (results, _) = mpsc::unbounded_channel();
-        let granted = self.granted().clone();
-        let renewals = granted
-            .iter()
-            .map(|(ip, granted)| self.serve_address(*ip, &granted.membership, &results));
+        let addresses = Vec::from_iter(self.needed().keys().copied());
+        let renewals = addresses.into_iter().map(|ip| self.serve(ip, || ()));
         futures_util::future::join_all(renewals).await;
         std::future::pending().await
     }
 
     /// Releases the addresses of a unit that is down, or runs on another machine.
     pub(crate) async fn release_of(&self, unit: &UnitName) {
-        let granted = self.granted().clone();
-        for (ip, granted) in granted {
-            if granted.needed.unit == *unit {
-                self.release_address(ip).await;
+        let addresses = Vec::from_iter(self.needed().keys().copied());
+        for ip in addresses {
+            if self.with_grant(ip, |it| it.unit == *unit) == Some(true) {
+                self.release(ip).await;
             }
         }
     }
 
-    /// Takes an address away from this machine, and then releases the claim. Repeats that until etcd
-    /// answers.
-    async fn release_address(&self, ip: IpAddr) {
-        self.revoke_address(ip).await;
-        let Some(service) = address_service(ip) else {
-            return;
-        };
-        let mut backoff = claim_backoff();
-        loop {
-            let problem = match self.fence.membership() {
-                Ok(membership) => match membership.release(&service).await {
-                    Ok(()) => return,
-                    Err(error) => with_causes(&error),
-                },
-                Err(failure) => failure.problem,
-            };
-            tracing::warn!(%ip, problem, "cannot release the claim of an address yet");
-            self.registry.back_off(&mut backoff).await;
+    /// Takes an address away from this machine, and then releases the claim. Repeats that until the
+    /// records answer.
+    pub(crate) async fn release(&self, ip: IpAddr) {
+        self.revoke(ip).await;
+        if let Some(name) = address_service(ip) {
+            self.claims.forget(&name);
+            let what = format!("release the claim on {ip}");
+            let delete = || self.claims.delete(&name);
+            self.claims.repeat(&what, delete).await;
         }
     }
 
     /// Revokes the grant of an address and waits until the machine does not have the address.
-    async fn revoke_address(&self, ip: IpAddr) {
-        self.granted().remove(&ip);
+    async fn revoke(&self, ip: IpAddr) {
+        self.needed().remove(&ip);
         let files = &self.files;
         while !files.revoke(ip).unwrap_or(false) || !files.is_gone(ip) {
             sleep(CHECK_PAUSE).await;
         }
         files.forget(ip);
     }
-}
-
-/// What the task that keeps one address follows.
-struct AddressTask {
-    ip: IpAddr,
-    needed: watch::Receiver<Option<NeededAddresses>>,
-    memberships: watch::Receiver<Membership>,
-    results: mpsc::UnboundedSender<TaskResult>,
-}
-
-/// The outcome of an attempt to claim an address.
-enum Claimed {
-    /// This machine may have it.
-    Held,
-    /// Another machine may still have it: the name of the claim, and the machine.
-    HeldBy(UnitName, MachineId),
 }

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
+use crate::claims::Claims;
 use crate::containers::Containers;
 use crate::content_source::ContentSource;
 use crate::counters::Counters;
@@ -48,8 +49,9 @@ pub struct Agent<S> {
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) runs: RunObserver,
     pub(crate) run_writer: Arc<RunWriter>,
-    pub(crate) fence: Arc<Fence<S>>,
-    pub(crate) addresses: Arc<Addresses<S>>,
+    pub(crate) claims: Arc<Claims>,
+    pub(crate) fence: Fence<S>,
+    pub(crate) addresses: Addresses<S>,
     pub(crate) volumes: VolumeLink,
     pub(crate) counters: Counters,
     pub(crate) liveness: Liveness,
@@ -93,16 +95,16 @@ impl<S: Systemd> Agent<S> {
         }
         remove_leftovers(&*systemd, &files).await;
         revision_file.load(&registry);
-        let fence = Arc::new(Fence::new(registry.clone(), systemd.clone(), files.clone()));
+        let claims = Arc::new(Claims::new(registry.clone()));
+        let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
         let run_writer = Arc::new(RunWriter::new(registry.clone()));
         let publisher = Arc::new(Publisher::new(Arc::clone(&run_writer)));
-        let addresses = Arc::new(Addresses::new(
+        let addresses = Addresses::new(
             &files.directories.addresses,
-            registry.clone(),
+            claims.clone(),
             systemd.clone(),
             publisher.clone(),
-            fence.clone(),
-        ));
+        );
         let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
         let podman = files.directories.podman.clone();
         let has_resolver = files.directories.names.is_some();
@@ -120,6 +122,7 @@ impl<S: Systemd> Agent<S> {
             publisher,
             runs: RunObserver::new(Arc::clone(&run_writer)),
             run_writer,
+            claims,
             fence,
             addresses,
             volumes: VolumeLink::default(),
@@ -189,7 +192,7 @@ impl<S: Systemd> Agent<S> {
         let files = self.files.scan().unwrap_or_default();
         let launched = files.values().filter(|found| found.phase.is_launched());
         let mut versions = launched.filter_map(|found| found.file.version());
-        self.fence.has_claims() || versions.any(|version| version.spec.requirements.fence)
+        self.claims.has_fenced_units() || versions.any(|version| version.spec.requirements.fence)
     }
 
     /// Whether the machine may have the address of a unit until its lease ends.

@@ -5,6 +5,7 @@
 //! driver decides nothing.
 
 mod act;
+mod claims;
 mod fetches;
 mod status;
 mod tasks;
@@ -27,6 +28,7 @@ use crate::agent::{Agent, AgentError};
 use crate::clock::Clock;
 use crate::health::Checks;
 use crate::task_result::TaskResult;
+use claims::ClaimTask;
 use fetches::Fetch;
 use tasks::Tasks;
 
@@ -41,6 +43,7 @@ pub(crate) struct Driver<S> {
     pub(crate) clock: Clock,
     tasks: Tasks,
     fetches: BTreeMap<UnitName, Fetch>,
+    claim_tasks: BTreeMap<UnitName, ClaimTask>,
     checks: Checks,
     /// From the latest plan.
     waits: BTreeMap<UnitName, Wait>,
@@ -71,6 +74,7 @@ impl<S: Systemd> Driver<S> {
             clock: Clock::new(),
             tasks: Tasks::new(),
             fetches: BTreeMap::new(),
+            claim_tasks: BTreeMap::new(),
             checks: Checks::default(),
             waits: BTreeMap::new(),
             wake_at: None,
@@ -121,9 +125,8 @@ impl<S: Systemd> Driver<S> {
         }
     }
 
-    /// Passes news to the planner, with all further results that have arrived. Returns the units
-    /// whose addresses have another problem than before.
-    pub(crate) async fn observe_news(&mut self, news: News) -> Vec<UnitName> {
+    /// Passes news to the planner, with all further results that have arrived.
+    pub(crate) async fn observe_news(&mut self, news: News) {
         let mut next = match news {
             News::Result(result) => Some(result),
             News::Changed(changed) => {
@@ -132,20 +135,21 @@ impl<S: Systemd> Driver<S> {
             }
             News::Time => None,
         };
-        let mut address_problems = Vec::new();
         while let Some(result) = next {
             match result {
                 TaskResult::Observed(all) => all.into_iter().for_each(|it| self.observe(it)),
-                TaskResult::AddressesChecked(name) => address_problems.push(name),
                 // the task that asks may be gone
                 TaskResult::Probe(reply) => drop(reply.send(())),
             }
             next = self.tasks.arrived_result();
         }
-        address_problems
+        self.observe_claims();
     }
 
     fn observe(&mut self, observation: Observation) {
+        if let Observation::Acquired(name, result) = &observation {
+            self.log_claim(name, result);
+        }
         if let Observation::Unit(name, event) = &observation {
             if matches!(event, UnitEvent::Checked { result: Err(_), .. })
                 && self.agent.files.is_frozen(name)
@@ -192,9 +196,6 @@ impl<S: Systemd> Driver<S> {
             }
             UnitEvent::StartEnded(StartResult::Failed(reason)) => {
                 tracing::warn!(%unit, reason, "start failed");
-            }
-            UnitEvent::ClaimLost => {
-                tracing::warn!(%unit, "fenced unit belongs to another machine");
             }
             _ => {}
         }

@@ -10,7 +10,7 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use agent_plan::{Outcome, UnitEvent, Version};
+use agent_plan::{Claim, Outcome, UnitEvent, Version};
 use model::Assignment;
 use systemd::Systemd;
 use unitfile::UnitName;
@@ -32,7 +32,7 @@ pub(crate) struct FileBatch {
     /// The written units that keep running, each with whether it must reload.
     pub(crate) running: BTreeMap<UnitName, bool>,
     pub(crate) checks: Vec<Arc<Version>>,
-    pub(crate) claims: Vec<(Arc<Version>, Assignment)>,
+    pub(crate) claims: Vec<(Claim, Assignment)>,
     pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
     pub(crate) harmful_stamps: Vec<UnitName>,
@@ -131,12 +131,12 @@ impl FileBatch {
     /// Returns the units that were claimed.
     async fn claim<S: Systemd>(&self, agent: &Agent<S>, results: &mut Results) -> Vec<&UnitName> {
         let mut claimed = Vec::new();
-        for (version, assignment) in &self.claims {
-            let name = &version.spec.names.record;
+        for (claim, assignment) in &self.claims {
+            let name = &claim.unit;
             if !results.continues(name) {
                 continue;
             }
-            match agent.fence.claim_before_start(version, assignment).await {
+            match agent.fence.acquire(claim, Some(assignment), false).await {
                 Ok(()) => claimed.push(name),
                 Err(failure) => results.set_outcome(name, Outcome::Failed(failure)),
             }

@@ -74,14 +74,10 @@ impl<S: Systemd> Agent<S> {
         let mut driver = driver?;
         let units = driver.machine.versions().map(|(name, _)| name.clone());
         let intents = Intents::leaving(units, limits);
-        let address_users = |driver: &Driver<S>| -> BTreeSet<UnitName> {
-            let users = driver.machine.address_users();
-            users.map(|user| user.spec.names.record.clone()).collect()
-        };
-        let (mut stopped, mut had_addresses) = (BTreeSet::new(), address_users(&driver));
+        let (mut stopped, mut had_addresses) = (BTreeSet::new(), driver.machine.address_users());
         loop {
             let is_final = driver.act(&intents);
-            let has_addresses = address_users(&driver);
+            let has_addresses = driver.machine.address_users();
             let handed_over = had_addresses.difference(&has_addresses).cloned();
             let down = driver.machine.stopped_units().cloned();
             let down = down.filter(|name| stopped.insert(name.clone()));
@@ -140,7 +136,7 @@ impl<S: Systemd> Agent<S> {
             Release::Addresses(name) => self.addresses.release_of(&name).await,
             Release::All(name) => {
                 tokio::join!(
-                    self.fence.release_claim(&name),
+                    self.fence.release(&name),
                     self.addresses.release_of(&name)
                 );
             }

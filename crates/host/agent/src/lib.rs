@@ -9,8 +9,9 @@
 //! | `driver` | passes observations to the planner, and starts the actions of its plans |
 //! | `reconciler`, `isolation`, `leave` | drive the planner with the schedule, with the last schedule after a boot without the cluster, and when the machine leaves |
 //! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
-//! | `fence` | claims and the lease timer of fenced units |
-//! | `addresses` | claims of addresses, which systemd adds and removes (`Address=`) |
+//! | `claims` | the machine's claims in the records, on fenced units and on addresses |
+//! | `fence` | the lease timer and the tokens of fenced units |
+//! | `addresses` | the grants of addresses, which systemd adds and removes (`Address=`) |
 //! | `volumes` | tells the crate `volumes` which units need which volumes |
 //! | `health` | runs the health checks of units (`HealthCheck=`) |
 //! | `exec` | runs the commands of `fleetctl exec` |
@@ -27,6 +28,7 @@
 mod addresses;
 mod agent;
 mod blocking;
+mod claims;
 mod clock;
 mod containers;
 mod content_source;

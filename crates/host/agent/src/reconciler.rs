@@ -15,12 +15,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use crate::addresses::{NeededAddress, NeededAddresses};
 use crate::agent::{Agent, AgentError};
 use crate::driver::Driver;
 use crate::event_queue::Cause;
 use crate::failure::with_causes;
-use crate::fence::StartedUnit;
 use crate::last_schedule::UnitsToSave;
 use crate::task_result::TaskResult;
 
@@ -72,9 +70,9 @@ impl<S: Systemd> Reconciler<S> {
             "adopting units"
         );
         reconciler.read_schedule();
-        reconciler.publish(Vec::new());
+        reconciler.publish();
         agent.publisher.end_baseline();
-        reconciler.recover_fence();
+        reconciler.recover_claims();
         Ok(reconciler)
     }
 
@@ -122,8 +120,7 @@ impl<S: Systemd> Reconciler<S> {
         self.handle_rollback();
         self.driver.act(&self.intents);
         self.driver.run_checks();
-        self.agent.addresses.set_needed(self.needed_addresses());
-        self.publish(Vec::new());
+        self.publish();
         let mut completed = self.schedule.removals.clone();
         completed.retain(|name, _| is_confirmed && !self.driver.machine.has(name));
         self.agent.publisher.set_completed_removals(completed);
@@ -145,11 +142,11 @@ impl<S: Systemd> Reconciler<S> {
         tokio::select! {
             () = self.schedule.changed() => self.read_schedule(),
             news = self.driver.wait() => {
-                let address_problems = self.driver.observe_news(news).await;
+                self.driver.observe_news(news).await;
                 // before the next plan, or the events would omit a state that lasts only until then
-                self.publish(address_problems);
+                self.publish();
             }
-            Ok(()) = self.memberships.changed() => self.recover_fence(),
+            Ok(()) = self.memberships.changed() => self.recover_claims(),
             true = lease_renewed, if self.lease_overdue => {}
         }
     }
@@ -165,14 +162,11 @@ impl<S: Systemd> Reconciler<S> {
         self.intents.orders = orders.collect();
     }
 
-    /// Publishes the states that may have changed, and those of `more_units`.
-    fn publish(&mut self, more_units: Vec<UnitName>) {
+    /// Publishes the states that may have changed.
+    fn publish(&mut self) {
         let machine = &mut self.driver.machine;
-        for name in machine.take_changed().into_iter().chain(more_units) {
-            let mut state = machine.report(&name);
-            if let Some(state) = state.as_mut().filter(|state| state.problem.is_empty()) {
-                self.agent.addresses.problems.add_to(&name, state);
-            }
+        for name in machine.take_changed() {
+            let state = machine.report(&name);
             let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_timer(&name)
             {
                 Cause::Known("the machine's lease was not renewed in time (Fence=)")
@@ -185,38 +179,18 @@ impl<S: Systemd> Reconciler<S> {
         }
     }
 
-    fn needed_addresses(&self) -> NeededAddresses {
-        let mut needed = NeededAddresses::new();
-        for user in self.driver.machine.address_users() {
-            let (unit, requirements) = (&user.spec.names.record, &user.spec.requirements);
-            for address in &requirements.addresses {
-                needed.entry(address.ip()).or_insert_with(|| NeededAddress {
-                    address: address.clone(),
-                    unit: unit.clone(),
-                    assignment: self.schedule.assignments.get(unit).cloned(),
-                    start_first: requirements.start_first,
-                    is_before_handover: user.is_before_handover,
-                });
-            }
-        }
-        needed
-    }
-
-    /// Checks in the background which of the running fenced units belong to this machine.
-    fn recover_fence(&mut self) {
+    /// Reads the machine's claims in the background. The planner releases those that no unit needs.
+    fn recover_claims(&mut self) {
         let machine = &self.driver.machine;
-        let started_units = machine
-            .versions()
-            .filter(|(_, version)| version.spec.requirements.fence)
-            .filter(|(name, _)| machine.is_launched(name) || machine.may_be_up(name))
-            .map(|(name, version)| StartedUnit {
-                version: Arc::clone(version),
-                is_up: machine.may_be_up(name),
-                assignment: self.schedule.assignments.get(name).cloned(),
-            });
-        let fence = Arc::clone(&self.agent.fence);
-        let task = fence.recover(started_units.collect(), self.result_sender());
-        self.driver.spawn(task);
+        let has_started = machine.versions().any(|(name, version)| {
+            version.spec.requirements.fence
+                && (machine.is_launched(name) || machine.may_be_up(name))
+        });
+        let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
+        self.driver.spawn(async move {
+            agent.fence.recover(has_started).await;
+            drop(results.send(TaskResult::Observed(Vec::new())));
+        });
     }
 
     /// After a rollback of the store, other machines may have claims on units that run here, and the
@@ -225,7 +199,7 @@ impl<S: Systemd> Reconciler<S> {
         let last_rollback = self.agent.registry.last_rollback();
         if self.handled_rollback != last_rollback {
             self.handled_rollback = last_rollback;
-            self.recover_fence();
+            self.recover_claims();
             self.agent.publisher.reset();
         }
     }

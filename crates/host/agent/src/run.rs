@@ -24,7 +24,7 @@ impl<S: Systemd> Agent<S> {
         self: &Arc<Self>,
         memberships: watch::Receiver<Membership>,
     ) -> Result<(), AgentError> {
-        self.fence.set_membership(memberships.borrow().clone());
+        self.claims.follow(memberships.clone());
         let mut reconciler = Reconciler::adopt(self, memberships.clone()).await?;
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
@@ -48,19 +48,13 @@ impl<S: Systemd> Agent<S> {
         Ok(())
     }
 
-    /// Extends the time of fenced units and addresses with the lease. It needs a task of its own,
+    /// Extends the time of fenced units with the lease. It needs a task of its own,
     /// because the reconciler's task waits for the disk.
     async fn follow_lease(
         self: Arc<Self>,
         memberships: watch::Receiver<Membership>,
         results: mpsc::UnboundedSender<TaskResult>,
     ) {
-        tokio::join!(
-            Box::pin(
-                self.fence
-                    .keep_lease_timer_armed(memberships.clone(), results.clone())
-            ),
-            Box::pin(self.addresses.run(memberships, results)),
-        );
+        self.fence.keep_lease_timer_armed(memberships, results).await;
     }
 }

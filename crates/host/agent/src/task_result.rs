@@ -10,8 +10,6 @@ pub(crate) enum TaskResult {
     /// These observations belong together: no plan is made between them. Without any, the driver only
     /// looks at claims and lease again.
     Observed(Vec<Observation>),
-    /// The addresses of a unit were added, or cannot be added for another reason than before.
-    AddressesChecked(UnitName),
     /// Not a result: a question whether the driver still works.
     Probe(oneshot::Sender<()>),
 }

@@ -25,7 +25,6 @@ pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>,
     for (name, action) in &plan.actions {
         match (action, state.units.get_mut(name)) {
             (Action::Ask(question), _) => state.inquiries.asked((name.clone(), *question)),
-            (Action::Release, _) => drop(state.claims.remove(name)),
             (Action::RestartUnhealthy, Some(unit)) => {
                 begin_action(unit, action, false, now);
                 state.changed.insert(name.clone());
@@ -91,7 +90,7 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
             unit.launch.crash = Crash::Searching;
             return;
         }
-        Action::Ask(_) | Action::Release | Action::Note(_) => return,
+        Action::Ask(_) | Action::Acquire(..) | Action::Release | Action::Note(_) => return,
     };
     unit.attempt.begin(operation, unit.order.intent);
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use model::run::Stamp;
 use unitfile::UnitName;
 
+use crate::claim::Claim;
 use crate::failure::Failure;
 use crate::inquiry::Question;
 use crate::intent::{Basis, Intent};
@@ -65,9 +66,6 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
     if state.basis.is_schedule() {
         watch_failures(&mut draft);
         unhealthy::restart_unhealthy(&mut draft);
-    }
-    if state.basis == Basis::Confirmed {
-        release_claims(&mut draft);
     }
     draft.plan.is_final = is_final(&mut draft);
     draft
@@ -230,9 +228,9 @@ fn change_unit(
         draft.act(name, Action::KeepRunning { must_reload });
     }
     if let Some((version, assignment)) = &start
-        && version.spec.requirements.fence
+        && let Some(claim) = Claim::of_fenced(version)
     {
-        draft.act(name, Action::Claim((*version).clone(), assignment.clone()));
+        draft.act(name, Action::Claim(claim, assignment.clone()));
     }
     if unit.origin.is_outdated {
         draft.act(name, Action::Reload);
@@ -296,18 +294,6 @@ fn watch_failures(draft: &mut Draft<'_>) {
         }
         for service in late_dependencies::awaited(unit, draft.state.basis, draft.now) {
             draft.ask(service, Question::ReadySince);
-        }
-    }
-}
-
-/// Releases the claims on units that are down and must not start here. After a rollback of the
-/// records, the next epoch decides that: a unit that starts here again needs its claim.
-fn release_claims(draft: &mut Draft<'_>) {
-    let is_in_use =
-        |unit: &Unit| unit.order.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
-    for name in &draft.state.claims {
-        if !draft.state.units.get(name).is_some_and(is_in_use) {
-            draft.act(name, Action::Release);
         }
     }
 }

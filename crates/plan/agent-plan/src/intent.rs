@@ -50,6 +50,14 @@ impl Intent {
         })
     }
 
+    /// Returns the assignment of a unit that has one.
+    pub(crate) fn assignment(self, order: Option<Order>) -> Option<Assignment> {
+        match self {
+            Intent::Load(hash) => Some(Assignment::new(hash, DesiredState::Loaded)),
+            _ => self.to_run(order),
+        }
+    }
+
     pub(crate) fn is_run(self) -> bool {
         matches!(self, Intent::Run { .. })
     }

@@ -19,6 +19,7 @@
 //! | `need` | Which step brings a unit closer to its intent? |
 //! | `decide` | May that step be taken now? `fetch`, `stop` and `start` have the reasons to wait. |
 //! | `begin` | Notes the actions as in progress, so that the next plan does not repeat them. |
+//! | `hold` | Which claims, on fenced units and on addresses, does the machine acquire and release? |
 //!
 //! Health checks run beside the plans: [`Machine::checks`] lists them, and `unit::health` judges their
 //! results.
@@ -28,9 +29,12 @@
 
 mod begin;
 mod check;
+mod claim;
+mod claims;
 mod decide;
 mod failure;
 mod follow;
+mod hold;
 mod inquiry;
 mod intent;
 mod late_dependencies;
@@ -49,10 +53,11 @@ mod volumes;
 mod wait;
 
 pub use check::{Check, starting_pause};
+pub use claim::{Claim, Hold, Subject};
 pub use failure::{Failure, FailureKind};
 pub use inquiry::{Answer, Question};
 pub use intent::{Basis, Intent, Intents, LeaveLimits};
-pub use machine::{AddressUser, Machine};
+pub use machine::Machine;
 pub use observation::{FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent};
 pub use phase::Phase;
 pub use plan::{Action, Note, Plan};

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::spec::UnitNames;
-use model::{ActiveState, HealthStatus, Status, UnitSpec, UnitState};
+use model::{ActiveState, Status, UnitState};
 use unitfile::{UnitName, UnitType};
 
 use crate::begin::{begin, note_withdrawn};
 use crate::check::Check;
 use crate::decide::decide;
 use crate::follow::follow;
+use crate::hold::hold_claims;
 use crate::intent::{Basis, Intent, Intents};
 use crate::observation::Observation;
 use crate::observe::observe;
@@ -29,15 +30,6 @@ pub struct Machine {
     state: State,
 }
 
-/// A unit that needs its addresses (`Address=`) at present.
-#[derive(Debug, Clone, Copy)]
-pub struct AddressUser<'a> {
-    /// The unit.
-    pub spec: &'a UnitSpec,
-    /// Whether it is starting while its previous machine is expected to keep the addresses.
-    pub is_before_handover: bool,
-}
-
 impl Machine {
     /// Takes something that has happened, or that was read.
     pub fn observe(&mut self, observation: Observation, now: Time) {
@@ -49,11 +41,12 @@ impl Machine {
     pub fn plan(&mut self, intents: &Intents, now: Time) -> Plan {
         follow(&mut self.state, intents, now.monotonic);
         let draft = decide(&self.state, now.monotonic);
-        let (plan, topics, starts) = (draft.plan, draft.topics, draft.starts);
+        let (mut plan, topics, starts) = (draft.plan, draft.topics, draft.starts);
         let withdrawn = draft.withdrawn;
         self.state.inquiries.retain(&topics);
         note_withdrawn(&mut self.state, &withdrawn, now);
         begin(&mut self.state, &plan, &starts, now);
+        hold_claims(&mut self.state, &mut plan, now.monotonic);
         plan
     }
 
@@ -111,6 +104,7 @@ impl Machine {
         let unit = self.state.units.get(name)?;
         let mut state = unit.report()?;
         state.will_not_elapse = self.will_not_elapse(unit);
+        self.state.claims.add_problem(name, &mut state);
         // there is nothing to say about a template, unless its file cannot be written
         (!name.is_template() || !state.problem.is_empty()).then_some(state)
     }
@@ -220,24 +214,11 @@ impl Machine {
         })
     }
 
-    /// Returns the units that need their addresses: from before their start until they are down. One
-    /// that has started on another machine (`MoveOrder=start-first`) gives them up before it stops.
-    pub fn address_users(&self) -> impl Iterator<Item = AddressUser<'_>> {
-        self.state.units.iter().filter_map(|(name, unit)| {
-            let spec = unit
-                .spec()
-                .filter(|it| !it.requirements.addresses.is_empty())?;
-            let (start_first, is_starting) =
-                (spec.requirements.start_first, unit.phase == Phase::Starting);
-            let is_handed_over = start_first && unit.phase.is_stopping();
-            let is_unready =
-                unit.health_check().is_some() && unit.health.status() == HealthStatus::Starting;
-            let needs_them = (unit.may_be_up() || is_starting) && !is_handed_over;
-            (needs_them && !name.is_template()).then_some(AddressUser {
-                spec,
-                is_before_handover: start_first && (is_starting || is_unready),
-            })
-        })
+    /// Returns the units that need their addresses at present.
+    pub fn address_users(&self) -> BTreeSet<UnitName> {
+        let users = self.state.units.iter();
+        let users = users.filter(|(name, unit)| unit.needs_addresses() && !name.is_template());
+        users.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the units that have volumes, or will have with their next version.

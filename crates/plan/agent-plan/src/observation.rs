@@ -1,6 +1,6 @@
 //! What a machine learns about its units.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use model::volume::{Access, VolumeName};
 use model::{Ending, Health, Status};
 use unitfile::{Hash, UnitFile, UnitName};
 
+use crate::claim::Hold;
 use crate::failure::Failure;
 use crate::inquiry::{Answer, Question};
 use crate::phase::Phase;
@@ -28,8 +29,14 @@ pub enum Observation {
     Reloaded,
     /// systemd has stopped the fenced units, because the machine's lease had expired.
     LeaseExpired,
-    /// The fenced units that this machine has claimed.
-    Claims(BTreeSet<UnitName>),
+    /// The claims of this machine, by their names.
+    Claims(BTreeMap<UnitName, Hold>),
+    /// The machine has acquired this claim, or could not.
+    Acquired(UnitName, Result<(), Failure>),
+    /// The machine has released this claim.
+    Released(UnitName),
+    /// The other machine has released this claim.
+    Unclaimed(UnitName),
     /// What the units of each managed volume may do. A volume that is not listed is not examined yet.
     Volumes(BTreeMap<VolumeName, Access>),
 }
@@ -98,8 +105,6 @@ pub enum UnitEvent {
     RestartQueued,
     /// The reason of its first crash since its start.
     CrashExplained(String),
-    /// The fenced unit runs here, but this machine cannot claim it.
-    ClaimLost,
 }
 
 /// The status of a unit, with the details that the machine has asked for.

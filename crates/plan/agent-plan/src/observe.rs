@@ -38,7 +38,20 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
         Observation::Dependency(name, status) => drop(state.dependencies.insert(name, status)),
         Observation::Reloaded => state.has_new_units = true,
         Observation::LeaseExpired => lease_expired(state),
-        Observation::Claims(claims) => state.claims = claims,
+        Observation::Claims(held) => {
+            state.claims.held = held;
+            state.claims.update_problems(&mut state.changed);
+        }
+        Observation::Acquired(name, result) => {
+            if state.claims.acquired(&name, result, now.monotonic)
+                && let Some(unit) = state.units.get_mut(&name)
+            {
+                (unit.origin.has_lost_claim, unit.attempt.failure) = (true, None);
+                state.changed.insert(name);
+            }
+        }
+        Observation::Released(name) => drop(state.claims.releasing.remove(&name)),
+        Observation::Unclaimed(name) => state.claims.retry(&name),
         Observation::Volumes(volumes) => crate::volumes::observe(state, volumes),
     }
 }
@@ -141,10 +154,6 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             if unit.launch.crash == Crash::Searching {
                 unit.explain_crash(reason);
             }
-        }
-        UnitEvent::ClaimLost => {
-            unit.origin.has_lost_claim = true;
-            unit.attempt.failure = None;
         }
     }
     if let Err(failure) = result {

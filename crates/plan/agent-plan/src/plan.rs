@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::Assignment;
 use unitfile::{Hash, UnitName};
 
+use crate::claim::Claim;
 use crate::inquiry::Question;
 use crate::version::Version;
 use crate::wait::Wait;
@@ -23,6 +24,16 @@ pub struct Plan {
     pub wake_at: Option<Duration>,
     /// Whether the machine has come as far as it can with these intents.
     pub is_final: bool,
+}
+
+impl Plan {
+    /// Whether a time has come. If not, the next plan is made then.
+    pub(crate) fn has_come(&mut self, time: Duration, now: Duration) -> bool {
+        if time > now {
+            self.wake_at = Some(self.wake_at.map_or(time, |known| known.min(time)));
+        }
+        time <= now
+    }
 }
 
 /// Something to do with a unit. Each variant names the [`UnitEvent`](crate::UnitEvent) that reports
@@ -58,7 +69,7 @@ pub enum Action {
     /// Make sure that the unit's file is still there.
     CheckFile,
     /// Claim the fenced unit under this assignment, and bind it to the machine's lease.
-    Claim(Arc<Version>, Assignment),
+    Claim(Claim, Assignment),
     /// Reload systemd, which may not have noticed the unit's files.
     Reload,
     /// Restart the unit if it is up; reset it if it has failed.
@@ -75,7 +86,11 @@ pub enum Action {
     RestartUnhealthy,
     /// Search the journal for the reason of a crash since this Unix time. `CrashExplained`.
     ExplainCrash(Duration),
-    /// Release the claim on the fenced unit.
+    /// Acquire the claim with this name for a unit that runs or starts, and has this assignment.
+    /// [`Acquired`](crate::Observation::Acquired).
+    Acquire(Claim, Option<Assignment>),
+    /// Give up the subject of the claim with this name, and then the claim.
+    /// [`Released`](crate::Observation::Released).
     Release,
     /// Write a note for the next agent.
     Note(Note),

@@ -7,6 +7,7 @@ use model::Status;
 use model::volume::{Access, VolumeName};
 use unitfile::UnitName;
 
+use crate::claims::Claims;
 use crate::inquiry::Inquiries;
 use crate::intent::Basis;
 use crate::plan::Note;
@@ -22,8 +23,7 @@ pub(crate) struct State {
     pub(crate) inquiries: Inquiries,
     /// The status of units for whose return others wait. They need not be the cluster's.
     pub(crate) dependencies: BTreeMap<UnitName, Status>,
-    /// The fenced units that this machine has claimed.
-    pub(crate) claims: BTreeSet<UnitName>,
+    pub(crate) claims: Claims,
     /// What the units of each managed volume may do.
     pub(crate) volumes: BTreeMap<VolumeName, Access>,
     /// Whether systemd may know units that it did not know at the latest plan.

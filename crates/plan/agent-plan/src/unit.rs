@@ -94,6 +94,24 @@ pub(crate) struct Origin {
 }
 
 impl Unit {
+    /// Whether the unit needs its addresses: from before its start until it is down. One that has
+    /// started on another machine (`MoveOrder=start-first`) gives them up before it stops.
+    pub(crate) fn needs_addresses(&self) -> bool {
+        self.spec().is_some_and(|spec| {
+            let is_handed_over = spec.requirements.start_first && self.phase.is_stopping();
+            let is_running = self.may_be_up() || self.phase == Phase::Starting;
+            !spec.requirements.addresses.is_empty() && is_running && !is_handed_over
+        })
+    }
+
+    /// Whether the unit is starting while its previous machine is expected to keep the addresses.
+    pub(crate) fn is_before_handover(&self) -> bool {
+        let is_unready =
+            self.health_check().is_some() && self.health.status() == HealthStatus::Starting;
+        self.spec().is_some_and(|it| it.requirements.start_first)
+            && (self.phase == Phase::Starting || is_unready)
+    }
+
     /// Returns the meaning of the file that the unit has.
     pub(crate) fn spec(&self) -> Option<&UnitSpec> {
         self.file.version().map(|version| &version.spec)

@@ -25,6 +25,8 @@ pub enum Wait {
     Dependency(UnitName, Box<Wait>),
     /// Another machine has the claim on the fenced unit.
     Claim(MachineId),
+    /// This machine is releasing or confirming the claim of the unit's previous run.
+    ClaimChanging,
     /// A rollback of the records may have removed the claim of another machine.
     ClaimAfterRollback,
     /// Another machine has the claim on this address of the unit.
@@ -100,6 +102,7 @@ impl fmt::Display for Wait {
                 let machine = machine.short();
                 write!(f, "machine {machine} may still be running it (Fence=)")
             }
+            Wait::ClaimChanging => f.write_str("the claim of its previous run is changing (Fence=)"),
             Wait::ClaimAfterRollback => f.write_str(
                 "the store was restored to an earlier state, and another machine may still be running the unit (Fence=)",
             ),

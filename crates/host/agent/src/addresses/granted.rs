@@ -2,21 +2,30 @@
 
 use address::{Grant, boot_time};
 use model::event::{Event, EventKind};
-use records::Membership;
 use tokio::time::Instant;
+use unitfile::UnitName;
 
-use super::NeededAddress;
+use crate::claims::Tenure;
 
 /// An address that this machine has claimed.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct GrantedAddress {
-    pub(super) needed: NeededAddress,
-    /// Under which the address was claimed.
-    pub(super) membership: Membership,
-    /// The latest rollback of etcd at that time.
-    pub(super) rollback: Option<Instant>,
+    /// The grant without its end.
+    pub(super) need: Grant,
+    pub(super) unit: UnitName,
+    /// In which the address was claimed.
+    pub(super) tenure: Tenure,
     /// Whether the machine has the address according to the latest event.
     pub(super) is_reported: bool,
+    pub(super) problem: Option<Problem>,
+}
+
+/// Why the machine does not have an address that it has claimed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Problem {
+    pub(super) text: String,
+    /// Whether it is what the service of the address has reported.
+    pub(super) is_from_service: bool,
 }
 
 impl GrantedAddress {
@@ -24,13 +33,26 @@ impl GrantedAddress {
     pub(super) fn grant(&self) -> Grant {
         // If this process is suspended between these lines, the grant ends too early, not too late.
         let now = boot_time();
-        let lease_end = *self.membership.renewals().borrow() + self.membership.ttl;
+        let membership = &self.tenure.membership;
+        let lease_end = *membership.renewals().borrow() + membership.ttl;
         let remaining = lease_end.saturating_duration_since(Instant::now());
         Grant {
-            address: self.needed.address.clone(),
-            start_first: self.needed.start_first,
             until: now + remaining,
+            ..self.need.clone()
         }
+    }
+
+    /// Returns whether the problem is another one than before.
+    pub(super) fn set_problem(&mut self, problem: Option<Problem>) -> bool {
+        if self.problem == problem {
+            return false;
+        }
+        if let Some(Problem { text, .. }) = &problem {
+            let (unit, ip) = (&self.unit, self.need.address.ip());
+            tracing::warn!(%unit, %ip, problem = text, "the unit does not have its address");
+        }
+        self.problem = problem;
+        true
     }
 
     /// Returns the event for an address that was added, or lost for a reason, once for each change.
@@ -39,13 +61,13 @@ impl GrantedAddress {
         if std::mem::replace(&mut self.is_reported, is_added) == is_added {
             return None;
         }
-        let NeededAddress { address, unit, .. } = &self.needed;
+        let (address, machine) = (&self.need.address, &self.tenure.membership.machine.id);
         let event = match loss {
             None => Event::new(EventKind::AddressAdded).with_reason(address.to_string()),
             Some(loss) => {
                 Event::new(EventKind::AddressLost).with_reason(format!("{address}: {loss}"))
             }
         };
-        Some(event.for_unit(unit).on_machine(&self.membership.machine.id))
+        Some(event.for_unit(&self.unit).on_machine(machine))
     }
 }

@@ -10,9 +10,10 @@ use systemd::{Status, Systemd};
 use tokio::time::{sleep, timeout};
 use unitfile::UnitName;
 
-use super::CHECK_PAUSE;
 use crate::failure::with_causes;
 
+/// Pause between two checks of a service that is about to add or remove its address.
+pub(super) const CHECK_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait for the end of a service that was killed. A later check starts it otherwise.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 

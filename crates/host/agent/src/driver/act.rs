@@ -33,6 +33,7 @@ struct Work {
 impl<S: Systemd> Driver<S> {
     /// Plans, and starts the actions. Returns whether the machine has come as far as it can.
     pub(crate) fn act(&mut self, intents: &Intents) -> bool {
+        self.observe_claims();
         let has_lease_expired = self.observe_fence();
         let access = self.volume_access.borrow_and_update().clone();
         self.observe(Observation::Volumes(access));
@@ -55,7 +56,6 @@ impl<S: Systemd> Driver<S> {
 
     /// Returns whether the lease has expired since the previous call.
     fn observe_fence(&mut self) -> bool {
-        self.observe(Observation::Claims(self.agent.fence.claimed()));
         if !self.agent.fence.take_lease_expired() {
             return false;
         }
@@ -86,7 +86,7 @@ impl<S: Systemd> Driver<S> {
             Action::WriteFile(version) => batch.writes.push(version),
             Action::KeepRunning { must_reload } => drop(batch.running.insert(name, must_reload)),
             Action::CheckFile => batch.checks.extend(version),
-            Action::Claim(version, assignment) => batch.claims.push((version, assignment)),
+            Action::Claim(claim, assignment) => batch.claims.push((claim, assignment)),
             Action::Reload => batch.must_reload = true,
             Action::Restart => drop(batch.restarts.insert(name)),
             Action::RemoveStamp => batch.harmful_stamps.push(name),
@@ -99,10 +99,8 @@ impl<S: Systemd> Driver<S> {
             }
             Action::RestartUnhealthy => self.run(|agent| restart_unhealthy(agent, name)),
             Action::ExplainCrash(since) => self.run(move |agent| explain_crash(agent, name, since)),
-            Action::Release => {
-                let fence = Arc::clone(&self.agent.fence);
-                self.spawn(async move { fence.release_claim(&name).await });
-            }
+            Action::Acquire(claim, assignment) => self.start_acquiring(claim, assignment),
+            Action::Release => self.start_releasing(name),
             Action::Note(note) => self.write_note(&name, note),
         }
     }
@@ -160,7 +158,7 @@ impl<S: Systemd> Driver<S> {
     }
 
     /// Runs a task that has one result.
-    fn run<F>(&mut self, task: impl FnOnce(Arc<Agent<S>>) -> F)
+    pub(super) fn run<F>(&mut self, task: impl FnOnce(Arc<Agent<S>>) -> F)
     where
         F: Future<Output = TaskResult> + Send + 'static,
     {

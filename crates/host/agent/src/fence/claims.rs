@@ -1,107 +1,72 @@
-//! Claims fenced units before they start, and releases the claims when they are down.
+//! Binds fenced units to the lease when they are claimed, and unbinds them when they are down.
 
-use std::time::Duration;
-
-use agent_plan::{Failure, Version, Wait};
+use agent_plan::{Claim, Failure, Subject};
 use model::Assignment;
-use model::fence::{max_stop_time, stopped_after};
-use records::ClaimOutcome;
 use systemd::Systemd;
-use unitfile::{UnitFile, UnitName};
+use unitfile::UnitName;
 
 use super::Fence;
-use crate::failure::with_causes;
-use crate::fence::{claim_backoff, unaware_of_rollback};
+use crate::claims::unanswered;
 
 impl<S: Systemd> Fence<S> {
-    /// Claims a fenced unit that is about to start, and binds it to the lease.
-    pub(crate) async fn claim_before_start(
+    /// Claims a fenced unit that runs or is about to start, and binds it to the lease.
+    pub(crate) async fn acquire(
         &self,
-        version: &Version,
-        assignment: &Assignment,
-    ) -> Result<(), Failure> {
-        let (name, file) = (&version.spec.names.record, &*version.file);
-        let _change = self.change.lock().await;
-        let was_claimed = self.files.has_token(name);
-        let token = self.claim(name, file, Some(assignment), false).await?;
-        if !was_claimed && self.may_run_elsewhere_after_rollback(name, file) {
-            return Err(Wait::ClaimAfterRollback.into());
-        }
-        self.arm_lease_timer().await?;
-        if self.files.write_token(name, file, token)? {
-            self.files_changed();
-        }
-        Ok(())
-    }
-
-    /// Claims a unit and returns its fencing token. `renew` replaces a malformed claim.
-    pub(super) async fn claim(
-        &self,
-        name: &UnitName,
-        file: &UnitFile,
+        claim: &Claim,
         assignment: Option<&Assignment>,
-        renew: bool,
-    ) -> Result<i64, Failure> {
-        let stop_time =
-            max_stop_time(name, file).map_err(|error| Failure::permanent(error.to_string()))?;
-        let membership = self.membership()?;
-        self.lock().releasing.remove(name);
-        let stopped_after = stopped_after(membership.ttl, stop_time);
-        let outcome = membership.claim(name, assignment, stopped_after, renew);
-        match outcome.await {
-            Ok(ClaimOutcome::Held(token)) => {
-                self.lock().claimed.insert(name.clone());
-                Ok(token)
-            }
-            Ok(ClaimOutcome::HeldBy(machine)) => Err(Wait::Claim(machine).into()),
-            Ok(ClaimOutcome::Malformed(key)) => Err(Failure::transient(format!(
-                "malformed claim {key}; delete it once the unit runs nowhere (Fence=)"
-            ))),
-            Ok(ClaimOutcome::NotAssigned) => Err(Wait::Reassigned.into()),
-            Err(error) => Err(Failure::transient(with_causes(&error))),
-        }
-    }
-
-    /// Whether another machine may be running a unit although etcd has no claim: after a rollback,
-    /// that machine needs time to notice it and to stop the unit.
-    fn may_run_elsewhere_after_rollback(&self, name: &UnitName, file: &UnitFile) -> bool {
-        let (Some(rollback), Ok(membership)) = (self.registry.last_rollback(), self.membership())
-        else {
-            return false;
+        is_running: bool,
+    ) -> Result<(), Failure> {
+        let (name, Subject::Unit(version)) = (&claim.name, &claim.subject) else {
+            return Err(Failure::permanent("only a unit can be fenced"));
         };
-        let lease = unaware_of_rollback(membership.ttl);
-        let stop_time = max_stop_time(name, file).unwrap_or(Duration::MAX);
-        rollback.elapsed() < lease.saturating_add(stopped_after(lease, stop_time))
-    }
-
-    /// Releases the claim on a unit that is down. Repeats that until etcd answers.
-    pub(crate) async fn release_claim(&self, name: &UnitName) {
-        {
-            let mut state = self.lock();
-            if !state.claimed.remove(name) {
-                return;
-            }
-            state.releasing.insert(name.clone());
-        }
-        let mut backoff = claim_backoff();
-        while let Err(failure) = self.try_release_claim(name).await {
-            tracing::warn!(unit = %name, problem = failure.problem, "cannot release claim of fenced unit yet");
-            self.registry.back_off(&mut backoff).await;
-        }
-    }
-
-    async fn try_release_claim(&self, name: &UnitName) -> Result<(), Failure> {
         let _change = self.change.lock().await;
-        let was_claimed_again = !self.lock().releasing.contains(name);
-        if was_claimed_again {
-            return Ok(());
+        let (tenure, has_token) = (self.claims.tenure()?, self.files.has_token(name));
+        let is_in_use = is_running && has_token;
+        // a unit that runs keeps its token, and its claim outlasts its assignment
+        let membership = &tenure.membership;
+        if is_in_use && membership.has_claim(name).await.map_err(unanswered)? {
+            self.arm_lease_timer().await?;
+        } else {
+            let written = self.claims.write(&tenure, claim, assignment, is_in_use);
+            let token = written.await?;
+            if !has_token {
+                self.claims.check_rollback(claim)?;
+            }
+            self.arm_lease_timer().await?;
+            if self.files.write_token(name, &version.file, token)? {
+                self.files_changed();
+            }
         }
-        self.files.remove_token(name)?;
-        self.membership()?
-            .release(name)
-            .await
-            .map_err(|error| Failure::transient(with_causes(&error)))?;
-        self.lock().releasing.remove(name);
+        self.claims.confirm(claim, tenure);
         Ok(())
+    }
+
+    /// Releases the claim on a unit that is down. Repeats that until the records answer.
+    pub(crate) async fn release(&self, name: &UnitName) {
+        let release = || async {
+            let _change = self.change.lock().await;
+            self.files.remove_token(name)?;
+            self.claims.delete(name).await
+        };
+        if self.claims.forget(name) {
+            let what = format!("release the claim on {name}");
+            self.claims.repeat(&what, release).await;
+        }
+    }
+
+    /// Reads the claims of this machine after the agent has started, the machine has rejoined, or the
+    /// records were rolled back. Repeats that until they answer.
+    ///
+    /// If fleetd `has_started` fenced units, the timer tells whether the lease has stopped them.
+    pub(crate) async fn recover(&self, has_started: bool) {
+        let recover = || async {
+            let _change = self.change.lock().await;
+            self.claims.read().await?;
+            if has_started || self.claims.has_fenced_units() {
+                self.arm_lease_timer().await?;
+            }
+            Ok(())
+        };
+        self.claims.repeat("recover the claims", recover).await;
     }
 }

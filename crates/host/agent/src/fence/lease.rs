@@ -25,9 +25,7 @@ impl<S: Systemd> Fence<S> {
         results: mpsc::UnboundedSender<TaskResult>,
     ) {
         loop {
-            let membership = memberships.borrow_and_update().clone();
-            let mut renewals = membership.renewals();
-            self.set_membership(membership);
+            let mut renewals = memberships.borrow_and_update().renewals();
             tokio::select! {
                 () = self.follow_renewals(&mut renewals, &results) => {}
                 changed = memberships.changed() => if changed.is_err() {
@@ -66,7 +64,7 @@ impl<S: Systemd> Fence<S> {
         &self,
         results: &mpsc::UnboundedSender<TaskResult>,
     ) -> Result<(), Failure> {
-        if !self.has_claims() {
+        if !self.claims.has_fenced_units() {
             return Ok(());
         }
         let _change = self.change.lock().await;
@@ -81,7 +79,7 @@ impl<S: Systemd> Fence<S> {
     /// Sets the timer to the end of the lease, and notes whether the previous timer has elapsed.
     pub(super) async fn arm_lease_timer(&self) -> Result<(), Failure> {
         let not_renewed = || Failure::transient("this machine's lease is not being renewed");
-        let membership = self.membership()?;
+        let membership = self.claims.membership()?;
         let lease_end = *membership.renewals().borrow() + membership.ttl;
         let previous = self.lock().armed_until;
         if lease_end <= Instant::now() {

@@ -65,10 +65,7 @@ impl<'a> Draft<'a> {
 
     /// Whether a time has come. If not, the next plan is made then.
     pub(super) fn has_come(&mut self, time: Duration) -> bool {
-        if time > self.now {
-            self.plan.wake_at = Some(self.plan.wake_at.map_or(time, |known| known.min(time)));
-        }
-        time <= self.now
+        self.plan.has_come(time, self.now)
     }
 
     /// Returns the latest answer to a question, and since when it has been the same. Asks if that is

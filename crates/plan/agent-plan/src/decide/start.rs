@@ -39,6 +39,9 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     if let Some(wait) = starting_spec(units, name).and_then(|spec| dependency_wait(units, spec)) {
         return Gate::Closed(wait);
     }
+    if draft.state.claims.is_changing(name) {
+        return Gate::Closed(Wait::ClaimChanging);
+    }
     let mut gate = own_gate(draft, stopping, name);
     let mut others = started_together(units, name);
     let timer = draft.interval_timers.get(name).copied();

@@ -13,6 +13,8 @@ use crate::world::{World, unit, verb};
 const FILES: &str = "[X-Fleet]\nMachineOf=web.service\n\
     FilesVersion=0000000000000000000000000000000000000000000000000000000000000000";
 
+const ADDRESS: &str = "fleet-address@192.0.2.50.service";
+
 const UNITS: [(&str, &str); 9] = [
     ("web.service", ""),
     ("helper.service", "[Unit]\nRequires=web.service"),
@@ -21,7 +23,10 @@ const UNITS: [(&str, &str); 9] = [
     ("job.timer", ""),
     ("job.service", "[Service]\nType=oneshot"),
     ("db.service", "[X-Fleet]\nFence=yes\nConflicts=web.service"),
-    ("front.service", "[X-Fleet]\nMoveOrder=start-first"),
+    (
+        "front.service",
+        "[X-Fleet]\nMoveOrder=start-first\nAddress=192.0.2.50/24",
+    ),
     ("app.service", FILES),
 ];
 
@@ -41,6 +46,7 @@ enum Event {
     /// All units are down, and their credentials are gone.
     PowerLoss,
     LeaseExpired,
+    Rejoin,
     RestartAgent,
     Sleep(u64),
     Finish,
@@ -55,7 +61,7 @@ fn event() -> impl Strategy<Value = Event> {
         Answer::Unknown("no leader".to_owned()),
     ];
     let actions = vec![
-        "prepare", "fetch", "stop", "write", "remove", "claim", "start",
+        "prepare", "fetch", "stop", "write", "remove", "claim", "acquire", "start",
     ];
     let bases = vec![
         Basis::Confirmed,
@@ -75,7 +81,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (unit(), select(answers)).prop_map(|(unit, answer)| Event::RunsElsewhere(unit, answer)),
         1 => (unit(), select(actions)).prop_map(|(unit, action)| Event::Fail(unit, action)),
         1 => unit().prop_map(Event::Slow),
-        1 => select(vec![Event::PowerLoss, Event::LeaseExpired, Event::RestartAgent, Event::RestartAgent]),
+        1 => select(vec![Event::PowerLoss, Event::LeaseExpired, Event::Rejoin, Event::RestartAgent, Event::RestartAgent]),
         2 => (1..3000_u64).prop_map(Event::Sleep),
         20 => Just(Event::Finish),
     ]
@@ -151,6 +157,7 @@ fn disturb(world: &mut World, event: &Event) {
             world.read(&unit("db.service"), None);
             world.observe(Observation::LeaseExpired);
         }
+        Event::Rejoin => world.doubt_claims(),
         Event::RestartAgent => world.restart_agent(),
         Event::Sleep(millis) => world.now += Duration::from_millis(*millis),
         Event::Finish => drop(world.finish()),
@@ -171,11 +178,22 @@ fn plan(world: &mut World) {
             continue;
         }
         let context = format!("{} {name}", verb(action));
+        let is_claim = |it: &Action| matches!(verb(it), "claim" | "acquire" | "release");
+        let has_claim_action = in_progress
+            .iter()
+            .any(|(unit, it)| unit == name && is_claim(it));
+        assert!(
+            !is_claim(action) || !has_claim_action,
+            "{context}: two changes of a claim"
+        );
+        if verb(action) == "acquire" || name.as_str() == ADDRESS {
+            continue;
+        }
         let is_busy = in_progress.iter().any(|(unit, it)| {
             unit == name
                 && !matches!(
                     verb(it),
-                    "ask" | "explain" | "prepare" | "fetch" | "reload-unit"
+                    "ask" | "explain" | "prepare" | "fetch" | "reload-unit" | "acquire" | "release"
                 )
         });
         assert!(!is_busy, "{context}: two operations");
@@ -198,7 +216,7 @@ fn plan(world: &mut World) {
                 assert_eq!(intent.hash(), disk[name].file.present_hash(), "{context}");
                 let copy = world.answers.get(&(name.clone(), Question::OtherCopy));
                 match name.as_str() {
-                    "db.service" => assert!(world.claims.contains(name), "{context}"),
+                    "db.service" => assert!(world.claims.contains_key(name), "{context}"),
                     "front.service" => {}
                     _ => assert!(
                         copy.is_none_or(|it| *it == Answer::OtherCopy(None)),
@@ -245,7 +263,7 @@ proptest! {
             let found = world.disk.get(&name);
             if intent == Intent::Remove {
                 prop_assert!(found.is_none() && !world.machine.has(&name), "{name} is left");
-                prop_assert!(!world.claims.contains(&name) && !world.running.contains_key(&name));
+                prop_assert!(!world.claims.contains_key(&name) && !world.running.contains_key(&name));
             } else if let Some(hash) = intent.hash() {
                 let found = found.unwrap();
                 prop_assert_eq!(found.file.present_hash(), Some(hash), "{}", name);
@@ -258,7 +276,10 @@ proptest! {
                 prop_assert!(runs.is_some() || !must_run, "{name} is down");
             }
         }
+        let address = world.claims.get(&unit(ADDRESS)).map(|it| it.confirmed.is_some());
+        prop_assert_eq!(address, world.running.get(&unit("front.service")).map(|_| true));
         world.restart_agent();
-        prop_assert!(world.plan().actions.is_empty(), "a new agent changes something");
+        let actions = world.plan().actions;
+        prop_assert!(actions.iter().all(|(_, it)| verb(it) == "acquire"), "a new agent changes something");
     }
 }

@@ -8,7 +8,8 @@
 //! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
 //! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
-//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired`, `claim-lost UNIT`, `reloaded` | observations |
+//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired`, `reloaded` | observations |
+//! | `rejoin`, `unclaimed CLAIM`, `not-added CLAIM [PROBLEM]` | the claims are in doubt; another machine releases one; the service of an address reports |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
 //! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
@@ -66,6 +67,7 @@ impl Player {
             }
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired"] => world.observe(Observation::LeaseExpired),
+            ["rejoin"] => world.doubt_claims(),
             ["reloaded"] => world.observe(Observation::Reloaded),
             ["sleep", seconds] => world.now += Duration::from_secs_f64(seconds.parse().unwrap()),
             ["basis", basis] => self.set_basis(basis),
@@ -140,7 +142,11 @@ impl Player {
                 world.slow.remove(name);
                 world.failures.retain(|(unit, _), _| unit != name);
             }
-            ("claim-lost", []) => world.tell(name, UnitEvent::ClaimLost),
+            ("unclaimed", []) => world.observe(Observation::Unclaimed(name.clone())),
+            ("not-added", problem) => {
+                let problem = Some(problem.join(" ")).filter(|it| !it.is_empty());
+                world.claims.get_mut(name).unwrap().problem = problem;
+            }
             ("restarts", [count]) => world.tell(name, UnitEvent::Restarts(count.parse().unwrap())),
             ("status", [state, ending @ ..]) => {
                 world.set_state(name, state);
@@ -377,6 +383,9 @@ fn failure(kind: &str) -> Failure {
         "missing-unit" => Failure::new(FailureKind::MissingUnit, "a unit is missing"),
         "not-fetched" => Failure::new(FailureKind::NotFetched, "the disk is full"),
         "claimed" => Wait::Claim(MachineId::parse("m2").unwrap()).into(),
+        "address-claimed" => {
+            Wait::Address([192, 0, 2, 50].into(), MachineId::parse("m2").unwrap()).into()
+        }
         _ => panic!("unknown kind of failure: {kind}"),
     }
 }

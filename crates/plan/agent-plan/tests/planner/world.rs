@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{
-    Action, Answer, Basis, Failure, FileChange, FileState, Found, Intents, Machine, Note,
+    Action, Answer, Basis, Failure, FileChange, FileState, Found, Hold, Intents, Machine, Note,
     Observation, Outcome, Phase, Plan, Question, Reading, StartResult, Time, UnitEvent, Version,
 };
 use model::{Ending, Status};
@@ -25,11 +25,11 @@ pub(crate) struct World {
     pub(crate) active_since: BTreeMap<UnitName, Duration>,
     /// The version that each active unit was started with.
     pub(crate) running: BTreeMap<UnitName, Hash>,
-    pub(crate) claims: BTreeSet<UnitName>,
+    pub(crate) claims: BTreeMap<UnitName, Hold>,
     pub(crate) answers: BTreeMap<(UnitName, Question), Answer>,
     /// The actions that fail, by their [`verb`].
     pub(crate) failures: BTreeMap<(UnitName, String), Failure>,
-    /// Units whose stop, fetch or reload lasts until they are taken from here.
+    /// Units whose stop, fetch, reload or release lasts until they are taken from here.
     pub(crate) slow: BTreeSet<UnitName>,
     /// Actions that were planned and have not ended.
     pub(crate) pending: Vec<(UnitName, Action)>,
@@ -58,6 +58,7 @@ pub(crate) fn verb(action: &Action) -> &'static str {
         Action::Start => "start",
         Action::RestartUnhealthy => "restart-unhealthy",
         Action::ExplainCrash(_) => "explain",
+        Action::Acquire(..) => "acquire",
         Action::Release => "release",
         Action::Note(_) => "note",
     }
@@ -93,10 +94,16 @@ impl World {
     /// Replaces the planner, and drops the actions in progress.
     pub(crate) fn restart_agent(&mut self) {
         (self.machine, self.pending) = (Machine::default(), Vec::new());
+        self.doubt_claims();
         for (name, found) in self.disk.clone() {
             self.observe(Observation::Found(name.clone(), found));
             self.read(&name, None);
         }
+    }
+
+    /// Lets the claims count as unconfirmed, as after the machine has joined again.
+    pub(crate) fn doubt_claims(&mut self) {
+        self.claims.values_mut().for_each(|it| it.confirmed = None);
     }
 
     fn status(&self, name: &UnitName) -> Status {
@@ -153,7 +160,6 @@ impl World {
         for (name, action) in &plan.actions {
             let found = self.disk.get_mut(name);
             match (action, found) {
-                (Action::Release, _) => drop(self.claims.remove(name)),
                 (Action::Note(note), Some(found)) => match note {
                     Note::Launched => found.phase = Phase::Launched,
                     Note::NotLaunched => (found.phase, found.ending) = (Phase::Loaded, None),
@@ -180,7 +186,8 @@ impl World {
     /// Carries out the pending actions, apart from slow ones. Returns whether there were any.
     pub(crate) fn finish(&mut self) -> bool {
         let is_slow = |(name, action): &(UnitName, Action)| {
-            matches!(verb(action), "stop" | "fetch" | "reload-unit") && self.slow.contains(name)
+            matches!(verb(action), "stop" | "fetch" | "reload-unit" | "release")
+                && self.slow.contains(name)
         };
         let (slow, due): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
@@ -210,6 +217,18 @@ impl World {
                     self.tell(name, UnitEvent::RestartQueued);
                     self.read(name, None);
                 }
+                Action::Acquire(claim, _) => {
+                    match &result {
+                        Ok(()) => self.hold(claim),
+                        Err(failure) if failure.wait().is_some() => drop(self.claims.remove(name)),
+                        Err(_) => {}
+                    }
+                    self.observe(Observation::Acquired(name.clone(), result));
+                }
+                Action::Release => {
+                    self.claims.remove(name);
+                    self.observe(Observation::Released(name.clone()));
+                }
                 Action::ExplainCrash(_) => {
                     self.tell(name, UnitEvent::CrashExplained("crashed".into()))
                 }
@@ -228,6 +247,10 @@ impl World {
             self.read(&name, None);
         }
         !due.is_empty()
+    }
+
+    fn hold(&mut self, claim: &agent_plan::Claim) {
+        self.claims.entry(claim.name.clone()).or_default().confirmed = Some(claim.clone());
     }
 
     fn answer(&mut self, name: &UnitName, question: Question) {
@@ -287,7 +310,7 @@ impl World {
                 }
                 found.is_outdated = *must_reload;
             }
-            Action::Claim(..) => drop(self.claims.insert(name.clone())),
+            Action::Claim(claim, _) => self.hold(claim),
             Action::Restart if self.running.remove(name).is_some() => {
                 self.set_state(name, "active")
             }

@@ -1,0 +1,109 @@
+//! Acquires and releases the claims that the planner names, and tells it which ones the machine has.
+
+use std::sync::Arc;
+
+use agent_plan::{Claim, Failure, Hold, Observation, Subject, Wait};
+use model::Assignment;
+use model::address::address_of_service;
+use systemd::Systemd;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::AbortHandle;
+use unitfile::UnitName;
+
+use super::Driver;
+use crate::agent::Agent;
+use crate::task_result::TaskResult;
+
+/// The task of the latest action on a claim. It may outlast the result, until the next action.
+pub(super) struct ClaimTask {
+    task: AbortHandle,
+    logged_problem: Option<String>,
+}
+
+impl<S: Systemd> Driver<S> {
+    pub(super) fn observe_claims(&mut self) {
+        let held = self.agent.claims.held().into_iter();
+        let held = held.map(|(name, confirmed)| {
+            let problem = address_of_service(&name).and_then(|ip| self.agent.addresses.problem(ip));
+            (name, Hold { confirmed, problem })
+        });
+        let held = held.collect();
+        self.observe(Observation::Claims(held));
+    }
+
+    pub(super) fn start_acquiring(&mut self, claim: Claim, assignment: Option<Assignment>) {
+        let (name, agent) = (claim.name.clone(), Arc::clone(&self.agent));
+        let logged_problem = self.end_claim_task(&name);
+        let task = acquire(agent, claim, assignment, self.result_sender());
+        let task = ClaimTask {
+            task: self.tasks.spawn(Box::pin(task)),
+            logged_problem,
+        };
+        self.claim_tasks.insert(name, task);
+    }
+
+    pub(super) fn start_releasing(&mut self, name: UnitName) {
+        self.end_claim_task(&name);
+        self.run(|agent| async move {
+            match address_of_service(&name) {
+                Some(ip) => agent.addresses.release(ip).await,
+                None => agent.fence.release(&name).await,
+            }
+            TaskResult::Observed(vec![Observation::Released(name)])
+        });
+    }
+
+    /// Returns the problem that was logged last.
+    fn end_claim_task(&mut self, name: &UnitName) -> Option<String> {
+        let earlier = self.claim_tasks.remove(name)?;
+        earlier.task.abort();
+        earlier.logged_problem
+    }
+
+    /// Logs each reason once, although the attempts are repeated.
+    pub(super) fn log_claim(&mut self, claim: &UnitName, result: &Result<(), Failure>) {
+        let Some(task) = self.claim_tasks.get_mut(claim) else {
+            return;
+        };
+        let problem = result.as_ref().err().map(|it| it.problem.clone());
+        if std::mem::replace(&mut task.logged_problem, problem.clone()) == problem {
+            return;
+        }
+        match result.as_ref().map_err(Failure::wait) {
+            Ok(()) => {}
+            Err(Some(Wait::Address(..))) => tracing::info!(%claim, problem, "claim waits"),
+            Err(_) => tracing::warn!(%claim, problem, "cannot acquire claim"),
+        }
+    }
+}
+
+/// Reports the result of one attempt. Then renews the grant of an address, or waits for the other
+/// machine to release it.
+async fn acquire<S: Systemd>(
+    agent: Arc<Agent<S>>,
+    claim: Claim,
+    assignment: Option<Assignment>,
+    results: UnboundedSender<TaskResult>,
+) {
+    let (name, assignment) = (&claim.name, assignment.as_ref());
+    // the driver may have ended
+    let send = |observations| drop(results.send(TaskResult::Observed(observations)));
+    let Subject::Address { address, .. } = &claim.subject else {
+        let result = agent.fence.acquire(&claim, assignment, true).await;
+        return send(vec![Observation::Acquired(name.clone(), result)]);
+    };
+    let result = agent.addresses.acquire(&claim, assignment).await;
+    send(vec![Observation::Acquired(name.clone(), result.clone())]);
+    match (result.as_ref().map_err(Failure::wait), agent.claims.membership()) {
+        (Ok(()), _) => {
+            let wake = || send(Vec::new());
+            agent.addresses.serve(address.ip(), wake).await;
+            wake();
+        }
+        (Err(Some(Wait::Address(..))), Ok(membership)) => {
+            membership.wait_until_unclaimed(name).await;
+            send(vec![Observation::Unclaimed(name.clone())]);
+        }
+        _ => {}
+    }
+}

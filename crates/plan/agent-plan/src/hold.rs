@@ -1,0 +1,118 @@
+//! Decides which claims a machine acquires and releases.
+//!
+//! | subject | is claimed | without the claim |
+//! |---|---|---|
+//! | fenced unit | in the batch before each start, and here if it runs without a confirmed claim | the unit stops |
+//! | address | here, while systemd holds the start back: a socket or timer may start the unit, too | the unit waits |
+//!
+//! This stage runs last, so it knows which units the plan changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::Assignment;
+use model::address::address_of_service;
+use unitfile::UnitName;
+
+use crate::claim::Claim;
+use crate::claims::{Attempt, Claims};
+use crate::intent::Basis;
+use crate::plan::{Action, Plan};
+use crate::state::State;
+use crate::unit::Unit;
+
+/// How long a unit may wait for another machine to release its address before that is reported.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// A claim that a unit needs at present.
+struct Need {
+    claim: Claim,
+    assignment: Option<Assignment>,
+    /// Whether the unit's previous machine is expected to keep the claim for now.
+    is_before_handover: bool,
+}
+
+pub(crate) fn hold_claims(state: &mut State, plan: &mut Plan, now: Duration) {
+    // a machine that is alone has no claims, and one that leaves records its runs before a release
+    if !state.basis.is_schedule() {
+        return;
+    }
+    let needs = needs(state);
+    let known = state.claims.held.keys().chain(state.claims.attempts.keys());
+    let unneeded = known.filter(|name| !needs.contains_key(*name) && may_release(state, name));
+    for name in BTreeSet::from_iter(unneeded.cloned()) {
+        state.claims.attempts.remove(&name);
+        state.claims.releasing.insert(name.clone());
+        plan.actions.push((name, Action::Release));
+    }
+    for need in needs.into_values() {
+        acquire(&mut state.claims, need, plan, now);
+    }
+    state.claims.update_problems(&mut state.changed);
+}
+
+/// Of two units with the same address, the first one counts.
+fn needs(state: &State) -> BTreeMap<UnitName, Need> {
+    let mut needs = BTreeMap::new();
+    for (name, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
+        let Some(version) = unit.file.version() else {
+            continue;
+        };
+        let fenced = Claim::of_fenced(version).filter(|_| runs_fenced(state, name, unit));
+        let addresses = unit
+            .needs_addresses()
+            .then(|| Claim::of_addresses(&version.spec));
+        for claim in fenced.into_iter().chain(addresses.into_iter().flatten()) {
+            needs.entry(claim.name.clone()).or_insert_with(|| Need {
+                claim,
+                assignment: unit.order.intent.assignment(unit.orders.latest),
+                is_before_handover: unit.is_before_handover(),
+            });
+        }
+    }
+    needs
+}
+
+/// A claim would let an administrator's start of a unit succeed that is only loaded.
+fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
+    let is_entitled = unit.phase.is_launched()
+        || unit.order.intent.is_run()
+        || state.claims.held.contains_key(name);
+    is_entitled && unit.may_be_up() && !unit.attempt.is_changing() && !unit.origin.has_lost_claim
+}
+
+/// The claim on a fenced unit lasts while the unit may start here. After a rollback of the records,
+/// the next epoch decides that.
+fn may_release(state: &State, name: &UnitName) -> bool {
+    let is_in_use =
+        |unit: &Unit| unit.order.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
+    let is_free = address_of_service(name).is_some()
+        || (state.basis == Basis::Confirmed && !state.units.get(name).is_some_and(is_in_use));
+    is_free && !state.claims.is_changing(name)
+}
+
+fn acquire(claims: &mut Claims, need: Need, plan: &mut Plan, now: Duration) {
+    let name = need.claim.name.clone();
+    if claims.releasing.contains(&name) {
+        return;
+    }
+    let confirmed = claims.held.get(&name).and_then(|it| it.confirmed.as_ref());
+    if confirmed == Some(&need.claim) && !claims.is_changing(&name) {
+        claims.attempts.remove(&name);
+        return;
+    }
+    let attempt = claims.attempts.entry(name.clone());
+    let attempt = attempt.or_insert_with(|| Attempt::new(need.claim.clone()));
+    attempt.is_expected = attempt.awaits_address()
+        && (need.is_before_handover
+            || !plan.has_come(*attempt.waiting_since.get_or_insert(now) + PATIENCE, now));
+    let is_other_request = (&attempt.claim, &attempt.assignment) != (&need.claim, &need.assignment);
+    if let Some(time) = attempt.retry_at
+        && (is_other_request || plan.has_come(time, now))
+    {
+        (attempt.claim, attempt.assignment) = (need.claim, need.assignment);
+        attempt.retry_at = None;
+        let action = Action::Acquire(attempt.claim.clone(), attempt.assignment.clone());
+        plan.actions.push((name, action));
+    }
+}

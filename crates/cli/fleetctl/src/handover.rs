@@ -2,14 +2,13 @@
 //! (`MoveOrder=start-first`), or until that has fetched their files.
 
 use api_types::v2::UnitStatus;
-use model::Activity;
 
 use crate::format;
 
 /// The ID of the previous machine of a unit, if the unit is still active there.
 pub(crate) fn previous_machine(status: &UnitStatus) -> Option<&str> {
     let previous = status.states.iter().find(|state| {
-        state.machine_id != status.machine_id && state.activity() == Activity::Running
+        state.machine_id != status.machine_id && state.is_ready()
     })?;
     Some(&previous.machine_id)
 }

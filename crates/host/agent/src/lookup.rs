@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_plan::{Answer, Failure, Observation, Question, UnitEvent};
 use model::handover::{HandoverState, awaits_fetch, handover_state};
 use model::health::Peers;
-use model::{Activity, DesiredState, MachineId};
+use model::{DesiredState, MachineId};
 use records::{RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -124,7 +124,7 @@ impl Asker {
         let states = self.registry.unit_states(units).await?;
         let answer = |unit| {
             let states = states.get(unit).into_iter().flat_map(BTreeMap::values);
-            let ready = states.filter(|state| state.activity() == Activity::Running);
+            let ready = states.filter(|state| state.is_ready());
             let times = ready.map(|state| state.health.as_ref().map_or(state.since, |it| it.since));
             Answer::ReadySince(times.min())
         };

@@ -237,6 +237,11 @@ impl UnitState {
         self.readiness() == Readiness::Ready
     }
 
+    /// Whether the unit is [down](Readiness::Down), or its machine cannot take its version.
+    pub fn is_down(&self) -> bool {
+        self.is_stuck() || self.readiness() == Readiness::Down
+    }
+
     /// Whether the machine keeps an earlier version, because it cannot take the assigned one.
     pub fn is_stuck(&self) -> bool {
         self.rejected_hash.is_some() && !self.starting
@@ -322,6 +327,17 @@ impl Activity {
             | Activity::DependencyStopped
             | Activity::Failed => Readiness::Down,
         }
+    }
+
+    /// Whether a start has had a good outcome: the unit is ready, has finished, or was not needed.
+    pub fn is_success(self) -> bool {
+        self.readiness() == Readiness::Ready
+            || matches!(self, Activity::Finished | Activity::Skipped)
+    }
+
+    /// Whether the leader may try another machine for a unit with this activity.
+    pub fn may_be_rescheduled(self) -> bool {
+        matches!(self, Activity::Skipped | Activity::Failed)
     }
 
     /// Whether a unit is down, and is not being restarted.

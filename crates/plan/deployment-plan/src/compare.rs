@@ -11,7 +11,7 @@ use crate::{PlanError, Request};
 use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};
 use model::requirements::{instance_file, instances};
 use model::{
-    Activity, Cluster, DesiredState, Kind, Readiness, Rollout, Unit, UnitState, UpdateAction,
+    Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction,
 };
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
@@ -67,11 +67,7 @@ pub fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
     let has_target = cluster.targets.contains_key(&unit.name);
     let is_pending = !has_target && !unit.is_global(has_target);
     unit.desired == DesiredState::Launched
-        && (is_pending || states(cluster, unit).any(is_down_on_machine))
-}
-
-fn is_down_on_machine(state: &UnitState) -> bool {
-    state.is_stuck() || state.readiness() == Readiness::Down
+        && (is_pending || states(cluster, unit).any(UnitState::is_down))
 }
 
 fn states<'a>(cluster: &'a Cluster, unit: &Unit) -> impl Iterator<Item = &'a UnitState> {
@@ -288,12 +284,11 @@ impl Comparison<'_> {
         let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
         let target = rollout.and_then(|rollout| rollout.targets_of(&unit.name).next());
         let is_down = is_down(self.cluster, unit);
-        let is_running = |state: &UnitState| state.is_ready();
         Some(Before {
             hash: target.map_or(unit.hash, |(_, update)| update.from),
             state: unit.desired,
             set: unit.set.as_deref().unwrap_or_default().to_owned(),
-            down: target.is_none() && is_down && !states(self.cluster, unit).any(is_running),
+            down: target.is_none() && is_down && !states(self.cluster, unit).any(UnitState::is_ready),
         })
     }
 

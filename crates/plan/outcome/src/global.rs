@@ -13,13 +13,7 @@ pub(crate) fn start_phase(status: &UnitStatus) -> Phase {
     if let Some(failure) = states().find_map(failure) {
         return Phase::Failed(failure);
     }
-    let is_done = |state: &&MachineUnitState| {
-        matches!(
-            state.activity(),
-            Activity::Running | Activity::Finished | Activity::Skipped
-        )
-    };
-    let done = states().filter(is_done).count();
+    let done = states().filter(|it| it.activity().is_success()).count();
     if done >= status.scheduled_machines {
         Phase::Reached
     } else {

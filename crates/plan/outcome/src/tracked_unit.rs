@@ -117,7 +117,7 @@ impl TrackedUnit {
             self.states_before.retain(|it| status.states.contains(it));
             // machines on which the unit keeps running still report its earlier crashes
             let is_untouched = |state: &&mut MachineUnitState| {
-                state.activity() == Activity::Running && self.states_before.contains(state)
+                state.is_ready() && self.states_before.contains(state)
             };
             let untouched = status.states.iter_mut().filter(is_untouched);
             untouched.for_each(|state| state.crash.clear());

@@ -173,7 +173,7 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
         states.iter().map(|(name, state)| {
             (
                 [name.as_str()],
-                f64::from(state.activity() == Activity::Running),
+                f64::from(state.is_ready()),
             )
         }),
     );

@@ -9,7 +9,7 @@ use api_types::v2::{
 };
 use clap::Args;
 use client::Client;
-use model::{Activity, DesiredState, HealthStatus, format_time_span};
+use model::{DesiredState, HealthStatus, format_time_span};
 
 use crate::args::OutputFormat;
 use crate::handover::{how_to_keep, previous_machine};
@@ -139,7 +139,7 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
         let active = status
             .states
             .iter()
-            .filter(|state| state.activity() == Activity::Running);
+            .filter(|state| state.is_ready());
         return format!(
             "{name} is a global unit (machines: {} scheduled, {} active).",
             status.scheduled_machines,
@@ -257,10 +257,10 @@ fn describe_state(state: &MachineUnitState) -> String {
     let MachineUnitState { active, sub, .. } = state;
     let crash = state.crash.trim_end_matches('.');
     match state.reason().trim_end_matches('.') {
-        "" if state.activity() == Activity::Running && crash == model::activity::CLEAN_EXIT => {
+        "" if state.is_ready() && crash == model::activity::CLEAN_EXIT => {
             format!("{active} ({sub}), restarted after it had exited without an error")
         }
-        "" if state.activity() == Activity::Running && !crash.is_empty() => {
+        "" if state.is_ready() && !crash.is_empty() => {
             format!("{active} ({sub}), restarted after a failure ({crash})")
         }
         "" => format!("{active} ({sub})"),

@@ -37,10 +37,9 @@ pub(super) async fn describe(client: &Client, service: &str, units: &[String]) -
 }
 
 fn is_down(status: &UnitStatus) -> bool {
-    let works = [Activity::Running, Activity::Finished, Activity::Skipped];
     let mut states = status.states.iter();
     status.desired_state == DesiredState::Launched
         && !status.job
         && !status.skipped
-        && (status.states.is_empty() || states.any(|it| !works.contains(&it.activity())))
+        && (status.states.is_empty() || states.any(|it| !it.activity().is_success()))
 }

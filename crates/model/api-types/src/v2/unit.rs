@@ -299,6 +299,11 @@ pub struct UnitHealth {
 }
 
 impl MachineUnitState {
+    /// Whether the unit is [ready](model::Readiness::Ready).
+    pub fn is_ready(&self) -> bool {
+        self.activity().readiness() == model::Readiness::Ready
+    }
+
     /// Returns the checks that the unit has failed while it was ready.
     pub fn failed_checks(&self) -> Option<&FailedChecks> {
         self.health.as_ref()?.failed_checks.as_deref()

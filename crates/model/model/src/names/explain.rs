@@ -9,7 +9,7 @@ use super::zone::{Selector, split_selector};
 use super::{DOMAIN, MEMBER, Records, Zone};
 use super::{NamedUnit, Resolution};
 use crate::endpoints::{Availability, UnitCopy};
-use crate::{Activity, Cluster, DesiredState};
+use crate::{Cluster, DesiredState};
 
 /// Resolves a name with or without the domain, or the name of a unit.
 pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
@@ -122,7 +122,7 @@ fn describe(copy: &UnitCopy<'_>, lists_unready: bool) -> NamedUnit {
         Availability::Withdrawn if copy.machine.leaving => "its machine leaves".to_owned(),
         Availability::Withdrawn => "about to stop".to_owned(),
         Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
-        Availability::Down if state.activity() == Activity::Running => {
+        Availability::Down if state.is_ready() => {
             "its service is unhealthy".to_owned()
         }
         Availability::Down => {

@@ -1,6 +1,6 @@
 //! The state of a unit as its machine publishes it.
 
-use model::{ActiveState, Activity, DesiredState, Health, Status, UnitState};
+use model::{ActiveState, DesiredState, Health, Status, UnitState};
 use unitfile::Hash;
 
 use super::Unit;
@@ -14,14 +14,14 @@ impl Unit {
     /// Returns the state to publish; none while there is nothing to report.
     pub(crate) fn report(&self) -> Option<UnitState> {
         let mut state = self.observed_state()?;
-        state.withdrawn = self.withdrawn_since.is_some() && state.activity() == Activity::Running;
+        state.withdrawn = self.withdrawn_since.is_some() && state.is_ready();
         Some(state)
     }
 
     /// Whether the unit is ready, even if it is withdrawn.
     pub(crate) fn takes_requests(&self) -> bool {
         let state = self.observed_state();
-        state.is_some_and(|state| state.activity() == Activity::Running)
+        state.is_some_and(|state| state.is_ready())
     }
 
     fn observed_state(&self) -> Option<UnitState> {

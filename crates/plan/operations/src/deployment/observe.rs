@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::deployment::Failure;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{
-    Activity, Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason,
+    Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason,
 };
 use unitfile::UnitName;
 
@@ -150,12 +150,11 @@ impl<'c> Observer<'c> {
         let target = TargetUpdate::new(unit.hash, unit.hash);
         let monitor = &mut self.memory.monitor;
         let health = monitor.judge(cluster, id, &target, settle_time, now);
-        let is_down =
-            |it: &UnitState| matches!(it.activity(), Activity::Skipped | Activity::Failed);
+        let may_move = state.is_some_and(|it| it.activity().may_be_rescheduled());
         match health {
             Health::Unsettled => Verdict::Unsettled,
             // the outcome is that on the next machine
-            _ if state.is_some_and(is_down) && self.is_rescheduling(id, machine) => {
+            _ if may_move && self.is_rescheduling(id, machine) => {
                 Verdict::Unsettled
             }
             Health::Healthy => Verdict::Healthy,

@@ -5,7 +5,7 @@ use api_types::v2::{
 };
 use model::address::address_service;
 use model::format_time_span;
-use model::{Activity, Cluster, DesiredState, MachineId, Rollout, Unit, UnitState};
+use model::{Cluster, DesiredState, MachineId, Rollout, Unit, UnitState};
 use scheduler::Retention;
 use unitfile::UnitName;
 
@@ -107,7 +107,7 @@ fn is_rescheduling(snapshot: &mut Snapshot, name: &UnitName) -> bool {
             .unit_states
             .get(name)
             .and_then(|it| it.get(*machine));
-        state.is_some_and(|it| matches!(it.activity(), Activity::Skipped | Activity::Failed))
+        state.is_some_and(|it| it.activity().may_be_rescheduled())
     };
     let machine = cluster.targets.get(name).filter(is_down).cloned();
     cluster.leader.is_some()

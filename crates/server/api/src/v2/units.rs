@@ -51,9 +51,6 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
 }
 
 pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
-    let is_down = |state: &UnitState| {
-        state.is_stuck() || state.is_down_unexpectedly() || state.activity() == Activity::Restarting
-    };
     let summary = |unit: &Unit| {
         let target = cluster.targets.get(&unit.name);
         let states = cluster.unit_states.get(&unit.name).into_iter().flatten();
@@ -68,7 +65,7 @@ pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
             failed: states
                 .clone()
                 .any(|state| state.activity() == Activity::Failed),
-            down: unit.desired == DesiredState::Launched && states.clone().any(is_down),
+            down: unit.desired == DesiredState::Launched && states.clone().any(UnitState::is_down),
             running: states.any(UnitState::occupies_machine),
             set: unit.set.as_deref().unwrap_or_default().to_owned(),
             addresses: unit

@@ -62,7 +62,7 @@ impl Row {
     }
 
     fn on_machine(status: &UnitStatus, state: &MachineUnitState) -> Row {
-        let runs = state.problem.is_empty() && state.activity() == Activity::Running;
+        let runs = state.problem.is_empty() && state.is_ready();
         let addresses = status.addresses.iter().filter(|_| runs);
         Row {
             state: v1::UnitState {

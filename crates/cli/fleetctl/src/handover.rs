@@ -7,9 +7,10 @@ use crate::format;
 
 /// The ID of the previous machine of a unit, if the unit is still active there.
 pub(crate) fn previous_machine(status: &UnitStatus) -> Option<&str> {
-    let previous = status.states.iter().find(|state| {
-        state.machine_id != status.machine_id && state.is_ready()
-    })?;
+    let previous = status
+        .states
+        .iter()
+        .find(|state| state.machine_id != status.machine_id && state.is_ready())?;
     Some(&previous.machine_id)
 }
 

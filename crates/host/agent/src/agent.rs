@@ -18,8 +18,7 @@ use crate::claims::Claims;
 use crate::containers::Containers;
 use crate::content_source::ContentSource;
 use crate::counters::Counters;
-use crate::credentials::CredentialSource;
-use crate::exec::remove_leftovers;
+use crate::credential_source::CredentialSource;
 use crate::fence::Fence;
 use crate::liveness::Liveness;
 use crate::own_units::{OwnUnitGuard, OwnUnits};
@@ -28,6 +27,7 @@ use crate::revision_file::RevisionFile;
 use crate::runs::{RunObserver, RunWriter};
 use crate::start_stop::StartStop;
 use crate::task_result::TaskResult;
+use crate::unit_files::exec::remove_leftovers;
 use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
 use crate::volumes::VolumeLink;
 

@@ -16,7 +16,7 @@ use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN};
 use tokio::sync::watch;
 use unitfile::{UnitFile, UnitName};
 
-use crate::credentials::CredentialSource;
+use crate::credential_source::CredentialSource;
 use resolve::Resolutions;
 
 /// How long the start of a unit waits for a login that it rarely needs.

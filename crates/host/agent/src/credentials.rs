@@ -1,13 +1,10 @@
 //! Gets the credentials that unit files name, before the files are written.
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Failure, UnitEvent, Version};
-use futures_util::future::BoxFuture;
 use model::credentials::{UsedCredential, used_credentials};
 use systemd::Systemd;
 use tokio::time::sleep;
@@ -15,30 +12,9 @@ use unitfile::Hash;
 
 use crate::agent::Agent;
 use crate::blocking::run_blocking;
+use crate::credential_source::CredentialSource;
 use crate::failure::with_causes;
 use crate::unit_files::{Credential, Credentials, UnitFiles};
-
-/// The result of [`CredentialSource::read`].
-pub type CredentialResult = Result<Option<Vec<u8>>, Box<dyn Error + Send + Sync>>;
-
-/// Where an agent gets the cluster's credentials.
-pub trait CredentialSource: Debug + Send + Sync {
-    /// Returns the value of a credential. `None` if it does not exist.
-    fn read<'a>(&'a self, credential: &'a UsedCredential) -> BoxFuture<'a, CredentialResult>;
-
-    /// Stores a value that a unit has, if the cluster has lost it. The default suits a source that loses
-    /// none.
-    fn restore<'a>(
-        &'a self,
-        _: &'a UsedCredential,
-        _value: &'a [u8],
-    ) -> BoxFuture<'a, RestoreResult> {
-        Box::pin(async { Ok(()) })
-    }
-}
-
-/// The result of [`CredentialSource::restore`].
-pub type RestoreResult = Result<(), Box<dyn Error + Send + Sync>>;
 
 /// The delay before a value is written back again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);

@@ -12,7 +12,6 @@ mod streams;
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -27,12 +26,9 @@ use unitfile::{UnitFile, UnitName, UnitType};
 use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::unit_context::read_drop_ins;
-use crate::unit_files::UnitFiles;
+use crate::unit_files::exec::{PREFIX, remove_service, service_path};
 use service::Service;
 use streams::{CommandEnds, Streams};
-
-/// The beginning of the names of the services and containers.
-const PREFIX: &str = "fleet-exec-";
 
 /// systemd ends a process with one of these if it cannot set it up; see systemd.exec(5).
 const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
@@ -182,29 +178,5 @@ impl<S: Systemd> Agent<S> {
             return Err(line);
         }
         Ok(status)
-    }
-}
-
-/// Ends the commands of an earlier agent, whose clients have lost their connections.
-pub(crate) async fn remove_leftovers(systemd: &impl Systemd, files: &UnitFiles) {
-    let entries = fs::read_dir(&files.directories.runtime_units).into_iter();
-    let names = entries.flatten().flatten().map(|entry| entry.file_name());
-    let names = names.filter_map(|name| UnitName::parse(name.to_str()?).ok());
-    let is_leftover =
-        |name: &UnitName| name.as_str().starts_with(PREFIX) && !files.is_managed(name);
-    for service in Vec::from_iter(names.filter(is_leftover)) {
-        if systemd.stop(&service).await.is_ok() {
-            remove_service(files, &service);
-        }
-    }
-}
-
-fn service_path(files: &UnitFiles, service: &UnitName) -> PathBuf {
-    files.directories.runtime_units.join(service.as_str())
-}
-
-fn remove_service(files: &UnitFiles, service: &UnitName) {
-    if let Err(error) = fs::remove_file(service_path(files, service)) {
-        tracing::warn!(%service, %error, "cannot remove unit file");
     }
 }

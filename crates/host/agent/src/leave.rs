@@ -135,10 +135,7 @@ impl<S: Systemd> Agent<S> {
         match release {
             Release::Addresses(name) => self.addresses.release_of(&name).await,
             Release::All(name) => {
-                tokio::join!(
-                    self.fence.release(&name),
-                    self.addresses.release_of(&name)
-                );
+                tokio::join!(self.fence.release(&name), self.addresses.release_of(&name));
             }
         }
     }

@@ -55,6 +55,8 @@ impl<S: Systemd> Agent<S> {
         memberships: watch::Receiver<Membership>,
         results: mpsc::UnboundedSender<TaskResult>,
     ) {
-        self.fence.keep_lease_timer_armed(memberships, results).await;
+        self.fence
+            .keep_lease_timer_armed(memberships, results)
+            .await;
     }
 }

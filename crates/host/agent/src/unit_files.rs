@@ -8,6 +8,7 @@
 mod addresses;
 mod credentials;
 mod error;
+pub(crate) mod exec;
 mod fence;
 mod health;
 mod history;

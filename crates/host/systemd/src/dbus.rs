@@ -18,9 +18,9 @@ use zbus::wire::Type;
 use zbus::{Message, OwnedObjectPath, OwnedVariant};
 
 use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD};
-use crate::ending::References;
 use crate::job::OpenCall;
 use crate::journal::{self, Subject};
+use crate::references::References;
 use crate::{
     ChangeQueue, Execution, Job, JobResult, Status, Systemd, SystemdError, TimerStamps,
     instance_pattern, object_path,

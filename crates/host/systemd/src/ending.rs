@@ -6,7 +6,6 @@
 //! or the unit is stopped.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::join_all;
 use model::{ActiveState, Ending};
@@ -27,30 +26,6 @@ const PERMANENT_UNITS: [&str; 5] = [
     "system.slice",
     "user.slice",
 ];
-
-/// The units to which a connection holds references. They are lost with the connection.
-#[derive(Debug, Default)]
-pub(crate) struct References(Mutex<Held>);
-
-#[derive(Debug, Default)]
-struct Held {
-    /// The unique name of the connection.
-    connection: String,
-    units: BTreeSet<UnitName>,
-}
-
-impl References {
-    fn lock(&self, connection: String) -> MutexGuard<'_, Held> {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if held.connection != connection {
-            *held = Held {
-                connection,
-                units: BTreeSet::new(),
-            };
-        }
-        held
-    }
-}
 
 /// A condition or assertion: type, whether it is a trigger, whether it is negated, parameter, and
 /// result (negative if it is not met).

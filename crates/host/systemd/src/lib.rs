@@ -60,6 +60,7 @@ mod lease_timer;
 mod object_path;
 mod own_job;
 mod process;
+mod references;
 mod shutdown_inhibitor;
 mod start_outcome;
 mod timer_stamp;

@@ -17,6 +17,7 @@ mod fault_tolerance;
 mod journal;
 mod machine;
 mod member_report;
+mod naming;
 mod operation;
 mod order;
 mod overrides;

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
 use crate::encoding::{is_default, seconds};
+use crate::quadlet::{QuadletKind, QuadletName};
 use crate::time_span::parse_time_span;
 use crate::{Machine, MachineId};
 
@@ -112,7 +113,7 @@ pub fn max_stop_time(name: &UnitName, file: &UnitFile) -> Result<Duration, Fence
     if name.suffix() != "service" {
         return Err(FenceError::NotAService);
     }
-    crate::quadlet::check_fence(file)?;
+    check_quadlet(file)?;
     let last_value = |option| file.values("Service", option).last();
     if matches!(last_value("KillMode"), Some("process" | "none")) {
         return Err(FenceError::ProcessesMaySurvive("KillMode=process or none"));
@@ -169,6 +170,35 @@ pub fn stopped_after(ttl: Duration, stop_time: Duration) -> Duration {
     stop_time
         .saturating_add(STOP_OVERHEAD)
         .saturating_add(drift)
+}
+
+/// Checks that systemd can end all processes of a Quadlet: they must be in the unit's control group.
+fn check_quadlet(file: &UnitFile) -> Result<(), FenceError> {
+    match QuadletName::of(file).map(|name| name.kind) {
+        None => return Ok(()),
+        Some(QuadletKind::Container) => {}
+        Some(_) => return Err(FenceError::NotAContainer),
+    }
+    let is_split = |mode: &str| ["", "split"].contains(&mode.trim_matches('"'));
+    let mode = file.values("Container", "CgroupsMode").last();
+    if !mode.is_none_or(is_split) {
+        return Err(FenceError::ProcessesMaySurvive("CgroupsMode="));
+    }
+    let arguments = file.values("Container", "PodmanArgs");
+    let arguments = Vec::from_iter(arguments).join(" ").replace(['"', '\''], "");
+    let arguments = arguments.replace("--cgroups ", "--cgroups=");
+    let is_other_group = |word: &str| {
+        word.starts_with("--cgroup-parent")
+            || word
+                .strip_prefix("--cgroups=")
+                .is_some_and(|it| it != "split")
+    };
+    if arguments.split_whitespace().any(is_other_group) {
+        return Err(FenceError::ProcessesMaySurvive(
+            "--cgroups or --cgroup-parent in PodmanArgs=",
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -10,8 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
-use crate::fence::FenceError;
-use crate::requirements::{QUADLET, SECTION};
+use crate::requirements::option_names::{QUADLET, SECTION};
 
 pub use mount::{Mount, MountSource, normalize};
 
@@ -150,33 +149,4 @@ impl fmt::Display for PodmanVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.0, self.1)
     }
-}
-
-/// Checks that systemd can end all processes of a Quadlet: they must be in the unit's control group.
-pub(crate) fn check_fence(file: &UnitFile) -> Result<(), FenceError> {
-    match QuadletName::of(file).map(|name| name.kind) {
-        None => return Ok(()),
-        Some(QuadletKind::Container) => {}
-        Some(_) => return Err(FenceError::NotAContainer),
-    }
-    let is_split = |mode: &str| ["", "split"].contains(&mode.trim_matches('"'));
-    let mode = file.values("Container", "CgroupsMode").last();
-    if !mode.is_none_or(is_split) {
-        return Err(FenceError::ProcessesMaySurvive("CgroupsMode="));
-    }
-    let arguments = file.values("Container", "PodmanArgs");
-    let arguments = Vec::from_iter(arguments).join(" ").replace(['"', '\''], "");
-    let arguments = arguments.replace("--cgroups ", "--cgroups=");
-    let is_other_group = |word: &str| {
-        word.starts_with("--cgroup-parent")
-            || word
-                .strip_prefix("--cgroups=")
-                .is_some_and(|it| it != "split")
-    };
-    if arguments.split_whitespace().any(is_other_group) {
-        return Err(FenceError::ProcessesMaySurvive(
-            "--cgroups or --cgroup-parent in PodmanArgs=",
-        ));
-    }
-    Ok(())
 }

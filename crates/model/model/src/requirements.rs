@@ -8,7 +8,7 @@ mod expression;
 mod files;
 mod health_check;
 mod instances;
-mod option_names;
+pub(crate) mod option_names;
 mod parse;
 mod port;
 mod quadlet;
@@ -34,6 +34,7 @@ pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
 pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
+pub use option_names::SECTION;
 pub use option_names::{
     ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE,
     has_placement,
@@ -50,9 +51,6 @@ pub use update_policy::{UpdatePolicy, later_update_option};
 pub use validate::{RequirementsError, validate};
 pub use volumes::VolumeError;
 pub(crate) use volumes::is_replicated;
-
-/// The section's name in a unit file.
-pub const SECTION: &str = "X-Fleet";
 
 /// The options of a unit's `[X-Fleet]` section, with specifiers expanded.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use unitfile::{Hash, UnitFile, UnitName};
 
-use crate::plan::Files;
+use crate::request::Files;
 use crate::unfinished::unfinished_units;
 use crate::{PlanError, Request};
 use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};

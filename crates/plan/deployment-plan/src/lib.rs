@@ -6,7 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `request` | what a client asks for, including the return to an earlier deployment |
-//! | `plan`, `compare` | what a request changes in the cluster |
+//! | `plan`, `compare`, `error` | what a request changes in the cluster, or why it is refused |
 //! | `unfinished` | what a request takes over from the deployment that it replaces |
 //! | `jobs` | which version of a job is due, such as a migration |
 //! | `order`, `graph` | which services change in which order, and which are rolled back together |
@@ -15,6 +15,7 @@
 //! The crate has no clock, no randomness and no I/O.
 
 mod compare;
+mod error;
 mod graph;
 mod jobs;
 mod order;
@@ -24,7 +25,8 @@ mod request;
 mod unfinished;
 
 pub use compare::is_down;
+pub use error::PlanError;
 pub use jobs::{WithdrawnJob, withdrawn_job};
 pub use order::{Circle, circles};
-pub use plan::{Effect, Plan, PlanError, plan};
+pub use plan::{Effect, Plan, plan};
 pub use request::{DesiredUnit, Origin, Request, UndoError};

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
 use crate::graph::{Graph, component_indices};
-use crate::plan::Files;
+use crate::request::Files;
 use model::credentials::used_credentials;
 use model::deployment::{Action, Content, CredentialAction, DeployedUnit, Group};
 use model::requirements::ties;

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use unitfile::{Hash, UnitFile, UnitName};
+use unitfile::{Hash, UnitName};
 
-use crate::Request;
 use crate::compare::{check_set, compare, skipped_units};
-use crate::order::{Circle, circles, form_groups};
+use crate::error::PlanError;
+use crate::order::{circles, form_groups};
 use crate::predecessors::mark_predecessors;
+use crate::request::{Files, Request};
 use crate::unfinished::continued;
 use model::deployment::{Content, CredentialAction, Deployment, Phase, SetRecord, VariableNames};
 use model::limits::{self, LimitExceeded};
@@ -34,9 +35,6 @@ pub struct Plan {
     pub skipped: Vec<UnitName>,
 }
 
-/// Unit files by hash.
-pub(crate) type Files = BTreeMap<Hash, Arc<UnitFile>>;
-
 /// What becomes of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
@@ -46,41 +44,6 @@ pub enum Effect {
     Join(u64),
     /// The set is as the request and the latest deployment, which has this number, describe it.
     Unchanged(u64),
-}
-
-/// Why a request is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PlanError {
-    /// A unit belongs to another set.
-    #[error(
-        "{unit} belongs to the set {other:?}, not to {set:?}: remove it from one of the directories, \
-         or move it to {set:?} with --take-over"
-    )]
-    OtherSet {
-        /// The unit.
-        unit: UnitName,
-        /// The set that it belongs to.
-        other: Arc<str>,
-        /// The set of the request.
-        set: Arc<str>,
-    },
-    /// The set has units, and the request has none of them.
-    #[error(
-        "the set {set:?} has other units, such as {example}; choose another name with --set, or \
-         confirm this one with --set {set:?}"
-    )]
-    ForeignSet {
-        /// The set.
-        set: Arc<str>,
-        /// One of its units.
-        example: UnitName,
-    },
-    /// Units wait for each other.
-    #[error(transparent)]
-    Circle(#[from] Circle),
-    /// The request exceeds a limit.
-    #[error(transparent)]
-    TooLarge(#[from] LimitExceeded),
 }
 
 impl Plan {

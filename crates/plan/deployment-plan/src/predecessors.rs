@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use unitfile::{UnitFile, UnitName};
 
-use crate::plan::Files;
+use crate::request::Files;
 use model::deployment::{Action, Content, DeployedUnit};
 use model::{Cluster, DesiredState, Kind, Requirements, Rollout, glob};
 

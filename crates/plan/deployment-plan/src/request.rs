@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use unitfile::{UnitFile, UnitName};
+use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::jobs::is_due;
 use model::credentials::{used_credentials, with_credential_versions};
@@ -12,6 +12,9 @@ use model::deployment::{
     Action, CredentialAction, DeployedCredential, Deployment, Phase, SetRecord, VariableNames,
 };
 use model::{Cluster, DesiredState, Kind};
+
+/// Unit files by hash.
+pub(crate) type Files = BTreeMap<Hash, Arc<UnitFile>>;
 
 /// The desired state of a set.
 #[derive(Debug, Clone, Default)]

@@ -1,25 +1,9 @@
-//! How far a global unit is on its machines.
+//! Whether a global unit has failed on one of its machines.
 
-use api_types::v2::{MachineUnitState, UnitStatus};
+use api_types::v2::MachineUnitState;
 use model::Activity;
 
-use crate::phase::Phase;
 use crate::{Machine, Reason};
-
-/// How far the start of a global unit is. Machines that skip it because of a condition do not count.
-pub(crate) fn start_phase(status: &UnitStatus) -> Phase {
-    let has_current_file = |state: &&MachineUnitState| state.hash == status.hash;
-    let states = || status.states.iter().filter(has_current_file);
-    if let Some(failure) = states().find_map(failure) {
-        return Phase::Failed(failure);
-    }
-    let done = states().filter(|it| it.activity().is_success()).count();
-    if done >= status.scheduled_machines {
-        Phase::Reached
-    } else {
-        Phase::InProgress(Reason::StartedOn(done, status.scheduled_machines))
-    }
-}
 
 /// Why a global unit has failed on a machine; none if it has not.
 pub(crate) fn failure(state: &MachineUnitState) -> Option<Reason> {

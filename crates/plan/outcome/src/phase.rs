@@ -35,7 +35,7 @@ pub(crate) fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phas
         return Phase::Superseded(difference);
     }
     if status.global && goal == Goal::Started {
-        return global::start_phase(status);
+        return global_start_phase(status);
     }
     if goal.desired_state() != DesiredState::Inactive {
         if status.machine_id.is_empty() {
@@ -182,6 +182,21 @@ pub(crate) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitSt
         .states
         .iter()
         .find(|state| status.machine_id.is_empty() || state.machine_id == status.machine_id)
+}
+
+/// How far the start of a global unit is. Machines that skip it because of a condition do not count.
+fn global_start_phase(status: &UnitStatus) -> Phase {
+    let has_current_file = |state: &&MachineUnitState| state.hash == status.hash;
+    let states = || status.states.iter().filter(has_current_file);
+    if let Some(failure) = states().find_map(global::failure) {
+        return Phase::Failed(failure);
+    }
+    let done = states().filter(|it| it.activity().is_success()).count();
+    if done >= status.scheduled_machines {
+        Phase::Reached
+    } else {
+        Phase::InProgress(Reason::StartedOn(done, status.scheduled_machines))
+    }
 }
 
 #[cfg(test)]

@@ -170,12 +170,9 @@ fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
         "fleet_agent_unit_up",
         "1 if a unit on this machine is running",
         &["unit"],
-        states.iter().map(|(name, state)| {
-            (
-                [name.as_str()],
-                f64::from(state.is_ready()),
-            )
-        }),
+        states
+            .iter()
+            .map(|(name, state)| ([name.as_str()], f64::from(state.is_ready()))),
     );
     page.gauges(
         "fleet_agent_unit_restarts",

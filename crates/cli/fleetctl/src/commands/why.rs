@@ -136,10 +136,7 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
         return format!("{name} is pending: {}.", status.pending_reason);
     }
     if status.global {
-        let active = status
-            .states
-            .iter()
-            .filter(|state| state.is_ready());
+        let active = status.states.iter().filter(|state| state.is_ready());
         return format!(
             "{name} is a global unit (machines: {} scheduled, {} active).",
             status.scheduled_machines,

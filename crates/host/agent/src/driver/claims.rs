@@ -94,7 +94,10 @@ async fn acquire<S: Systemd>(
     };
     let result = agent.addresses.acquire(&claim, assignment).await;
     send(vec![Observation::Acquired(name.clone(), result.clone())]);
-    match (result.as_ref().map_err(Failure::wait), agent.claims.membership()) {
+    match (
+        result.as_ref().map_err(Failure::wait),
+        agent.claims.membership(),
+    ) {
         (Ok(()), _) => {
             let wake = || send(Vec::new());
             agent.addresses.serve(address.ip(), wake).await;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::diagnosis::{Naming, list};
+use super::naming::{Naming, list};
 use super::{ClusterStatus, UserResponse, is_zero};
 use model::ca_replacement::Phase;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::diagnosis::Naming;
 use super::is_zero;
+use super::naming::Naming;
 use model::content::{Content, Digest};
 use model::text::names;
 

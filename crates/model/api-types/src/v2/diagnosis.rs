@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::content::describe_missing_copies;
+use super::naming::{Naming, list};
 use super::{ClusterStatus, DiskState, Link, LinkState, Member, MemberReport};
 use model::format_time_span;
-use model::text::names;
-
-/// Returns what people call the machine with an ID.
-pub(super) type Naming<'a> = &'a dyn Fn(&str) -> String;
 
 /// The difference between two clocks from which on it is a problem.
 const MAX_CLOCK_DIFFERENCE_MILLIS: u64 = 2_000;
@@ -201,12 +198,6 @@ impl ClusterStatus {
         };
         reports.iter().filter_map(describe).collect()
     }
-}
-
-/// Names some machines, and counts the others.
-pub(super) fn list(ids: &[&str], name: Naming<'_>) -> String {
-    let named: Vec<String> = ids.iter().map(|id| name(id)).collect();
-    names(&named.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

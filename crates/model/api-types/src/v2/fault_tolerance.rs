@@ -1,6 +1,6 @@
 //! Describes what the next failure of a machine would cost.
 
-use super::diagnosis::{Naming, list};
+use super::naming::{Naming, list};
 use super::{ClusterStatus, LeaseBound, Member, StoreRole};
 use model::format_time_span;
 

@@ -2,7 +2,8 @@
 
 use unitfile::UnitFile;
 
-use super::SECTION;
+/// The section's name in a unit file.
+pub const SECTION: &str = "X-Fleet";
 
 pub(super) const MACHINE_ID: &str = "MachineID";
 pub(super) const MACHINE_OF: &str = "MachineOf";

@@ -4,26 +4,12 @@
 //! also starts it again at once, and the status may never show the failure: only the time of its
 //! state does.
 
-use std::time::Duration;
-
 use model::ActiveState;
 use model::activity::CLEAN_EXIT;
 
 use super::Unit;
-use super::launch::Crash;
+use super::launch::{Activation, Crash};
 use crate::time::Time;
-
-/// What is known about the present run of such a service.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Activation {
-    /// Crashes are of no interest, or fleetd has started the unit itself.
-    #[default]
-    Unwatched,
-    /// The service is down, or is being restarted with its new version.
-    Awaited,
-    /// The service was active at this Unix time.
-    ActiveAt(Duration),
-}
 
 impl Unit {
     /// Begins to watch a service whose restart with a new version is queued.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use model::Ending;
 use model::rollout::MAX_SETTLE_TIME;
 
-use super::activation::Activation;
 use crate::time::Time;
 
 /// The time between two starts of a unit that one dependency has stopped, while another one fails.
@@ -43,6 +42,18 @@ pub(crate) enum Crash {
     Explained(String),
     /// The start itself has failed, for this reason.
     StartFailed(String),
+}
+
+/// What is known about the present run of a service that its socket or path unit starts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Activation {
+    /// Crashes are of no interest, or fleetd has started the unit itself.
+    #[default]
+    Unwatched,
+    /// The service is down, or is being restarted with its new version.
+    Awaited,
+    /// The service was active at this Unix time.
+    ActiveAt(Duration),
 }
 
 impl Launch {

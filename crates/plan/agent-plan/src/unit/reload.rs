@@ -4,8 +4,7 @@ use model::{ActiveState, HealthStatus, Order, UpdateAction, Verb};
 use unitfile::Hash;
 
 use super::Unit;
-use super::activation::Activation;
-use super::launch::Crash;
+use super::launch::{Activation, Crash};
 use crate::time::Time;
 use crate::version::Version;
 

@@ -7,6 +7,7 @@ use model::rollout::{TargetId, TargetState, TargetUpdate, joins_rollout, needs_r
 use model::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
+use super::observe::failure;
 use super::run::Run;
 
 /// How many records one step writes. The leader schedules between two steps.
@@ -241,13 +242,4 @@ pub(super) fn first_target<'r>(rollout: &'r Rollout, unit: &UnitName) -> Option<
     };
     let (id, update) = rollout.targets.range(first..).next()?;
     (id.unit == *unit).then_some(update)
-}
-
-/// A failure that is not that of one machine.
-pub(super) fn failure(unit: &UnitName, reason: impl Into<String>) -> Failure {
-    Failure {
-        unit: unit.clone(),
-        machine: None,
-        reason: reason.into(),
-    }
 }

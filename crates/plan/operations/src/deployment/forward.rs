@@ -10,8 +10,8 @@ use model::rollout::{Pause, TargetState, TargetUpdate};
 use model::{DesiredState, Kind, MachineId, Rollout};
 use unitfile::{UnitName, UnitType};
 
-use super::converge::{Direction, Goal, failure, first_target};
-use super::observe::Verdict;
+use super::converge::{Direction, Goal, first_target};
+use super::observe::{Verdict, failure};
 use super::run::Run;
 
 /// How many pruned services a deployment stops for second attempts. The record of the set names them.

@@ -6,12 +6,9 @@ use std::time::Duration;
 
 use model::deployment::Failure;
 use model::rollout::{TargetId, TargetUpdate};
-use model::{
-    Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason,
-};
+use model::{Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason};
 use unitfile::UnitName;
 
-use super::converge::failure;
 use crate::rollout::health::{Health, HealthMonitor};
 use scheduler::{Explainer, PlanContext};
 
@@ -154,9 +151,7 @@ impl<'c> Observer<'c> {
         match health {
             Health::Unsettled => Verdict::Unsettled,
             // the outcome is that on the next machine
-            _ if may_move && self.is_rescheduling(id, machine) => {
-                Verdict::Unsettled
-            }
+            _ if may_move && self.is_rescheduling(id, machine) => Verdict::Unsettled,
             Health::Healthy => Verdict::Healthy,
             Health::Failed(failure) => Verdict::Failed(failure),
             Health::Absent => match state.and_then(|state| state.ending.as_ref()) {
@@ -274,4 +269,13 @@ fn is_of_earlier_attempt(unit: &Unit, state: &UnitState) -> bool {
         _ => !state.crash.is_empty() || state.problem.is_empty(),
     };
     state.hash == unit.hash && is_unhandled && !state.starting
+}
+
+/// A failure that is not that of one machine.
+pub(super) fn failure(unit: &UnitName, reason: impl Into<String>) -> Failure {
+    Failure {
+        unit: unit.clone(),
+        machine: None,
+        reason: reason.into(),
+    }
 }

@@ -1,0 +1,12 @@
+//! How the texts about a cluster name its machines.
+
+use model::text::names;
+
+/// Returns what people call the machine with an ID.
+pub(super) type Naming<'a> = &'a dyn Fn(&str) -> String;
+
+/// Names some machines, and counts the others.
+pub(super) fn list(ids: &[&str], name: Naming<'_>) -> String {
+    let named: Vec<String> = ids.iter().map(|id| name(id)).collect();
+    names(&named.iter().map(String::as_str).collect::<Vec<_>>())
+}

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use api_types::v2::{MachineSummary, UnitSummary};
+use api_types::v2::{Deployment, MachineSummary, UnitSummary};
+use backup::Backup;
 use identity::{UserFile, tls};
 use members::ThisMember;
+use model::content::Content;
 use records::{AccessList, DEFAULT_PREFIX};
 use store::{DEFAULT_QUOTA_BYTES, Options, Store};
-use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::http;
@@ -29,6 +30,8 @@ struct Release {
     new_units: &'static [(&'static str, &'static str, &'static str)],
     /// The last lines of the recorded runs.
     runs: &'static [&'static str],
+    /// The outcomes of the deployments of the set `blog`, latest first.
+    deployments: &'static [&'static str],
 }
 
 const V1_0: Release = Release {
@@ -38,6 +41,7 @@ const V1_0: Release = Release {
     submitted: [1_797_878_538, 1_797_878_526],
     new_units: &[],
     runs: &[],
+    deployments: &[],
 };
 
 /// `site.service` has an address and refers to the template, and `web@2.service` was started again.
@@ -53,7 +57,27 @@ const V1_1: Release = Release {
         ("skipped.service", "launched", ""),
     ],
     runs: &["migrated"],
+    deployments: &[],
 };
+
+/// `blog.service` has a file, a health check, and a credential that an undo has returned to.
+const V1_2: Release = Release {
+    version: "1.2.0",
+    machine: "b1aacbabbbd19163bb1b924753431e49",
+    boot: "5a6b391d-a8f9-4345-a22a-09ee1d3ed488/2723577",
+    submitted: [1_798_347_834, 1_798_347_823],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("job.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+    ],
+    runs: &["migrated"],
+    deployments: &["succeeded", "succeeded", "failed", "succeeded"],
+};
+
+const RELEASES: [Release; 3] = [V1_0, V1_1, V1_2];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -69,7 +93,7 @@ const UNITS: [(&str, &str, &str); 8] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_of_each_release_opens() {
-    for release in [V1_0, V1_1] {
+    for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
         let store_dir = dir.path().join("store");
         std::fs::create_dir(&store_dir).unwrap();
@@ -83,7 +107,7 @@ async fn the_store_of_each_release_opens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_each_release_is_restored() {
-    for release in [V1_0, V1_1] {
+    for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
         let backup = dir.path().join("records.backup");
         unpack(&release.file("records.backup.gz"), &backup);
@@ -94,12 +118,30 @@ async fn a_backup_of_each_release_is_restored() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_with_files_is_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
+    unpack(&V1_2.file("files.backup.gz"), &path);
+    let backup = Backup::open(&path, &[]).unwrap();
+    assert!(backup.has(&Content::of(b"page of the fixture\n").digest));
+    std::fs::write(&path, &backup.records).unwrap();
+    store::restore(&path, &store_dir).await.unwrap();
+    check_content(&V1_2, &store_dir).await;
+}
+
 /// Starts the machine with its identity and this store, and compares everything that users had stored.
 async fn check_content(release: &Release, store_dir: &Path) {
     let store = open(release, store_dir).await;
     let mut machine = TestMachine::new(release.machine, release.boot);
     machine.key_prefix = DEFAULT_PREFIX;
-    copy_identity(release, &machine.dir);
+    for directory in ["identity", "contents"].map(|it| release.file(it)) {
+        if directory.exists() {
+            let mut copy = Command::new("cp");
+            copy.arg("-r").arg(directory).arg(machine.dir.path());
+            assert!(copy.status().unwrap().success());
+        }
+    }
     let member = ThisMember::open(&machine.identity_directory(), &machine.id, 0);
     machine.member = member.unwrap();
     machine.start(&store).await;
@@ -151,8 +193,26 @@ async fn check_content(release: &Release, store_dir: &Path) {
         || std::fs::read_to_string(&credential).is_ok_and(|text| text == "secret of the fixture");
     eventually("the credential is decrypted", is_written).await;
 
+    if !release.deployments.is_empty() {
+        check_deployments(release, &machine).await;
+    }
     check_user(release, &machine).await;
     store.close().await.unwrap();
+}
+
+/// The set has its history, its files and its credential.
+async fn check_deployments(release: &Release, machine: &TestMachine) {
+    let history: Vec<Deployment> = decode(&machine.get("/fleet/v2/sets/blog/deployments").await);
+    let outcomes = Vec::from_iter(history.iter().map(|it| it.state.to_string()));
+    assert_eq!(outcomes, release.deployments);
+    eventually("blog.service has its files", || {
+        machine.runs("blog.service")
+    })
+    .await;
+    let key = machine.dir.path().join("credentials/blog.service/blog-key");
+    assert_eq!(std::fs::read_to_string(key).unwrap(), "key 1\n");
+    let diff = machine.get("/fleet/v2/sets/blog/diff").await;
+    assert!(format!("{diff:?}").contains("TAG=3"), "{diff:?}");
 }
 
 /// The user connects with the certificate of that time.
@@ -196,15 +256,6 @@ fn unpack(file: &Path, to: &Path) {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     std::fs::write(to, output.stdout).unwrap();
-}
-
-fn copy_identity(release: &Release, machine: &TempDir) {
-    let target = machine.path().join("identity");
-    std::fs::create_dir(&target).unwrap();
-    let files = std::fs::read_dir(release.file("identity")).unwrap();
-    for file in files.map(Result::unwrap) {
-        std::fs::copy(file.path(), target.join(file.file_name())).unwrap();
-    }
 }
 
 async fn eventually(what: &str, condition: impl Fn() -> bool) {

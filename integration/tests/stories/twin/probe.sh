@@ -13,7 +13,8 @@ mounts() { awk '{ print $5, substr($6, 1, 2) }' "/proc/$1/mountinfo" | sort -u; 
         echo 'cluster-names resolve by glibc' &
     wait
     echo "port 53: $(flock /srv/twin/lock $tool)"
-    grep -v '^#\|^$' /etc/resolv.conf
+    # podman numbers its networks in the order of their starts
+    grep -v '^#\|^$' /etc/resolv.conf | sed 's/ 10[.]89[.].*/ of the network/'
     echo "servers $(grep -c ^nameserver /etc/resolv.conf)"
     ip -o link | awk -F '[:@] ?' '$2 !~ /^(veth|podman)/ { print "interface", $2 }'
     ip -o -4 address | awk '$2 !~ /^(host|eth|podman)/ { print "address", $2, $4 }'

@@ -28,7 +28,7 @@ const MAX_UNUSED: usize = 500;
 /// Collects the changes of a moment, and limits the work if a directory changes all the time.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// For what inotify does not report: programs that were installed, and the age of old directories.
+/// For what inotify does not report: new programs, full images, and the age of old directories.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -64,6 +64,31 @@ impl Volumes {
         }
     }
 
+    /// Deletes the directories whose time has come, and frees space in full images.
+    pub(crate) async fn keep_up(&self) -> Infallible {
+        loop {
+            sleep(INTERVAL).await;
+            let inventory = self
+                .records
+                .borrow()
+                .inventories
+                .get(&self.machine)
+                .cloned();
+            for (name, entry) in inventory.iter().flat_map(|it| &it.volumes) {
+                let expire = entry.old.iter().any(has_expired).then_some(Upkeep::Expire);
+                for upkeep in expire
+                    .into_iter()
+                    .chain(entry.full.then_some(Upkeep::MakeRoom))
+                {
+                    if let Err(error) = Task::Upkeep(self.ledger.volume(name), upkeep).run().await {
+                        tracing::warn!(volume = %name, %error, "cannot free space");
+                    }
+                    self.disks_changed.notify_one();
+                }
+            }
+        }
+    }
+
     /// Returns what reports the next change.
     async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<Inotify>> {
         self.note_users().await?;
@@ -74,17 +99,6 @@ impl Volumes {
             all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
         };
         self.ledger.update_all(forget).await?;
-        for (name, _) in volumes
-            .iter()
-            .filter(|(_, it)| it.old.iter().any(has_expired))
-        {
-            if let Err(error) = Task::Upkeep(self.ledger.volume(name), Upkeep::Expire)
-                .run()
-                .await
-            {
-                tracing::warn!(volume = %name, %error, "cannot delete an old directory");
-            }
-        }
         let inventory = Inventory {
             volumes,
             can_replicate,
@@ -190,6 +204,7 @@ fn scan(entries: &Entries) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inot
             unit: entry.unit,
             used: entry.used,
             absent,
+            full: place.is_full(),
             old,
         };
         (!absent || !found.old.is_empty()).then_some((name, found))

@@ -140,6 +140,7 @@ impl Volumes {
             never = follow_records => never,
             never = self.run_keepers() => never,
             never = self.keep_inventory() => never,
+            never = self.keep_up() => never,
             never = self.back_up_on_time() => never,
             result = self.forward_sessions() => result?,
         };

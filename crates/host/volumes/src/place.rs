@@ -24,6 +24,9 @@ const PRIVATE_DIRECTORY: &str = "/var/lib/private";
 /// The inode number of the root of each subvolume of btrfs.
 const SUBVOLUME_INODE: u64 = 256;
 
+/// An image is nearly full if this much of it is in use.
+pub(crate) const FULL_PERCENT: u64 = 90;
+
 const MAX_LINKS: usize = 8;
 
 /// A volume, with what its units mean for its files.
@@ -104,6 +107,16 @@ impl Place {
     pub(crate) fn has_subvolume(&self) -> bool {
         let metadata = fs::metadata(&self.directory);
         self.is_mount_point() && metadata.is_ok_and(|it| it.ino() == SUBVOLUME_INODE)
+    }
+
+    /// Whether the volume is in an image, and that is nearly full.
+    pub(crate) fn is_full(&self) -> bool {
+        let space = self
+            .has_subvolume()
+            .then(|| nix::sys::statvfs::statvfs(&self.directory).ok());
+        space
+            .flatten()
+            .is_some_and(|it| it.blocks_available() * 100 <= it.blocks() * (100 - FULL_PERCENT))
     }
 
     /// What was set aside, the oldest first.

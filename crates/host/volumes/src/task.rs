@@ -93,6 +93,8 @@ pub(crate) enum Upkeep {
     FindData,
     /// Reports the source of a claim on an empty directory.
     PrepareEmpty,
+    /// Frees space in an image that is nearly full.
+    MakeRoom,
     /// Deletes the volume with all that belongs to it.
     Remove,
     /// Deletes all that was set aside.

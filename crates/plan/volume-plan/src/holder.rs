@@ -91,7 +91,7 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     if situation.is_after_rollback {
         return Plan::waiting("other machines may be about to correct its restored record");
     }
-    let converting = Access::Revoked("copying it for its new VolumeMode=".to_owned());
+    let converting = Access::Revoked("preparing it for its VolumeMode=".to_owned());
     match demand.mode.map(|mode| (mode, mode.size(), custody.size)) {
         Some((_, Some(size), None)) => return situation.when_down(converting, Step::Pack(size)),
         Some((_, None, Some(_))) => return situation.when_down(converting, Step::Unpack),

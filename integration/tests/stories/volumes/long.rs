@@ -253,3 +253,38 @@ fn postgresql_loses_no_commit_in_a_move_or_a_backup() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn a_full_volume_recovers_when_data_is_deleted() -> Result<()> {
+    const FILL: &str = "cd /var/lib/idle; for n in 1 2 3; do head -c 140M /dev/urandom >large || true; sync .; \
+                        rm large; done";
+    run_story("volume-fill", 3, Backing::EmbeddedStore, |cluster| {
+        let unit = format!(
+            "{}StateDirectory=idle\n[X-Fleet]\n{REPLICATE}\n",
+            crate::support::SLEEP
+        );
+        cluster.start("idle.service", &unit)?;
+        let holder = cluster.wait_active("idle.service")?;
+        shell(
+            cluster,
+            &holder,
+            "head -c 140M /dev/urandom >/var/lib/idle/first; sync /var/lib/idle",
+        )?;
+        cluster.wait_for_replicas("idle")?;
+        shell(cluster, &holder, &format!("{FILL}; rm first"))?;
+        let refill = || {
+            shell(
+                cluster,
+                &holder,
+                "head -c 100M /dev/urandom >/var/lib/idle/last; echo written",
+            )
+        };
+        crate::eventually::wait_for_text(&["written"], refill)?;
+        let other = if holder == "m1" { "m2" } else { "m1" };
+        cluster.wait_for_replicas("idle")?;
+        let sum = shell(cluster, &holder, "cksum /var/lib/idle/*")?;
+        cluster.fleetctl(&format!("move idle {other}"))?;
+        ensure!(shell(cluster, other, "cksum /var/lib/idle/*")? == sum);
+        Ok(())
+    })
+}

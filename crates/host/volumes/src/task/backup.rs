@@ -100,9 +100,7 @@ fn store_snapshot(
     let _lock = lock(&place.name)?;
     match &stored {
         Ok(id) => {
-            pool.names(BACKUP_PREFIX)?
-                .iter()
-                .try_for_each(|it| pool.delete(it))?;
+            pool.delete_backups()?;
             rename(&pool.path(READING), &pool.path(&subvolume_of(id)))?;
         }
         Err(_) => pool.delete(READING)?,

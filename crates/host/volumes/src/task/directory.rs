@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use model::volume::{KEEP_MOVED, OldDirectory, OldKind, VolumeName};
@@ -17,6 +18,9 @@ use crate::unix_time;
 
 pub(super) const INCOMING: &str = "incoming";
 pub(super) const RESTORED: &str = "restored";
+
+/// An image that is fuller than this keeps nothing that was set aside.
+const CROWDED_PERCENT: u64 = 70;
 
 /// Says that the image has all that the plain directory has.
 const PACKED: &str = "packed";
@@ -152,7 +156,7 @@ pub(super) fn discard(place: &Place) -> Result<()> {
 /// Leaves the plain directory as it is, until the custody names the image.
 pub(super) fn pack(place: &Place, size: u64) -> Result<()> {
     require_replaceable(place)?;
-    let bytes = survey(&place.directory, std::time::Duration::MAX)?.bytes;
+    let bytes = survey(&place.directory, Duration::MAX)?.bytes;
     ensure!(
         bytes < size,
         "it has {} MiB, which is more than VolumeSize=",
@@ -191,10 +195,7 @@ pub(super) fn mount(place: &Place, size: u64) -> Result<()> {
 pub(super) fn unpack(place: &Place) -> Result<()> {
     let restored = create_work(place)?.join(RESTORED);
     remove(&restored)?;
-    require_space(
-        &place.work,
-        survey(&place.directory, std::time::Duration::MAX)?.bytes,
-    )?;
+    require_space(&place.work, survey(&place.directory, Duration::MAX)?.bytes)?;
     rsync::copy_locally(&place.directory, &restored)
 }
 
@@ -223,6 +224,15 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
                 "without data".to_owned(),
             ))
         }
+        Upkeep::MakeRoom => Pool::open(&place.name)?.map_or(Ok(()), |pool| {
+            make_room(place, &pool)?;
+            let _lock = lock(&place.name)?;
+            if pool.has_abandoned_snapshot()? {
+                pool.free_space()
+            } else {
+                Ok(())
+            }
+        }),
         Upkeep::Remove => remove_all(place),
         Upkeep::RemoveOld => old.iter().try_for_each(|it| remove_old(place, it)),
         Upkeep::Expire => old
@@ -230,6 +240,27 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
             .filter(|it| has_expired(it))
             .try_for_each(|it| remove_old(place, it)),
     }
+}
+
+/// Moves what was set aside out of an image that is getting full, if the machine has room for it.
+pub(super) fn make_room(place: &Place, pool: &Pool) -> Result<()> {
+    for old in place
+        .old_directories()
+        .iter()
+        .filter(|it| Path::new(&it.path).is_symlink())
+    {
+        let (copy, bytes) = (
+            place.work.join("copying"),
+            survey(old.path.as_ref(), Duration::MAX)?.bytes,
+        );
+        remove(&copy)?;
+        if pool.usage()? > CROWDED_PERCENT && require_space(&place.work, bytes).is_ok() {
+            rsync::copy_locally(old.path.as_ref(), &copy)?;
+            rename(&copy, &place.work.join(place.old_name(old.kind)))?;
+            remove_old(place, old)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether the time of a directory that was set aside has come.
@@ -262,10 +293,7 @@ fn find_data(place: &Place, old: Option<&OldDirectory>) -> Result<Report> {
     };
     let restored = place.work.join(RESTORED);
     remove(&restored)?;
-    require_space(
-        &place.work,
-        survey(old.path.as_ref(), std::time::Duration::MAX)?.bytes,
-    )?;
+    require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes)?;
     rsync::copy_locally(old.path.as_ref(), &restored)?;
     let text = format!(
         "with the directory that was set aside on {}",

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use model::MachineId;
 use model::volume::Replica;
 use serde::{Deserialize, Serialize};
@@ -16,14 +16,17 @@ use volume_plan::{Pass, Pull};
 
 use super::command::{Process, command, lock, sync};
 use super::connect::{self, Connection};
+use super::directory::make_room;
 use super::pool::Pool;
 use super::snapshots::{self, Snapshot};
 use super::{Report, read_line, report, write_line};
-use crate::place::Place;
+use crate::place::{FULL_PERCENT, Place};
 use crate::sessions::{Reading, Session};
 use crate::unix_time;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+
+const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
 
 /// A full copy needs the space of the old snapshots if these take more percent of the image.
 const MAX_USAGE_BESIDE_COPY: u64 = 40;
@@ -148,7 +151,15 @@ impl Sender<'_> {
                 return Ok((last, true));
             }
         }
-        Ok((self.pool.take_snapshot(self.generation)?, false))
+        let snapshot = self.pool.take_snapshot(self.generation).or_else(|error| {
+            ensure!(self.pool.usage()? >= FULL_PERCENT, error);
+            // the old snapshots may be what fills the image
+            self.pool.free_space()?;
+            self.pool
+                .take_snapshot(self.generation)
+                .map_err(|_| anyhow!(FULL))
+        });
+        Ok((snapshot?, false))
     }
 
     fn send_stream(
@@ -179,24 +190,47 @@ impl Sender<'_> {
 /// Keeps this machine's replica up to date. It returns only after a final pass.
 pub(super) fn receive(place: &Place, pull: &Pull, size: u64) -> Result<()> {
     let pool = Pool::create(&place.name, size)?;
-    match follow(place, &pool, pull, &pool.snapshots()?) {
+    let is_full =
+        |error: &anyhow::Error| error.is::<Rejected>() && format!("{error:#}").contains("No space");
+    let mut confirmed = None;
+    let result = match follow(place, &pool, pull, &pool.snapshots()?, &mut confirmed) {
         // the same difference would fail again
-        Err(error) if error.is::<Rejected>() && !format!("{error:#}").contains("No space") => {
-            follow(place, &pool, pull, &[])
+        Err(error) if error.is::<Rejected>() && !is_full(&error) => {
+            follow(place, &pool, pull, &[], &mut confirmed)
         }
         result => result,
+    };
+    // at rest nothing is written, so the disk learns only now how long the replica was current
+    if let Some((snapshot, time)) = confirmed.filter(|it| pool.path(&it.0.path()).exists()) {
+        pool.confirm(snapshot, time)?;
     }
+    result.map_err(|error| {
+        if is_full(&error) {
+            anyhow!(FULL)
+        } else {
+            error
+        }
+    })
 }
 
 /// `parents` are the snapshots to which the holder may send a difference.
-fn follow(place: &Place, pool: &Pool, pull: &Pull, parents: &[Snapshot]) -> Result<()> {
+fn follow(
+    place: &Place,
+    pool: &Pool,
+    pull: &Pull,
+    parents: &[Snapshot],
+    confirmed: &mut Option<(Snapshot, Duration)>,
+) -> Result<()> {
     pool.delete_incomplete_snapshots()?;
     let present = pool.snapshots()?.pop();
     report_replica(
         present,
-        present.map(Snapshot::time).unwrap_or_default(),
+        present
+            .map(|it| pool.complete_until(it))
+            .unwrap_or_default(),
         false,
     )?;
+    make_room(place, pool)?;
     let (volume, generation) = (place.name.clone(), pull.generation);
     let session = Session::Read {
         volume,
@@ -214,7 +248,7 @@ fn follow(place: &Place, pool: &Pool, pull: &Pull, parents: &[Snapshot]) -> Resu
             } => {
                 if !is_incremental && pool.usage()? > MAX_USAGE_BESIDE_COPY {
                     report_replica(None, Duration::ZERO, false)?;
-                    pool.delete_snapshots()?;
+                    pool.free_space()?;
                 }
                 let time = receive_snapshot(pool, snapshot, &mut holder)?;
                 pool.pin_only(pull.from.as_str(), snapshot)?;
@@ -224,6 +258,7 @@ fn follow(place: &Place, pool: &Pool, pull: &Pull, parents: &[Snapshot]) -> Resu
             Message::Unchanged(snapshot) => (snapshot, unix_time(), true),
             Message::End(_) | Message::Failed(_) => bail!("malformed message"),
         };
+        *confirmed = Some((newest, complete_until));
         report_replica(Some(newest), complete_until, is_current)?;
         if unix_time().saturating_sub(complete_until) < 10 * INTERVAL {
             report(&Report::CaughtUp)?;
@@ -237,7 +272,7 @@ fn follow(place: &Place, pool: &Pool, pull: &Pull, parents: &[Snapshot]) -> Resu
 
 fn read_message(holder: &mut impl BufRead) -> Result<Message> {
     match read_line(holder)? {
-        Message::Failed(problem) => bail!("its holder has failed: {problem}"),
+        Message::Failed(problem) => bail!("it was not sent: {problem}"),
         message => Ok(message),
     }
 }
@@ -277,7 +312,7 @@ fn receive_snapshot(pool: &Pool, snapshot: Snapshot, holder: &mut Connection) ->
     let time = unix_time().saturating_sub(age);
     process.finish(0).context(Rejected)?;
     sync(&pool.path(""))?;
-    pool.confirm(snapshot).map(|()| time)
+    pool.confirm(snapshot, time).map(|()| time)
 }
 
 /// `btrfs receive` has failed.

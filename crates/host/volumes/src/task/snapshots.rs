@@ -1,12 +1,14 @@
 //! The snapshots of a replicated volume. A snapshot has the same name on all machines.
 //!
 //! After a power cut, btrfs may show a received snapshot whose files are empty. So a snapshot counts only
-//! when its file `NAME.ok` exists, which is created after all of it is on the disk.
+//! when its file `NAME.ok` exists, which is created after all of it is on the disk. The time of that
+//! file says how recent the snapshot is known to be.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -21,7 +23,7 @@ pub(super) const DIRECTORY: &str = "snapshots";
 const PIN_PREFIX: &str = "pin-";
 
 /// Snapshots stay for this long, so that two replicas have one in common after a failover.
-const KEEP_RECENT: Duration = Duration::from_secs(20);
+const KEEP_RECENT: Duration = Duration::from_secs(5);
 
 /// How long the snapshots of an absent machine stay; the second time holds when space is short.
 const KEEP_PINNED: [Duration; 2] = [Duration::from_secs(24 * 3600), Duration::from_secs(60)];
@@ -63,7 +65,7 @@ impl Pool {
     /// The complete snapshots, the oldest first.
     pub(super) fn snapshots(&self) -> Result<Vec<Snapshot>> {
         let mut all = self.all_snapshots()?;
-        all.retain(|it| self.path(&format!("{}.ok", it.path())).exists());
+        all.retain(|it| self.mark(*it).exists());
         Ok(all)
     }
 
@@ -75,11 +77,46 @@ impl Pool {
         Ok(all)
     }
 
-    /// Lets a snapshot count that is on the disk.
-    pub(super) fn confirm(&self, snapshot: Snapshot) -> Result<()> {
-        let mark = File::create(self.path(&format!("{}.ok", snapshot.path())));
-        mark.and_then(|it| it.sync_all())
-            .context("cannot record a snapshot")
+    fn mark(&self, snapshot: Snapshot) -> PathBuf {
+        self.path(&format!("{}.ok", snapshot.path()))
+    }
+
+    /// Lets a snapshot count that is on the disk, and notes the time before which it has all writes.
+    pub(super) fn confirm(&self, snapshot: Snapshot, complete_until: Duration) -> Result<()> {
+        let mark = File::create(self.mark(snapshot)).and_then(|mark| {
+            mark.set_modified(SystemTime::UNIX_EPOCH + complete_until)?;
+            mark.sync_all()
+        });
+        mark.context("cannot record a snapshot")
+    }
+
+    pub(super) fn complete_until(&self, snapshot: Snapshot) -> Duration {
+        let noted = fs::metadata(self.mark(snapshot)).and_then(|it| it.modified());
+        noted.map_or(snapshot.time(), crate::since_epoch)
+    }
+
+    /// Whether a snapshot holds deleted data although no replica has asked for a new one lately.
+    pub(super) fn has_abandoned_snapshot(&self) -> Result<bool> {
+        let is_old = |it: &Snapshot| it.time() + KEEP_PINNED[1] < unix_time();
+        self.snapshots()?
+            .pop()
+            .filter(is_old)
+            .map_or(Ok(false), |it| self.has_changed_since(it))
+    }
+
+    /// Deletes all that only shortens copies and restores, and waits until its space is free.
+    pub(super) fn free_space(&self) -> Result<()> {
+        self.delete_backups()?;
+        self.delete_snapshots()?;
+        sync(&self.path(""))?;
+        run!("btrfs", "subvolume", "sync", self.path(""))?;
+        sync(&self.path(""))
+    }
+
+    pub(super) fn delete_backups(&self) -> Result<()> {
+        self.names(BACKUP_PREFIX)?
+            .iter()
+            .try_for_each(|it| self.delete(it))
     }
 
     /// Takes a snapshot of `live`.
@@ -95,7 +132,7 @@ impl Pool {
             self.path(LIVE),
             self.path(&snapshot.path())
         )?;
-        self.confirm(snapshot).map(|()| snapshot)
+        self.confirm(snapshot, snapshot.time()).map(|()| snapshot)
     }
 
     /// Whether `live` has changed since a snapshot of it. Only changes on the disk count.
@@ -139,8 +176,7 @@ impl Pool {
 
     /// Lets the time of all pins begin again.
     pub(super) fn renew_pins(&self) -> Result<()> {
-        let renew =
-            |pin: &String| File::open(self.path(pin))?.set_modified(std::time::SystemTime::now());
+        let renew = |pin: &String| File::open(self.path(pin))?.set_modified(SystemTime::now());
         self.names(PIN_PREFIX)?
             .iter()
             .for_each(|it| drop(renew(it)));
@@ -173,8 +209,7 @@ impl Pool {
                 .filter(|it| !is_short && is_recent(it)),
         );
         if is_short {
-            let mut backups = self.names(BACKUP_PREFIX)?.into_iter();
-            backups.try_for_each(|it| self.delete(&it))?;
+            self.delete_backups()?;
         }
         self.delete_snapshots_where(|it| *it > newest || !kept.contains(it))
     }

@@ -291,6 +291,12 @@ impl Directory<'_> {
                 .problems
                 .extend(fault.map(|it| format!("The backup of {} {it}.", unit.name)));
         }
+        if self.entry.full {
+            volume.problems.push(format!(
+                "{} is nearly full; raise VolumeSize=, or delete data.",
+                self.name
+            ));
+        }
         if let Some(record) = held {
             self.add_copies(&mut volume, record, mode, now);
         }

@@ -156,6 +156,9 @@ pub struct InventoryEntry {
     /// Whether the machine has only old directories.
     #[serde(skip_serializing_if = "is_default")]
     pub absent: bool,
+    /// Whether the image of a replicated volume is nearly full.
+    #[serde(skip_serializing_if = "is_default")]
+    pub full: bool,
     /// The directories that were set aside.
     #[serde(skip_serializing_if = "is_default")]
     pub old: Vec<OldDirectory>,

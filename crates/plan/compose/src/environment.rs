@@ -1,7 +1,7 @@
 //! The variables of a service. Those that may be secret become a credential.
 
 use crate::unit::{Unit, safe_name};
-use crate::variables::is_secret;
+use crate::variables::{is_secret, kept_in};
 use crate::yaml::{Node, Value};
 use crate::{Converter, Entry, Output};
 
@@ -48,6 +48,24 @@ impl Converter<'_> {
             self.write(
                 service.line,
                 format!("credentials/{own_name}.env"),
+                Output::Text(lines),
+            );
+        }
+    }
+
+    /// Gives systemd the secrets that it puts into the commands of a service.
+    pub(crate) fn convert_command_secrets(&mut self, name: &str, service: &Node, unit: &mut Unit) {
+        let nodes = service.descendants().into_iter();
+        let kept = std::collections::BTreeSet::from_iter(nodes.flat_map(|it| kept_in(it.text())));
+        let line = |variable| Some(format!("{variable}={}\n", self.variables.get(variable)?));
+        let lines = String::from_iter(kept.into_iter().filter_map(line));
+        if !lines.is_empty() {
+            let credential = format!("{}-command.env", self.own_name(name));
+            unit.add_to("Service", "LoadCredential", &credential);
+            unit.add_to("Service", "EnvironmentFile", &format!("%d/{credential}"));
+            self.write(
+                service.line,
+                format!("credentials/{credential}"),
                 Output::Text(lines),
             );
         }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `yaml` | the document, with the line of each value |
 //! | `variables` | `${NAME}`, and the syntax of `.env` |
+//! | `types` | values that must be booleans, numbers or plain text |
 //! | `service`, `options`, `environment`, `lifecycle`, `networks`, `storage` | the keys of a service |
 //! | `unit` | the text of a Quadlet |
 //!
@@ -18,6 +19,7 @@ mod networks;
 mod options;
 mod service;
 mod storage;
+mod types;
 mod unit;
 mod variables;
 mod yaml;
@@ -37,6 +39,8 @@ pub trait Project {
     fn read(&self, path: &str) -> Result<String, String>;
     /// What is at a path.
     fn entry(&self, path: &str) -> Entry;
+    /// Whether a directory has only a few text files that every user may read, as a configuration does.
+    fn is_public_text(&self, path: &str) -> bool;
     /// A variable of the caller's environment.
     fn variable(&self, name: &str) -> Option<String>;
 }
@@ -78,6 +82,8 @@ pub struct Conversion {
     pub files: BTreeMap<String, Output>,
     /// What the files lack.
     pub problems: BTreeSet<Problem>,
+    /// What works in another way than with Compose, and needs no edit.
+    pub notes: BTreeSet<Problem>,
 }
 
 /// Converts the text of a Compose file. All units begin with `name`, so that several applications can
@@ -91,7 +97,8 @@ pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversi
     let variables = Variables::of(project, &mut result.problems);
     // anchors have been resolved
     document.take_extensions();
-    variables.interpolate(&mut document, &mut result.problems);
+    variables.interpolate(&mut document, &[], &mut result.problems);
+    result.problems.extend(types::check(&mut document));
     let services = document.take("services").map(Node::into_entries);
     let services = services.filter(|it| !it.is_empty());
     let services = services.ok_or_else(|| document.problem("the file has no \"services\""))?;
@@ -155,6 +162,10 @@ impl Converter<'_> {
 
     fn report(&mut self, node: &Node, message: impl Into<String>) {
         self.result.problems.insert(node.problem(message));
+    }
+
+    fn note(&mut self, node: &Node, message: impl Into<String>) {
+        self.result.notes.insert(node.problem(message));
     }
 
     /// Reports the keys that no conversion has taken. `path` is that of the node.

@@ -98,6 +98,12 @@ impl Converter<'_> {
                 format!("there is no service {needed:?}; correct \"depends_on\""),
             );
         }
+        if let Some(condition) = details.get("condition")
+            && !["service_started", HEALTHY, COMPLETED].contains(&condition.text())
+        {
+            let message = format!("condition must be service_started, {HEALTHY} or {COMPLETED}");
+            self.report(condition, message);
+        }
         let (own_name, replicas) = (self.own_name(needed), self.replicas(needed));
         let is_required = details
             .get("condition")
@@ -142,7 +148,8 @@ impl Converter<'_> {
             }
         }
         for (key, option) in HEALTH_OPTIONS {
-            if let Some(value) = check.take_text(key) {
+            // Docker takes 0 for the default, and podman refuses it
+            if let Some(value) = check.take_text(key).filter(|it| it != "0") {
                 unit.add(option, &value);
             }
         }
@@ -187,12 +194,27 @@ impl Converter<'_> {
                 add(option, &value);
             }
         }
+        if updates
+            .get("failure_action")
+            .is_some_and(|it| it.text() == "rollback")
+        {
+            updates.take("failure_action");
+        }
+        if let Some(order) = updates.take("order").filter(|it| it.text() != "stop-first") {
+            self.note(
+                &order,
+                "an update stops each instance before it starts its new version",
+            );
+        }
         let mut placement = deploy.take("placement").unwrap_or_default();
         for constraint in placement.take_items("constraints") {
             let text = constraint.text().replace(' ', "");
-            match text.strip_prefix("node.labels.").and_then(|it| it.split_once("==")) {
-                Some((label, value)) => add("MachineMetadata", &format!("{label}={value}")),
-                None => self.report(&constraint, format!("the constraint {text} is not converted; give the machines metadata, and use MachineMetadata= or Constraint= in [X-Fleet]")),
+            match text.strip_prefix("node.labels.") {
+                Some(equal) if equal.contains("==") => add("MachineMetadata", &equal.replacen("==", "=", 1)),
+                Some(unequal) if unequal.contains("!=") => add("Constraint", unequal),
+                _ if text == "node.platform.os==linux" => {}
+                _ if text.starts_with("node.role") => self.note(&constraint, "machines have no roles, so any of them may run the service; it stays with its data"),
+                _ => self.report(&constraint, format!("the constraint {text} is not converted; give the machines metadata, and use MachineMetadata= or Constraint= in [X-Fleet]")),
             }
         }
         let mut resources = deploy.take("resources").unwrap_or_default();

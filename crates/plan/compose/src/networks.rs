@@ -6,8 +6,24 @@ use crate::yaml::Node;
 
 impl Converter<'_> {
     pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        let mut first_instance = Unit::new("Container");
+        let mut line = None;
         for port in service.take_items("ports") {
-            self.convert_port(name, port, unit);
+            let Some(text) = self.convert_port(name, port.clone()) else {
+                continue;
+            };
+            if text.contains(':') && self.replicas(name) > 1 {
+                let message = "there is no routing mesh, so only the first instance publishes this port; the others are reached in the network";
+                self.note(&port, message);
+                first_instance.add("PublishPort", &text);
+                line = Some(port.line);
+            } else {
+                unit.add("PublishPort", &text);
+            }
+        }
+        if let Some(line) = line {
+            let path = format!("{}@1.container.d/ports.conf", self.own_name(name));
+            self.write_unit(line, path, &first_instance);
         }
         for link in service.take_items("links") {
             let needed = link.text().split(':').next().unwrap_or_default();
@@ -120,7 +136,8 @@ impl Converter<'_> {
         path
     }
 
-    fn convert_port(&mut self, name: &str, mut port: Node, unit: &mut Unit) {
+    /// Returns the value of `PublishPort=`.
+    fn convert_port(&mut self, name: &str, mut port: Node) -> Option<String> {
         let mut text = port.text().to_owned();
         if port.is_map() {
             let [address, published, target] = ["host_ip", "published", "target"]
@@ -142,13 +159,10 @@ impl Converter<'_> {
         let numbers = text.split('/').next().unwrap_or_default();
         let number = numbers.rsplit([':', '-']).next().unwrap_or_default();
         if number.parse::<u16>().is_err() {
-            return self.report(&port, "expected a port such as 8080:80");
+            self.report(&port, "expected a port such as 8080:80");
+            return None;
         }
-        if text.contains(':') && self.replicas(name) > 1 {
-            let message = "instances cannot share a published port; give each its own with %i, such as 808%i:80";
-            self.report(&port, message);
-        }
-        unit.add("PublishPort", text);
+        Some(text.to_owned())
     }
 }
 

@@ -108,8 +108,7 @@ fn values(node: &Node) -> Option<Vec<String>> {
 pub(crate) fn remedy(key: &str) -> &'static str {
     match key {
         "extends" | "include" => "convert the output of \"docker compose config\"",
-        "logging" => "the output goes to the journal; remove the key, and use \"fleetctl journal\"",
-        "develop" => "it serves only \"docker compose watch\"; remove the key",
+        "logging" => "the output goes to the journal; remove the key, and forward the journal",
         "volumes_from" => "list the volumes in this service",
         "gpus" | "runtime" | "devices" => "name the device with AddDevice=",
         "preferences" | "max_replicas_per_node" => "use Spread= or Conflicts= in [X-Fleet]",

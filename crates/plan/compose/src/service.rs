@@ -13,7 +13,7 @@ impl Converter<'_> {
                     let message = format!(
                         "{name} is left out, as Compose starts it only on request; remove \"profiles\" to run it"
                     );
-                    self.report(&profiles, message);
+                    self.note(&profiles, message);
                 }
                 None => self.convert_service(&name, service),
             }
@@ -28,15 +28,39 @@ impl Converter<'_> {
             let message = "this secret stands in the Quadlet, which every viewer of the cluster can read; pass it in \"environment\"";
             self.report(node, message);
         }
+        self.convert_command_secrets(name, &service, &mut unit);
         self.convert_command(&mut service, &mut unit);
         self.convert_networks(name, &mut service, &mut unit);
-        self.convert_storage(&mut service, &mut unit);
+        self.convert_storage(name, &mut service, &mut unit);
         self.convert_lifecycle(name, &mut service, &mut unit);
+        self.convert_logging(&mut service, &mut unit);
+        if let Some(develop) = service.take("develop") {
+            self.note(
+                &develop,
+                "\"develop\" serves only \"docker compose watch\", and is left out",
+            );
+        }
         options::convert(&mut service, &mut unit);
         let template = if self.replicas(name) > 1 { "@" } else { "" };
         let path = format!("{}{template}.container", self.own_name(name));
         self.write_unit(service.line, path, &unit);
         self.report_rest(service, name);
+    }
+
+    /// A driver that sends the output elsewhere stays in the service, and is reported.
+    fn convert_logging(&mut self, service: &mut Node, unit: &mut Unit) {
+        let Some(logging) = service.get("logging") else {
+            return;
+        };
+        match logging.get("driver").map_or("local", Node::text) {
+            "none" => unit.add("LogDriver", "none"),
+            "json-file" | "local" | "journald" => self.note(
+                logging,
+                "the output goes to the machine's journal, with its limits; \"fleetctl journal\" shows it",
+            ),
+            _ => return,
+        }
+        service.take("logging");
     }
 
     fn convert_image(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
@@ -75,9 +99,8 @@ impl Converter<'_> {
     /// does not contain the Quadlets and their credentials.
     fn convert_build(&mut self, name: &str, mut build: Node) -> String {
         let (own_name, mut unit) = (self.own_name(name), Unit::new("Build"));
-        let context = build.take_text("context");
-        let context = context.unwrap_or_else(|| build.text().to_owned());
-        let context = if context.is_empty() { "." } else { &context };
+        let context = &build_context(&build).to_owned();
+        build.take_text("context");
         let directory = format!("build/{own_name}");
         unit.add("ImageTag", &format!("localhost/{own_name}"));
         if self.project.entry(context) == Entry::Directory {
@@ -140,5 +163,13 @@ impl Converter<'_> {
             self.report(command, "the command lacks a closing quote");
             Vec::new()
         })
+    }
+}
+
+/// The directory from which an image is built.
+pub(crate) fn build_context(build: &Node) -> &str {
+    match build.get("context").unwrap_or(build).text() {
+        "" | "./" => ".",
+        context => context,
     }
 }

@@ -1,6 +1,7 @@
 //! The volumes, secrets and configs of a service.
 
 use crate::networks::external_name;
+use crate::service::build_context;
 use crate::unit::{Unit, safe_name};
 use crate::yaml::Node;
 use crate::{Converter, Entry, Output};
@@ -53,10 +54,34 @@ impl Mount {
     }
 }
 
+/// Whether a path of the machine is most likely a directory for data: not a file, nor the kernel's.
+fn may_be_created(path: &str) -> bool {
+    let is_file = path
+        .rsplit('/')
+        .next()
+        .is_some_and(|it| it.contains('.') && !it.ends_with(".d"));
+    let of_system = [
+        "/dev",
+        "/etc/localtime",
+        "/etc/timezone",
+        "/lib",
+        "/proc",
+        "/run",
+        "/sys",
+        "/usr",
+        "/var/run",
+    ];
+    path != "/"
+        && !is_file
+        && !of_system
+            .iter()
+            .any(|it| std::path::Path::new(path).starts_with(it))
+}
+
 impl Converter<'_> {
-    pub(crate) fn convert_storage(&mut self, service: &mut Node, unit: &mut Unit) {
+    pub(crate) fn convert_storage(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         for item in service.take_items("volumes") {
-            self.convert_mount(item, unit);
+            self.convert_mount(name, item, unit);
         }
         for secret in service.take_items("secrets") {
             self.convert_secret(secret, unit);
@@ -66,7 +91,7 @@ impl Converter<'_> {
         }
     }
 
-    fn convert_mount(&mut self, mut item: Node, unit: &mut Unit) {
+    fn convert_mount(&mut self, name: &str, mut item: Node, unit: &mut Unit) {
         let mut mount = Mount::of(&item);
         if item.take_text("type").as_deref() == Some("tmpfs") {
             let size = item.take("tmpfs").and_then(|mut it| it.take_text("size"));
@@ -76,12 +101,20 @@ impl Converter<'_> {
         let source = match mount.source.chars().next() {
             None => String::new(),
             Some('/') if mount.source.ends_with("/docker.sock") => {
-                let message = "the machines run no Docker; mount /run/podman/podman.sock, which podman.socket serves";
-                self.report(&item, message);
+                let message = "podman's socket takes the place of Docker's; it shows the containers of one machine";
+                self.note(&item, message);
+                unit.add_to("Unit", "Wants", "podman.socket");
+                unit.add_to("Unit", "After", "podman.socket");
+                "/run/podman/podman.sock".to_owned()
+            }
+            Some('/') => {
+                // Docker creates a missing directory, and podman does not
+                if mount.is_writable() && may_be_created(&mount.source) {
+                    unit.add_command("ExecStartPre", &["mkdir", "-p", &mount.source]);
+                }
                 mount.source.clone()
             }
-            Some('/') => mount.source.clone(),
-            Some('.' | '~') => self.relative_source(&item, &mount),
+            Some('.' | '~') => self.relative_source(name, &item, &mount),
             Some(_) => self.volume(&mount.source, &item),
         };
         if item.is_map() {
@@ -92,6 +125,11 @@ impl Converter<'_> {
                     .filter_map(|key| bind.take_text(key)),
             );
             bind.take("create_host_path");
+            let mut volume = item.take("volume").unwrap_or_default();
+            mount
+                .options
+                .extend(volume.take_flag("nocopy").then(|| "nocopy".to_owned()));
+            self.report_rest(volume, "volumes.volume");
             for key in ["source", "target", "read_only", "consistency"] {
                 item.take(key);
             }
@@ -103,9 +141,20 @@ impl Converter<'_> {
     }
 
     /// Files travel with the unit, and every viewer can read them. Data must not become such files.
-    fn relative_source(&mut self, item: &Node, mount: &Mount) -> String {
+    fn relative_source(&mut self, name: &str, item: &Node, mount: &Mount) -> String {
         let source = &mount.source;
-        let path = source.strip_prefix("./").unwrap_or(source);
+        let mut path = source.strip_prefix("./").unwrap_or(source);
+        let build = self.services.get(name).and_then(|it| it.get("build"));
+        if path == "." && build.is_some_and(|it| build_context(it) == ".") {
+            return format!("./build/{}", self.own_name(name));
+        }
+        // a home directory without data is as good as any other place
+        if let Some((home, below)) = self.project.variable("HOME").zip(path.strip_prefix("~/"))
+            && self.project.entry(&format!("{home}/{below}")) == Entry::Nothing
+            && self.project.entry(below) == Entry::Nothing
+        {
+            path = below;
+        }
         if path == "." || path.starts_with('~') || path.split('/').any(|it| it == "..") {
             let message = format!(
                 "{source} cannot travel with the unit; mount a subdirectory, or an absolute path of the machine"
@@ -114,7 +163,7 @@ impl Converter<'_> {
             return source.clone();
         }
         match self.project.entry(path) {
-            Entry::Directory if mount.is_writable() => {
+            Entry::Directory if mount.is_writable() && !self.project.is_public_text(path) => {
                 let message = format!(
                     "{source} may hold data, and is not copied; add :ro to ship it with the unit, or bring the data to the unit's machine"
                 );
@@ -126,7 +175,13 @@ impl Converter<'_> {
                     format!("{source} would become a credential; use \"secrets\""),
                 );
             }
-            Entry::Directory | Entry::File => {
+            entry @ (Entry::Directory | Entry::File) => {
+                if entry == Entry::Directory && mount.is_writable() {
+                    let message = format!(
+                        "{source} travels with the unit, and every viewer can read it; the container's changes stay on its machine"
+                    );
+                    self.note(item, message);
+                }
                 self.write(item.line, path.to_owned(), Output::Copy(path.to_owned()));
             }
             // a relative directory belongs to one unit

@@ -1,5 +1,7 @@
 //! The text of a Quadlet, and the quoting that podman and systemd undo.
 
+use crate::variables::{CLOSE, OPEN};
+
 /// The order of the sections.
 const SECTIONS: [&str; 7] = [
     "Unit",
@@ -50,9 +52,16 @@ impl Unit {
         self.add_words("PodmanArgs", &[argument]);
     }
 
+    /// Adds a command of `[Service]`, whose failure the start of the container reports.
+    pub(crate) fn add_command(&mut self, option: &str, words: &[&str]) {
+        let words = Vec::from_iter(words.iter().map(|it| word(it)));
+        self.add_to("Service", option, &format!("-{}", words.join(" ")));
+    }
+
     /// Adds an option as it is. It stays on one line, whatever the Compose file had.
     pub(crate) fn add_to(&mut self, section: &'static str, option: &str, value: &str) {
         let value = value.replace(['\n', '\r'], " ");
+        let value = value.replace(OPEN, "${").replace(CLOSE, "}");
         let line = (
             section,
             format!("{option}={}", value.trim_end_matches([' ', '\\'])),

@@ -9,6 +9,19 @@ use crate::{Entry, Problem, Project};
 const MAX_LENGTH: usize = 1 << 20;
 const MAX_NESTING: usize = 16;
 
+/// The keys in which a secret stays a variable, which systemd replaces when it starts the container.
+const COMMANDS: [&str; 3] = ["command", "entrypoint", "healthcheck"];
+
+/// They enclose the name of such a variable until the Quadlet is written.
+pub(crate) const OPEN: char = '\u{e000}';
+pub(crate) const CLOSE: char = '\u{e001}';
+
+/// The names of the variables that a text has kept.
+pub(crate) fn kept_in(text: &str) -> impl Iterator<Item = &str> {
+    let parts = text.split(OPEN).skip(1);
+    parts.filter_map(|it| Some(it.split_once(CLOSE)?.0))
+}
+
 /// Whether the name of a variable suggests that its value is secret.
 pub(crate) fn is_secret(name: &str) -> bool {
     let name = name.to_uppercase();
@@ -35,6 +48,8 @@ pub(crate) struct Variables<'a> {
 struct Expansion {
     text: String,
     has_secret: bool,
+    /// Whether the text is part of a command.
+    keeps_secrets: bool,
     problems: Vec<String>,
 }
 
@@ -60,17 +75,26 @@ impl<'a> Variables<'a> {
         self.project.variable(name).or_else(own)
     }
 
-    pub(crate) fn interpolate(&self, node: &mut Node, problems: &mut BTreeSet<Problem>) {
+    /// Replaces the variables in a node. `path` has the keys that lead to it.
+    pub(crate) fn interpolate(
+        &self,
+        node: &mut Node,
+        path: &[&str],
+        problems: &mut BTreeSet<Problem>,
+    ) {
         match &mut node.value {
             Value::Null => {}
             Value::List(items) => items
                 .iter_mut()
-                .for_each(|it| self.interpolate(it, problems)),
-            Value::Map(entries) => entries
-                .iter_mut()
-                .for_each(|it| self.interpolate(&mut it.1, problems)),
+                .for_each(|it| self.interpolate(it, path, problems)),
+            Value::Map(entries) => entries.iter_mut().for_each(|(key, it)| {
+                self.interpolate(it, &[path, &[key.as_str()]].concat(), problems)
+            }),
             Value::Text(text) => {
-                let mut expansion = Expansion::default();
+                let mut expansion = Expansion {
+                    keeps_secrets: matches!(path, ["services", _, key, ..] if COMMANDS.contains(key)),
+                    ..Expansion::default()
+                };
                 self.expand(text, 0, &mut expansion);
                 *text = expansion.text;
                 node.has_secret = expansion.has_secret;
@@ -109,7 +133,18 @@ impl<'a> Variables<'a> {
         if operation.starts_with(':') {
             value = value.filter(|it| !it.is_empty());
         }
-        result.has_secret |= is_secret(name);
+        // the quotes around the variable are chosen without its value
+        let is_word = |it: &String| {
+            !it.is_empty()
+                && it
+                    .chars()
+                    .all(|c| c.is_ascii_graphic() && !"\"'\\".contains(c))
+        };
+        if result.keeps_secrets && is_secret(name) && value.as_ref().is_some_and(is_word) {
+            value = Some(format!("{OPEN}{name}{CLOSE}"));
+        } else {
+            result.has_secret |= is_secret(name);
+        }
         let operation = operation.strip_prefix(':').unwrap_or(operation);
         match (operation.split_at_checked(1), value) {
             (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => {

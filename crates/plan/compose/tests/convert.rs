@@ -25,8 +25,16 @@ impl Project for Files {
         }
     }
 
-    fn variable(&self, _: &str) -> Option<String> {
-        None
+    fn is_public_text(&self, path: &str) -> bool {
+        let mut below = self
+            .0
+            .keys()
+            .filter(|it| it.starts_with(&format!("{path}/")));
+        below.all(|it| it.ends_with(".conf"))
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        (name == "HOME").then(|| "/home/alice".to_owned())
     }
 }
 
@@ -40,7 +48,8 @@ fn describe(text: &str, files: &Files) -> String {
         Output::Copy(source) => format!("== {path} is a copy of {source}\n"),
     });
     let problems = conversion.problems.iter().map(|it| format!("line {it}\n"));
-    files.chain(problems).collect()
+    let notes = conversion.notes.iter().map(|it| format!("note {it}\n"));
+    files.chain(problems).chain(notes).collect()
 }
 
 #[test]

@@ -2,19 +2,22 @@
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
-use compose::{Entry, Output, Project};
+use compose::{Entry, Output, Problem, Project};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::output;
 
 /// Files that are left out of a copied directory. The variables have become credentials.
 const NOT_COPIED: [&str; 2] = [".git", ".env"];
+
+/// A writable directory with more entries counts as data.
+const MAX_TEXT_ENTRIES: usize = 100;
 
 /// Write a directory of Quadlets for a Compose or Swarm stack file
 #[derive(Debug, Args)]
@@ -31,6 +34,7 @@ Variables come from the environment and from .env beside the file. Secrets, env_
 look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
 
 A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
+A note names what works in another way, and needs no edit.
 
 Example:
   fleetctl convert compose.yaml paperless
@@ -62,6 +66,9 @@ pub(crate) fn run(Options { file, directory }: &Options) -> anyhow::Result<ExitC
         let path = directory.join(path);
         written.with_context(|| format!("Error writing {}", path.display()))?;
         output::print(&format!("Wrote {}", path.display()));
+    }
+    for Problem { line, message } in &conversion.notes {
+        output::eprint(&format!("{source}:{line}: note: {message}"));
     }
     let mut problems = Vec::from_iter(
         conversion
@@ -103,6 +110,10 @@ impl Project for Directory {
         }
     }
 
+    fn is_public_text(&self, path: &str) -> bool {
+        is_public_text(&self.0.join(path), &mut { MAX_TEXT_ENTRIES })
+    }
+
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
     }
@@ -133,6 +144,23 @@ impl Directory {
         let mut file = OpenOptions::new();
         file.write(true).create_new(true).mode(mode & 0o666);
         file.open(target)?.write_all(&bytes)
+    }
+}
+
+/// `budget` is the number of entries that may still be looked at.
+fn is_public_text(path: &Path, budget: &mut usize) -> bool {
+    let Some((rest, found)) = budget.checked_sub(1).zip(path.symlink_metadata().ok()) else {
+        return false;
+    };
+    *budget = rest;
+    let is_public = found.permissions().mode() & 0o004 != 0;
+    if found.is_dir() {
+        let is_text =
+            |it: io::Result<fs::DirEntry>| it.is_ok_and(|it| is_public_text(&it.path(), budget));
+        is_public && fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_text))
+    } else {
+        let is_harmless = |text: String| !text.contains('\0') && !text.contains("PRIVATE KEY-----");
+        is_public && found.is_file() && read_text(path).is_ok_and(is_harmless)
     }
 }
 

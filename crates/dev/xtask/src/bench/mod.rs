@@ -6,6 +6,7 @@ mod cluster;
 mod containers;
 mod cpu;
 mod detect;
+mod exec;
 mod files;
 mod health;
 mod idle;
@@ -76,6 +77,8 @@ enum Benchmark {
     Health(health::Options),
     /// Memory of fleetd while it merges the journals of three machines
     Journal(journal::Options),
+    /// Time until the first output of `fleetctl exec`, and its throughput, beside ssh
+    Exec(exec::Options),
     /// Throughput, latency and failover of three replicated stores, compared with three etcds
     Store,
     /// Time until the units of a dead machine run elsewhere, and machines lost by mistake under stress
@@ -133,6 +136,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
         Benchmark::Files(files_options) => files::run(&boot_cluster(options)?, files_options),
+        Benchmark::Exec(exec_options) => exec::run(&boot_cluster(options)?, exec_options),
         Benchmark::Idle(idle_options) => idle::run(&boot_cluster(options)?, idle_options),
         Benchmark::Health(health_options) => health::run(&boot_cluster(options)?, health_options),
         Benchmark::Journal(journal_options) => {

@@ -47,6 +47,7 @@ mod malformed_records;
 mod migration;
 mod monitoring;
 mod names;
+mod namespaces;
 mod new_addresses;
 mod packages;
 mod placement;

@@ -28,7 +28,7 @@ fn start_units(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
 }
 
 /// The lab must know the first process of a machine, so the test boots it.
-fn power_off_instead_of_rebooting(machine: &Machine) -> Result<()> {
+pub(crate) fn power_off_instead_of_rebooting(machine: &Machine) -> Result<()> {
     let drop_in = "/etc/systemd/system/systemd-reboot.service.d/lab.conf";
     machine.write_file(drop_in, "[Unit]\nSuccessAction=poweroff-force\n")?;
     machine.read(["systemctl", "daemon-reload"]).map(drop)

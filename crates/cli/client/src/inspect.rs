@@ -61,8 +61,13 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails.
-    pub async fn resolve(&self, name: &str) -> Result<Resolution, ClientError> {
-        self.get(&format!("/fleet/v2/names/{}", percent_encode(name)))
+    pub async fn resolve(
+        &self,
+        name: &str,
+        namespace: Option<&model::Namespace>,
+    ) -> Result<Resolution, ClientError> {
+        let query = namespace.map_or_else(String::new, |it| format!("?namespace={it}"));
+        self.get(&format!("/fleet/v2/names/{}{query}", percent_encode(name)))
             .await
     }
 }

@@ -16,6 +16,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Parser};
 
 use crate::commands::Command;
+use crate::namespace;
 use environment::with_environment;
 pub(crate) use point_in_time::PointInTime;
 pub(crate) use shared::{
@@ -73,6 +74,9 @@ pub(crate) struct GlobalOptions {
     /// User file from `fleetctl cluster user add`: a path, or NAME for ~/.config/fleetctl/NAME.json
     #[arg(long, global = true, value_name = "FILE|NAME")]
     pub(crate) cluster: Option<String>,
+    /// Namespace of the units, sets and credentials, such as staging [default: none]
+    #[arg(long, global = true, value_name = "NAME", value_parser = namespace::Choice::parse)]
+    pub(crate) namespace: Option<namespace::Choice>,
     /// CA certificates to trust instead of the system's (PEM)
     #[arg(long, global = true, value_name = "FILE", alias = "etcd-cafile")]
     pub(crate) ca_file: Option<PathBuf>,
@@ -122,7 +126,12 @@ impl Cli {
     pub(crate) fn parse_args(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
         let mut definition = Self::definition();
         let normalized = legacy_syntax::normalize(args, &definition);
-        let matches = definition.try_get_matches_from_mut(normalized)?;
+        let mut matches = definition.try_get_matches_from_mut(&normalized)?;
+        let choice = matches.get_one::<namespace::Choice>("namespace");
+        if choice.is_some_and(namespace::Choice::enter) {
+            // the parsers of sets and credentials add the prefix
+            matches = definition.try_get_matches_from_mut(&normalized)?;
+        }
         let mut cli = Cli::from_arg_matches(&matches)?;
         let is_on_command_line =
             |option| matches.value_source(option) == Some(ValueSource::CommandLine);

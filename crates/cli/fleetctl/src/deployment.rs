@@ -43,7 +43,7 @@ pub(crate) async fn preview(
 ) -> anyhow::Result<Plan> {
     match client.plan_set(set, request).await {
         Err(error) if request.canary => Err(refusal_of_canary(error)),
-        Err(error) if needs_separate_requests(&error) => {
+        Err(error) if needs_separate_requests(request, &error) => {
             earlier_release::preview(client, set, request, &error).await
         }
         result => result.map_err(refusal),
@@ -62,7 +62,7 @@ pub(crate) async fn apply(
 ) -> anyhow::Result<bool> {
     match client.apply_set(set, request).await {
         Err(error) if request.canary => Err(refusal_of_canary(error)),
-        Err(error) if needs_separate_requests(&error) => {
+        Err(error) if needs_separate_requests(request, &error) => {
             earlier_release::apply(client, set, request, blocking, &error).await
         }
         result => {
@@ -103,8 +103,9 @@ async fn start_skipped(
     Ok(wait.run(client, &mut watch).await?.is_empty())
 }
 
-fn needs_separate_requests(error: &ClientError) -> bool {
-    error.lacks_deployments() || matches!(error, ClientError::Api { code: 413, .. })
+fn needs_separate_requests(request: &ApplyRequest, error: &ClientError) -> bool {
+    request.namespace.is_none()
+        && (error.lacks_deployments() || matches!(error, ClientError::Api { code: 413, .. }))
 }
 
 /// Only the cluster can pause a deployment, so separate requests are no substitute.
@@ -120,6 +121,11 @@ fn refusal_of_canary(error: ClientError) -> anyhow::Error {
 
 fn refusal(error: ClientError) -> anyhow::Error {
     match error {
+        ClientError::Api { code: 400, message }
+            if message.contains("unknown field `namespace`") =>
+        {
+            Refusal::new("--namespace needs fleetd 1.3.0 or later on all machines").into()
+        }
         ClientError::Api {
             code: 400 | 409,
             message,

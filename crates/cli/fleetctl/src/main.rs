@@ -19,6 +19,7 @@ mod known_members;
 mod local_file;
 mod machine_selection;
 mod machines;
+mod namespace;
 mod orders;
 mod orphans;
 mod output;

@@ -55,14 +55,16 @@ impl Quadlets {
         if !files.iter().any(is_quadlet_source) {
             return quadlets;
         }
-        match present_units(client).await {
-            Ok(present) => quadlets.present = present,
+        let mut outside = BTreeMap::new();
+        match all_units(client).await {
+            Ok(all) => (quadlets.present, outside) = split_by_namespace(all),
             Err(error) => quadlets.error = Some(error),
         }
         let around = Surroundings {
             look: &|path| look(&Path::new(".").join(root), path),
             is_used: &|path| is_used(&Path::new(".").join(root).join(path)),
             present: &quadlets.present,
+            outside: &outside,
         };
         quadlets.report = translate_quadlets(files, &around);
         quadlets
@@ -217,7 +219,37 @@ pub(crate) fn named_credentials(file: &SourceFile) -> Vec<String> {
     })
 }
 
-async fn present_units(client: &Client) -> Result<BTreeMap<UnitName, PresentUnit>, ClientError> {
+type Units = BTreeMap<UnitName, PresentUnit>;
+
+/// The units of the namespace, with the names and files that their authors wrote.
+async fn present_units(client: &Client) -> Result<Units, ClientError> {
+    Ok(split_by_namespace(all_units(client).await?).0)
+}
+
+/// Returns the [`present_units`], and for a namespace also the units that are in none.
+fn split_by_namespace(mut all: Units) -> (Units, Units) {
+    let Some(namespace) = crate::namespace::current() else {
+        return (all, Units::new());
+    };
+    let own = all
+        .iter()
+        .filter(|(name, _)| namespace.contains(name.as_str()));
+    let own = Units::from_iter(own.filter_map(|(name, unit)| {
+        let file = model::namespace::as_written(&unit.file);
+        let name = UnitName::parse(namespace.plain(name.as_str())).ok()?;
+        Some((
+            name,
+            PresentUnit {
+                file,
+                ..unit.clone()
+            },
+        ))
+    }));
+    all.retain(|_, unit| model::Namespace::of(&unit.file).is_none());
+    (own, all)
+}
+
+async fn all_units(client: &Client) -> Result<Units, ClientError> {
     let units = client.units().await?.into_iter().filter_map(|unit| {
         let present = PresentUnit {
             file: unit_file(&unit).ok()?,

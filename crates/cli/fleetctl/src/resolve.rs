@@ -12,6 +12,7 @@ use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global, unit_file};
 use model::requirements::instance_file;
 use model::{DesiredState, requirements};
+use unit_directory::Scope;
 use unitfile::{UnitFile, UnitName};
 
 use crate::credentials::CredentialVersions;
@@ -108,7 +109,9 @@ pub(crate) async fn find_units(
         credentials: CredentialVersions::new(client),
         trees,
         quadlets,
+        scope: crate::namespace::scope(client).await?,
     };
+    resolver.add_to_scope(arguments, &names).await;
     let mut units = Vec::with_capacity(names.len());
     for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
         let file = if status.exists {
@@ -131,9 +134,34 @@ struct Resolver<'a> {
     credentials: CredentialVersions<'a>,
     trees: &'a mut LocalTrees,
     quadlets: &'a mut LocalQuadlets,
+    scope: Option<Scope>,
 }
 
 impl Resolver<'_> {
+    /// Lets the units of one command refer to each other in their namespace. An unreadable file is
+    /// reported when its turn comes.
+    async fn add_to_scope(&mut self, arguments: &[UnitArgument], names: &[UnitName]) {
+        let Some(mut scope) = self.scope.take() else {
+            return;
+        };
+        for (argument, name) in arguments.iter().zip(names) {
+            for name in [Some(name.clone()), name.template()].into_iter().flatten() {
+                if let Ok(Some(file)) = self.read_source(&argument.sibling(name.as_str())).await {
+                    scope.add(&name, &file);
+                }
+            }
+        }
+        self.scope = Some(scope);
+    }
+
+    /// Reads a local unit file, or the Quadlet in its place.
+    async fn read_source(&mut self, path: &Path) -> anyhow::Result<Option<UnitFile>> {
+        match read_file(path)? {
+            None => self.quadlets.unit_file(self.client, path).await,
+            file => Ok(file),
+        }
+    }
+
     /// Finds the file of a unit that the cluster does not have: a local file, or a template.
     async fn find_file(
         &mut self,
@@ -267,19 +295,16 @@ impl Resolver<'_> {
         path: &Path,
     ) -> anyhow::Result<Option<UnitFile>> {
         let failed = || format!("failed getting Unit({}) from file", argument.text);
-        let file = match read_file(path).with_context(failed)? {
-            None => self
-                .quadlets
-                .unit_file(self.client, path)
-                .await
-                .with_context(failed)?,
-            file => file,
-        };
-        let Some(file) = file else {
+        let Some(file) = self.read_source(path).await.with_context(failed)? else {
             return Ok(None);
         };
-        let pinned = self.trees.pin_beside(&parse_name(argument)?, file, path);
-        let file = pinned.with_context(failed)?;
+        let name = parse_name(argument)?;
+        let written_name = UnitName::parse(crate::namespace::plain(name.as_str()))?;
+        let pinned = self.trees.pin_beside(&written_name, file, path);
+        let mut file = pinned.with_context(failed)?;
+        if let Some(scope) = &self.scope {
+            file = scope.translate(&name, &file).with_context(failed)?;
+        }
         let with_versions = self.credentials.add_to(file).await.with_context(failed)?;
         Ok(Some(with_versions))
     }

@@ -10,6 +10,7 @@ use model::glob;
 use model::quadlet::QuadletKind;
 use unitfile::{UnitName, UnitType};
 
+use crate::namespace;
 pub(crate) use former_names::{
     find_argument, find_arguments, possible_names, resolve_former_names,
 };
@@ -22,7 +23,7 @@ const SERVICE: &str = ".service";
 pub(crate) struct UnitArgument {
     /// The argument as given.
     pub(crate) text: String,
-    /// The unit name, not validated.
+    /// The unit name in the cluster, not validated.
     pub(crate) name: String,
     /// The path of the local unit file, which may not exist.
     pub(crate) path: PathBuf,
@@ -31,10 +32,16 @@ pub(crate) struct UnitArgument {
 impl UnitArgument {
     /// Derives name and path from an argument. The suffix `.service` is optional.
     pub(crate) fn new(text: &str) -> Self {
+        let path = PathBuf::from(with_suffix(text));
+        let file_name = path.file_name().and_then(|it| it.to_str());
+        let prefixed = file_name.filter(|it| namespace::plain(it) != *it);
         UnitArgument {
             text: text.to_owned(),
-            name: with_suffix(base_name(text)),
-            path: with_suffix(text).into(),
+            name: namespace::qualify(&whole_name(text)),
+            path: prefixed.map_or_else(
+                || path.clone(),
+                |it| path.with_file_name(namespace::plain(it)),
+            ),
         }
     }
 
@@ -74,7 +81,7 @@ impl UnitArgument {
 
     /// The path of another file in the directory of the unit file.
     pub(crate) fn sibling(&self, name: &str) -> PathBuf {
-        self.path.with_file_name(name)
+        self.path.with_file_name(namespace::plain(name))
     }
 }
 
@@ -89,13 +96,19 @@ fn without_repetitions(mut arguments: Vec<UnitArgument>) -> Vec<UnitArgument> {
     arguments
 }
 
-/// Whether a list with these arguments shows a unit. Without arguments, it shows all units.
+/// The unit that an argument names if the namespace does not apply to it.
+pub(crate) fn whole_name(text: &str) -> String {
+    with_suffix(base_name(text))
+}
+
+/// Whether a list with these arguments shows a unit. Without arguments, it shows all units of
+/// the namespace.
 pub(crate) fn is_selected(arguments: &[UnitArgument], unit: &str) -> bool {
     let matches = |argument: &UnitArgument| {
         let former = argument.former();
         argument.matches(unit) || former.is_some_and(|former| former.matches(unit))
     };
-    arguments.is_empty() || arguments.iter().any(matches)
+    (arguments.is_empty() && namespace::contains(unit)) || arguments.iter().any(matches)
 }
 
 /// Replaces patterns such as `web@*` with the units of the cluster that match and that `accepts`

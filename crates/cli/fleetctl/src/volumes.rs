@@ -6,6 +6,8 @@ use client::Client;
 
 use crate::{format, output, timestamp};
 
+/// Returns the volumes of the namespace.
+///
 /// # Errors
 /// If the request fails, or the server has an earlier release.
 pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Volumes> {
@@ -13,7 +15,20 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
         .volumes(with_sizes)
         .await
         .context("Unable to list the volumes")?;
-    listed.context("Unable to list the volumes: that needs fleetd 1.3.0")
+    let mut listed = listed.context("Unable to list the volumes: that needs fleetd 1.3.0")?;
+    if let Some(namespace) = crate::namespace::current() {
+        // a volume outlasts its units
+        let prefix = namespace.prefixed("");
+        let has_prefix = |name: &str| {
+            name.replace("systemd-", "")
+                .split(['/', ':'])
+                .any(|it| it.starts_with(&prefix))
+        };
+        listed.volumes.retain(|it| {
+            has_prefix(&it.name) || it.units.iter().any(|unit| namespace.contains(unit))
+        });
+    }
+    Ok(listed)
 }
 
 /// The volumes that units use, for a remark. A failure must not end the command.

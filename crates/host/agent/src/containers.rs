@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Failure, FailureKind, Version};
-use model::credentials::{UsedCredential, used_credentials};
+use model::credentials::{UsedCredential, credential_name, used_credentials};
 use model::quadlet::PodmanVersion;
 use podman::Podman;
 use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN};
@@ -214,14 +214,22 @@ impl Containers {
         let Some(source) = &self.credentials else {
             return Ok(None);
         };
-        let own = used_credentials(file)
-            .into_iter()
-            .find(|it| it.name == name);
-        let credential = own.unwrap_or_else(|| UsedCredential {
+        let latest = |name: &str| UsedCredential {
             name: name.to_owned(),
             version: None,
-        });
-        source.read(&credential).await.map_err(io::Error::other)
+        };
+        let own_name = credential_name(file, name);
+        let mut used = used_credentials(file).into_iter();
+        let own = used.find(|it| it.name == own_name);
+        let value = source.read(&own.unwrap_or_else(|| latest(&own_name))).await;
+        let value = match value {
+            // a namespace without a login of its own pulls as the rest of the cluster does
+            Ok(None) if name == REGISTRY_LOGIN && own_name != name => {
+                source.read(&latest(name)).await
+            }
+            value => value,
+        };
+        value.map_err(io::Error::other)
     }
 }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Failure, UnitEvent, Version};
-use model::credentials::{UsedCredential, used_credentials};
+use model::credentials::{UsedCredential, credential_id, used_credentials};
 use systemd::Systemd;
 use tokio::time::sleep;
-use unitfile::Hash;
+use unitfile::{Hash, UnitFile};
 
 use crate::agent::Agent;
 use crate::blocking::run_blocking;
@@ -48,8 +48,7 @@ impl<S: Systemd> Agent<S> {
         let UnitEvent::Prepared(Ok(file)) = prepared else {
             return;
         };
-        let used = used_credentials(file);
-        if let Err(failure) = read_all(self.credentials.as_deref(), &self.files, &used).await {
+        if let Err(failure) = read_all(self.credentials.as_deref(), &self.files, file).await {
             *prepared = UnitEvent::Prepared(Err(failure));
         }
     }
@@ -65,7 +64,10 @@ pub(crate) async fn read_credentials(
     for version in versions {
         let used = &version.spec.credentials;
         if !used.is_empty() && !all.contains_key(&version.hash) {
-            all.insert(version.hash, read_all(source, unit_files, used).await);
+            all.insert(
+                version.hash,
+                read_all(source, unit_files, &version.file).await,
+            );
         }
     }
     all
@@ -74,10 +76,10 @@ pub(crate) async fn read_credentials(
 async fn read_all(
     source: Option<&dyn CredentialSource>,
     unit_files: &UnitFiles,
-    used: &[UsedCredential],
+    file: &UnitFile,
 ) -> Result<Credentials, Failure> {
     let mut credentials = Credentials::new();
-    for credential in used {
+    for credential in &used_credentials(file) {
         let name = &credential.name;
         let value = match source {
             Some(source) => source.read(credential).await,
@@ -93,7 +95,8 @@ async fn read_all(
                 .find_machine_credential(name)
                 .map(Credential::Machine),
         };
-        credentials.insert(name.clone(), found.ok_or_else(|| missing(credential))?);
+        let id = credential_id(file, name).to_owned();
+        credentials.insert(id, found.ok_or_else(|| missing(credential))?);
     }
     Ok(credentials)
 }

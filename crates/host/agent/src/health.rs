@@ -95,7 +95,7 @@ impl Checks {
                 job: CheckJob {
                     agent: Arc::clone(agent),
                     version: Arc::clone(check.version),
-                    options: check.options.clone(),
+                    options: check.options.with_ports(&agent.files.ports(name)),
                     rivals: machine.rivals(&check),
                     run: check.run,
                     ready_by: check.ready_by.map(|time| clock.instant(time)),

@@ -166,7 +166,10 @@ impl<S: Systemd> Reconciler<S> {
     fn publish(&mut self) {
         let machine = &mut self.driver.machine;
         for name in machine.take_changed() {
-            let state = machine.report(&name);
+            let mut state = machine.report(&name);
+            if let Some(state) = &mut state {
+                state.ports = self.agent.files.ports(&name);
+            }
             let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_timer(&name)
             {
                 Cause::Known("the machine's lease was not renewed in time (Fence=)")

@@ -14,6 +14,7 @@ mod health;
 mod history;
 mod launch_marks;
 mod names;
+mod ports;
 mod quadlets;
 mod receipts;
 #[cfg(test)]
@@ -111,6 +112,8 @@ pub(crate) struct UnitFiles {
     pub(crate) trees: Trees,
     /// Held while a unit file is replaced or removed: an upgrade of podman does that beside the batches.
     unit_file_lock: Mutex<()>,
+    /// The ports in the drop-ins of units with `Port=NAME:auto`.
+    ports: Mutex<BTreeMap<UnitName, model::requirements::AutoPorts>>,
 }
 
 /// The name under which a file is written before it is renamed. systemd ignores it.
@@ -148,12 +151,14 @@ impl UnitFiles {
             history: UnitHistory::default(),
             trees: Trees::new(&directories),
             unit_file_lock: Mutex::default(),
+            ports: Mutex::default(),
             directories,
         };
         files.restore_receipts()?;
         let receipts = &files.directories.receipts;
         let present = receipts::names_in(receipts)?;
         files.history = UnitHistory::load(receipts, &present);
+        files.load_ports(&present);
         Ok(files)
     }
 
@@ -215,6 +220,7 @@ impl UnitFiles {
         must_reload |= self.write_addresses(name, &spec.requirements)?;
         must_reload |= self.write_volumes(name, &spec.requirements)?;
         must_reload |= self.install_tree(version)?;
+        must_reload |= self.write_ports(spec)?;
         replace_file(&path, text)?;
         if !is_fenced {
             self.remove_fence(name)?;
@@ -239,6 +245,7 @@ impl UnitFiles {
         self.remove_names(name)?;
         self.remove_credentials(name)?;
         self.remove_tree(name)?;
+        self.remove_ports(name)?;
         self.remove_marks(name)?;
         self.remove_health_files(name)?;
         self.remove_receipt(name)?;

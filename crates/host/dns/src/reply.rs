@@ -14,7 +14,8 @@ use domain::base::{
 };
 use domain::dep::octseq::array::Array;
 use domain::rdata::{A, Aaaa, Ns, Soa, Srv};
-use model::names::{DOMAIN, MEMBER, Records, TTL_SECONDS, Zone};
+use model::Namespace;
+use model::names::{DOMAIN, MEMBER, Records, TTL_SECONDS, Zone, cluster_name, name_in};
 
 use buffer::Buffer;
 
@@ -85,10 +86,16 @@ impl<'a> Query<'a> {
         self.error(OptRcode::REFUSED)
     }
 
-    /// Returns the reply from a zone, which is none if it is not known yet.
+    /// Returns the reply from a zone, which is none if it is not known yet. The short names are those
+    /// of `namespace`.
     ///
     /// Most clients use the first record. `rotation` says which one that is.
-    pub fn reply(&self, zone: Option<&Zone>, rotation: usize) -> Option<Vec<u8>> {
+    pub fn reply(
+        &self,
+        zone: Option<&Zone>,
+        namespace: Option<&Namespace>,
+        rotation: usize,
+    ) -> Option<Vec<u8>> {
         if self.message.header().opcode() != Opcode::QUERY {
             return self.error(OptRcode::NOTIMP);
         }
@@ -102,7 +109,7 @@ impl<'a> Query<'a> {
         match (relative_name(question.qname()).filter(|_| is_served), zone) {
             (None, _) => self.refusal(),
             (Some(_), None) => self.failure(),
-            (Some(name), Some(zone)) => self.answer(&question, &name, zone, rotation),
+            (Some(name), Some(zone)) => self.answer(&question, &name, zone, namespace, rotation),
         }
     }
 
@@ -111,9 +118,12 @@ impl<'a> Query<'a> {
         question: &Question<ParsedName<&[u8]>>,
         name: &str,
         zone: &Zone,
+        namespace: Option<&Namespace>,
         rotation: usize,
     ) -> Option<Vec<u8>> {
-        let (owner, kind, found) = (question.qname(), question.qtype(), zone.records(name));
+        let (owner, kind) = (question.qname(), question.qtype());
+        let found = zone.records(&cluster_name(namespace, name));
+        let host_name = |host: &str| absolute_name(&name_in(namespace, host));
         let rcode = if found.is_some() {
             OptRcode::NOERROR
         } else {
@@ -134,7 +144,7 @@ impl<'a> Query<'a> {
             .iter()
             .try_for_each(|ip| push_address(&mut answer, owner, *ip));
         for target in &targets {
-            let record = Srv::new(0, 1, target.port, absolute_name(&target.host)?);
+            let record = Srv::new(0, 1, target.port, host_name(&target.host)?);
             pushed = pushed.and_then(|()| answer.push((owner, TTL_SECONDS, record)));
         }
         if name.is_empty() && kind == Rtype::SOA {
@@ -153,8 +163,7 @@ impl<'a> Query<'a> {
         let mut additional = authority.additional();
         let mut hosts = BTreeSet::new();
         for target in targets.iter().filter(|it| hosts.insert(&it.host)) {
-            let (host, mut addresses) =
-                (absolute_name(&target.host)?, zone.addresses(&target.host));
+            let (host, mut addresses) = (host_name(&target.host)?, zone.addresses(&target.host));
             // clients ask for the addresses that do not fit
             if addresses.any(|ip| push_address(&mut additional, &host, ip).is_err()) {
                 break;

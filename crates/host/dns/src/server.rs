@@ -235,10 +235,20 @@ impl Server {
         view.filter.permits(server.ip()).then_some(server)
     }
 
-    fn reply(&self, query: &Query<'_>, _address: Option<RelayAddress>) -> Option<Vec<u8>> {
+    fn reply(&self, query: &Query<'_>, address: Option<RelayAddress>) -> Option<Vec<u8>> {
+        let namespace = match address.map(|it| self.views.get().get(it.view).cloned()) {
+            None => None,
+            Some(Some(view)) => view.namespace.and_then(|it| it.parse().ok()),
+            // the names of no namespace would be a guess
+            Some(None) => return query.failure(),
+        };
         // a counter would skip records: clients ask for A and AAAA in turn
         let rotation = RandomState::new().hash_one(()) as usize;
-        query.reply(Option::as_ref(&self.zone.get()), rotation)
+        query.reply(
+            Option::as_ref(&self.zone.get()),
+            namespace.as_ref(),
+            rotation,
+        )
     }
 }
 

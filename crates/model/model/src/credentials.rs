@@ -4,21 +4,35 @@
 //! `fleetctl credential set` has stored. fleetctl adds its version to the `[X-Fleet]` section, as in
 //! `CredentialVersion=NAME:VERSION`. A new value is therefore a new version of the unit file, and
 //! reaches running units like any other one. A unit file without versions uses the latest values.
+//!
+//! In a [namespace](crate::namespace), the cluster's name of a credential has the prefix. The unit reads
+//! it under the name that its file has.
 
 use std::collections::BTreeMap;
 
 use unitfile::{UnitFile, UnitOption};
 
+use crate::Namespace;
 use crate::limits::CREDENTIAL_NAME;
 use crate::requirements::{CREDENTIAL_VERSION, SECTION};
 
 /// A credential that a unit file names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedCredential {
-    /// The credential's name.
+    /// The credential's name in the cluster.
     pub name: String,
     /// The version of its value; the latest if `None`.
     pub version: Option<String>,
+}
+
+/// The cluster's name of the credential that a unit file calls `id`.
+pub fn credential_name(file: &UnitFile, id: &str) -> String {
+    Namespace::of(file).map_or_else(|| id.to_owned(), |it| it.prefixed(id))
+}
+
+/// What a unit file calls a credential of the cluster.
+pub fn credential_id<'a>(file: &UnitFile, name: &'a str) -> &'a str {
+    Namespace::of(file).map_or(name, |it| it.plain(name))
 }
 
 /// Whether a credential may have this name: letters, digits, `.`, `_` and `-`, but not only dots.
@@ -36,11 +50,11 @@ pub fn used_credentials(file: &UnitFile) -> Vec<UsedCredential> {
         match value.trim() {
             // systemd forgets the earlier ones
             "" => versions.clear(),
-            name if is_credential_name(name) => drop(versions.insert(name.to_owned(), None)),
+            id if is_credential_name(id) => drop(versions.insert(credential_name(file, id), None)),
             // a path on the machine replaces the credential of the same name
             other => {
-                let name = other.split(':').next().unwrap_or_default();
-                versions.remove(name);
+                let id = other.split(':').next().unwrap_or_default();
+                versions.remove(&credential_name(file, id));
             }
         }
     }
@@ -72,7 +86,7 @@ pub fn environment_files(file: &UnitFile, used: &[UsedCredential]) -> Vec<Enviro
     let mut files = Vec::new();
     for value in file.values("Service", "EnvironmentFile").map(str::trim) {
         let name = value.trim_start_matches('-').strip_prefix("%d/");
-        match name.filter(|name| used.iter().any(|it| it.name == *name)) {
+        match name.filter(|name| used.iter().any(|it| credential_id(file, &it.name) == *name)) {
             Some(name) => files.push(EnvironmentFile::Credential(name.to_owned())),
             None if value.is_empty() => files.clear(),
             None => files.push(EnvironmentFile::Other(value.to_owned())),

@@ -21,6 +21,7 @@ pub struct UnitCopy<'a> {
     /// What the machine reports.
     pub state: &'a UnitState,
     /// The options of the version that the machine runs. During an update it is not the latest.
+    /// Its ports include those that the machine has chosen.
     pub requirements: Arc<Requirements>,
     /// Whether clients are sent to it.
     pub availability: Availability,
@@ -65,11 +66,15 @@ impl Cluster {
         for (unit, states) in &self.unit_states {
             copies.extend(states.iter().filter_map(|(id, state)| {
                 let machine = self.machines.get(id)?;
+                let mut requirements = self.running_version(unit, state)?;
+                if !state.ports.is_empty() {
+                    requirements = Arc::new(requirements.with_ports(&state.ports));
+                }
                 Some(UnitCopy {
                     unit,
                     machine,
                     state,
-                    requirements: self.running_version(unit, state)?,
+                    requirements,
                     availability: if self.has_unhealthy_service(unit, state, id) {
                         Availability::Down
                     } else {

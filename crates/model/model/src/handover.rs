@@ -110,6 +110,7 @@ mod tests {
             start_failed: false,
             health: None,
             will_not_elapse: false,
+            ports: Default::default(),
             start_request: 0,
             since: 0,
             ending: None,

@@ -9,6 +9,7 @@
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
+//! | [`namespace`] | the prefix under which a directory runs once more |
 //! | [`content`] | the contents of the files of units, named by their SHA-256 |
 //! | [`files`] | the files that travel with a unit (`Files=`), and their manifest |
 //! | [`quadlet`] | the names of Podman's Quadlets, and the versions of podman |
@@ -57,6 +58,7 @@ mod losses;
 pub mod machine;
 pub mod maintenance;
 pub mod names;
+pub mod namespace;
 pub mod operation;
 pub mod order;
 mod pending_reason;
@@ -87,6 +89,7 @@ pub use health::{Health, HealthStatus};
 pub use kind::Kind;
 pub use losses::Losses;
 pub use machine::{Cordon, LostMachine, Machine, MachineId};
+pub use namespace::Namespace;
 pub use order::{Order, OrderResult, Verb};
 pub use pending_reason::{is_skipped, pending_reason};
 pub use protocol::Protocols;

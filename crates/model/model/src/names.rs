@@ -6,6 +6,7 @@
 //! | `1.web` | of `web@1.service` |
 //! | `any.web`, `any.1.web` | the same, including those that are up and not ready |
 //! | `_http._tcp.web` | the ports of `web` with the name `http` |
+//! | `staging--web`, `default--web` | of `web` in a [namespace](cluster_name), and in none |
 //! | `n1.member` | of the machine with this host name or ID |
 //! | `member` | of all machines; it is the name in their certificates |
 //!
@@ -14,13 +15,15 @@
 mod explain;
 mod labels;
 mod resolution;
+mod view;
 mod zone;
 
 use std::net::Ipv4Addr;
 
-pub use explain::explain;
+pub use explain::{explain, explain_in};
 pub use labels::label_of;
 pub use resolution::{NamedUnit, Resolution};
+pub use view::{are_requested, cluster_name, name_in};
 pub use zone::{Records, Target, Zone};
 
 /// The domain of all names.

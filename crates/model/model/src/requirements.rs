@@ -24,11 +24,11 @@ mod volumes;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::Resources;
 use crate::address::UnitAddress;
 use crate::content::Digest;
 use crate::quadlet::PodmanVersion;
 use crate::volume::{VolumeMode, VolumeName, Volumes};
+use crate::{Namespace, Resources};
 
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
@@ -36,12 +36,12 @@ pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
 pub use option_names::SECTION;
 pub use option_names::{
-    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE,
+    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE, NAMESPACE,
     has_placement,
 };
 pub use option_names::{IMAGE_VERSION, PODMAN_VERSION, QUADLET, QUADLET_USES, RESOLVE_NAMES};
 pub use option_names::{VOLUME_BACKUP, VOLUME_MODE, VOLUME_OPTIONS};
-pub use port::Port;
+pub use port::{AutoPorts, Port, port_variable};
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
@@ -93,6 +93,10 @@ pub struct Requirements {
     pub addresses: Vec<UnitAddress>,
     /// `Port=`: the unit listens on these ports. The scheduler keeps equal ones apart.
     pub ports: BTreeSet<Port>,
+    /// `Port=NAME:auto`: the names of the ports that the unit's machine chooses.
+    pub auto_ports: BTreeSet<String>,
+    /// `Namespace=`; see [`namespace`](crate::namespace).
+    pub namespace: Option<Namespace>,
     /// `StopDelaySec=`; see [`UnitSpec::stop_delay`](crate::UnitSpec::stop_delay).
     pub stop_delay: Option<u64>,
     /// `HealthCheck=` and its options. They do not affect the placement of the unit.

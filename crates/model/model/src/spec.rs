@@ -107,7 +107,8 @@ impl UnitSpec {
     /// By default, only a unit waits that serves clients, and whose clients can turn to another copy.
     pub fn stop_delay(&self) -> Duration {
         let it = &self.requirements;
-        let serves_clients = !it.ports.is_empty() || it.health_check.is_some();
+        let serves_clients =
+            !it.ports.is_empty() || !it.auto_ports.is_empty() || it.health_check.is_some();
         // the clients of an address follow it to the next machine
         let is_replaced_first = it.start_first && it.addresses.is_empty();
         let has_other_copies =

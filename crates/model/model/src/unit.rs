@@ -256,6 +256,9 @@ pub struct UnitState {
     /// Whether the unit is a launched timer that will never elapse again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub will_not_elapse: bool,
+    /// The ports that the machine has chosen for the unit (`Port=NAME:auto`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ports: crate::requirements::AutoPorts,
 }
 
 impl UnitState {

@@ -12,8 +12,8 @@ use crate::order::Circle;
 pub enum PlanError {
     /// A unit belongs to another set.
     #[error(
-        "{unit} belongs to the set {other:?}, not to {set:?}: remove it from one of the directories, \
-         or move it to {set:?} with --take-over"
+        "{unit} belongs to the set {other:?}, not to {set:?}: run a second copy with \
+         --namespace, remove it from one of the directories, or move it to {set:?} with --take-over"
     )]
     OtherSet {
         /// The unit.

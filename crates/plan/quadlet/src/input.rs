@@ -8,9 +8,9 @@ use std::fmt::Write as _;
 
 use model::files::{self, words};
 use model::names::PODMAN_VARIABLE;
-use model::requirements::{Probe, SECTION};
-use model::{Requirements, fence};
-use unitfile::{UnitName, UnitOption};
+use model::requirements::{Probe, SECTION, port_variable};
+use model::{Namespace, Requirements, fence};
+use unitfile::{UnitName, UnitOption, expand_specifiers};
 
 use crate::implied::MARK;
 use crate::moved_mounts::MovedMounts;
@@ -61,6 +61,7 @@ impl GeneratorInput {
         source.use_pinned_image(&mut uses);
         source.move_relative_mounts(unit);
         source.pass_variable_ports();
+        source.keep_written_name(unit);
         if has_resolver {
             source.resolve_names();
         }
@@ -198,7 +199,37 @@ impl Source<'_> {
             it.section != section || it.name != "PublishPort" || !is_variable(&&*it.value)
         });
         for port in ports.into_iter().filter(is_variable) {
+            // systemd replaces a variable within a word only if it has braces
+            let fields = port
+                .split(':')
+                .map(|field| match field.strip_prefix("$PORT") {
+                    Some(name) => format!("${{PORT{name}}}"),
+                    None => field.to_owned(),
+                });
+            let port = Vec::from_iter(fields).join(":");
             self.add("PodmanArgs", format!("--publish={port}"));
+        }
+    }
+
+    /// In the networks of its namespace, a container or pod also has the name that its author wrote. Not
+    /// in other networks: there, the name may be that of another copy.
+    fn keep_written_name(&mut self, unit: &UnitName) {
+        let quadlet = self.quadlet;
+        let has_name = matches!(quadlet.kind(), QuadletKind::Container | QuadletKind::Pod);
+        let Some(namespace) = Namespace::of(&quadlet.file).filter(|_| has_name) else {
+            return;
+        };
+        let name = expand_specifiers(&quadlet.podman_name(), unit);
+        let alias = name.replacen(&namespace.prefixed(""), "", 1);
+        let is_network =
+            |it: &&mut UnitOption| it.section == quadlet.kind().section() && it.name == "Network";
+        for option in self.options.iter_mut().filter(is_network) {
+            let value = option.value.trim_matches('"');
+            let is_own = namespace.contains(value.strip_prefix("systemd-").unwrap_or(value));
+            if is_own && !value.ends_with(".container") {
+                let separator = if value.contains(':') { ',' } else { ':' };
+                option.value = format!("{value}{separator}alias={alias}");
+            }
         }
     }
 
@@ -246,6 +277,9 @@ impl Source<'_> {
             self.add_to("Service", "ExecStop", FAIL_IF_KILLED);
         }
         let requirements = Requirements::from_unit_file(unit, &quadlet.file);
+        for variable in requirements.auto_ports.iter().map(|it| port_variable(it)) {
+            self.add("Environment", format!("{variable}=${{{variable}}}"));
+        }
         if requirements.fence {
             self.adapt_to_fence();
         }

@@ -2,8 +2,6 @@
 
 use std::net::IpAddr;
 
-use model::requirements::{RESOLVE_NAMES, SECTION};
-
 use crate::{Quadlet, QuadletKind};
 
 /// The name servers of the containers in a network.
@@ -50,7 +48,7 @@ impl Quadlet {
     /// Returns the servers for other names if a stored container or pod sends its queries to the relay.
     /// An empty list stands for the machine's.
     pub fn relayed_servers(&self) -> Option<Vec<IpAddr>> {
-        if !self.file.is_enabled(SECTION, RESOLVE_NAMES) || !self.has_own_resolv_conf() {
+        if !model::names::are_requested(&self.file) || !self.has_own_resolv_conf() {
             return None;
         }
         let mut servers = Vec::new();

@@ -174,9 +174,10 @@ impl KnownCredentials {
                 credential.action = CredentialAction::Unchanged;
             } else if !["", set].contains(&latest.set.as_str()) && !request.take_over {
                 reasons.push(format!(
-                    "credential {} belongs to the set {:?}, not to {set:?}: rename it in one of \
-                     the directories, or move it to {set:?} with --take-over",
-                    latest.name, latest.set
+                    "credential {} belongs to the set {:?}, not to {set:?}: run a second copy with \
+                     --namespace, rename it in one of the directories, or replace the value of \
+                     {:?} with --take-over",
+                    latest.name, latest.set, latest.set
                 ));
             }
         }

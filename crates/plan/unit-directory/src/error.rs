@@ -7,6 +7,14 @@ use unitfile::{NameError, ParseError, ParseErrorKind, UnitName};
 /// A problem with one file. Paths are relative to the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
+    /// The unit cannot be in the namespace.
+    #[error("{}", path.display())]
+    Namespace {
+        /// Its file.
+        path: PathBuf,
+        /// The reason.
+        source: crate::NamespaceError,
+    },
     /// The file has the suffix of a unit, but no valid name.
     #[error("{}", path.display())]
     Name {
@@ -72,6 +80,7 @@ impl DirectoryError {
             DirectoryError::Name { path, .. }
             | DirectoryError::Parse { path, .. }
             | DirectoryError::Merge { path, .. }
+            | DirectoryError::Namespace { path, .. }
             | DirectoryError::Empty(path)
             | DirectoryError::Duplicate { second: path, .. }
             | DirectoryError::StrayDropIn(path)

@@ -7,6 +7,7 @@
 //! | `variables` | replaces `{{name}}` in the files, and finds the values that systemd would alter |
 //! | `enabling_links` | what links in `.wants/` mean |
 //! | `quadlets` | turns Quadlets into the unit files of their services |
+//! | `namespace` | adds the prefix of a namespace to the names in unit files |
 //! | `error` | what can be wrong with a file |
 //! | `desired` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
@@ -22,6 +23,7 @@
 //! | `dependents` | units that need one which a deployment removes |
 //! | `other_directory` | another application whose directory has the same name |
 //! | `separated` | units that name one another and may run on different machines |
+//! | `shared` | containers, volumes and paths that another set or namespace has too |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!
 //! `model::deployment` compares the units with those of the cluster, and orders the changes.
@@ -39,6 +41,7 @@ mod enabling_links;
 mod error;
 mod instances;
 mod misspelt;
+mod namespace;
 mod other_directory;
 mod plan;
 mod quadlets;
@@ -46,6 +49,7 @@ mod refusal;
 mod request_files;
 mod scale;
 mod separated;
+mod shared;
 mod source_file;
 mod unit_directory;
 mod unmanaged;
@@ -59,6 +63,7 @@ pub use diff::{diff, hunks};
 pub use enabling_links::resolve_enabling_links;
 pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
+pub use namespace::{NamespaceError, Scope};
 pub use plan::Plan;
 pub use quadlets::{
     Found, PresentUnit, QuadletReport, Surroundings, is_quadlet_source, translate_quadlets,

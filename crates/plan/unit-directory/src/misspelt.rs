@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::Cluster;
 use model::deployment::Content;
-use model::names::{DOMAIN, label_of, mentioned_labels};
+use model::names::{DOMAIN, cluster_name, label_of, mentioned_labels};
+use model::{Cluster, Namespace};
 use unitfile::{UnitName, expand_specifiers};
 
 use crate::DesiredUnit;
@@ -62,6 +62,7 @@ pub(crate) fn unknown_names(
             .iter()
             .flat_map(|it| mentioned_labels(&it.value))
         {
+            let label = cluster_name(Namespace::of(&unit.file).as_ref(), &label);
             mentioned.entry(label).or_insert(&unit.name);
         }
     }

@@ -15,6 +15,7 @@ use crate::describe::{Description, planned_progress, progress};
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::other_directory::other_directory;
 use crate::separated::separated_units;
+use crate::shared::Comparison;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_compose, check_pruning, unused_files};
 use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, data, desired_units};
@@ -73,9 +74,22 @@ impl Plan {
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
         let namesake = other_directory(&plan.deployment, cluster);
+        let comparison = Comparison {
+            set,
+            directory,
+            units: &desired,
+            content: &plan.deployment.content,
+            cluster,
+            allow_shared: options.allow_shared,
+        };
+        let shared = comparison.findings();
+        if !shared.refusals.is_empty() {
+            return Err(Refusal(shared.refusals));
+        }
         plan.warnings = [
             Vec::from_iter(namesake.filter(|_| options.default_name)),
             replaced,
+            shared.warnings,
             unused_files(directory, &plan.deployment.content, cluster),
             lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),

@@ -51,8 +51,10 @@ pub struct Surroundings<'a> {
     pub look: &'a dyn Fn(&Path) -> Found,
     /// Tells whether a directory is private to another user, as after a container has used it.
     pub is_used: &'a dyn Fn(&Path) -> bool,
-    /// The units of the cluster.
+    /// The units of the cluster; for a directory in a namespace, its units as they were written.
     pub present: &'a BTreeMap<UnitName, PresentUnit>,
+    /// For a directory in a namespace, the units that are in none.
+    pub outside: &'a BTreeMap<UnitName, PresentUnit>,
 }
 
 /// What an operator should know about the Quadlets of a directory.
@@ -82,6 +84,8 @@ struct Member {
     /// Whether the directory also has a unit file for the service, which is used instead.
     is_shadowed: bool,
     implied: Implied,
+    /// The services of the networks that it joins, and that other sets have on one machine.
+    joined: Vec<UnitName>,
     /// What it keeps on its machine.
     data: Vec<String>,
     /// Warnings and errors, each with a part of the line that it is about.
@@ -168,7 +172,7 @@ impl Member {
 pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>) -> QuadletReport {
     let mut report = QuadletReport::default();
     let mut members = sources::take(files, &mut report.problems);
-    service::imply(&mut members, files);
+    service::imply(&mut members, files, around);
     members.retain(|member| !member.is_shadowed);
     paths::imply(&mut members, files, around);
     let services = sources::tied_services(files, &members);

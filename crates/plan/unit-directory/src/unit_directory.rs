@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use model::credentials::{used_credentials, with_credential_versions};
+use api_types::v2::ApplyRequest;
+use model::Cluster;
+use model::credentials::{is_credential_name, used_credentials, with_credential_versions};
 use model::requirements::{SECTION, instance_file};
 use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets};
 
-use crate::{DirectoryError, FileKind, SourceFile};
+use crate::{DirectoryError, FileKind, Refusal, Scope, SourceFile};
 
 /// The unit files and drop-ins of a directory.
 #[derive(Debug, Default)]
@@ -28,6 +30,8 @@ pub struct UnitDirectory {
     pub credential_versions: BTreeMap<String, String>,
     /// Files that systemd would not read.
     pub ignored: Vec<PathBuf>,
+    /// Its namespace. The names of units, drop-in directories and credentials have the prefix.
+    scope: Option<Scope>,
 }
 
 #[derive(Debug)]
@@ -59,6 +63,69 @@ impl UnitDirectory {
         } else {
             Err(errors)
         }
+    }
+
+    /// Moves the directory into the namespace of a request for `set`, if that has one. References to the
+    /// other units that the cluster has in that namespace follow, too.
+    ///
+    /// # Errors
+    /// A name becomes too long.
+    pub fn in_namespace(
+        mut self,
+        request: &ApplyRequest,
+        set: &str,
+        cluster: &Cluster,
+    ) -> Result<Self, Refusal> {
+        let Some(namespace) = &request.namespace else {
+            return Ok(self);
+        };
+        let mut scope = Scope::new(namespace.clone());
+        for name in self.units().cloned().chain(self.instances_with_drop_ins()) {
+            // `desired_units` reports the error
+            if let Ok(Some(file)) = self.unit_file(&name) {
+                scope.add(&name, &file);
+            }
+        }
+        for unit in cluster.units.values() {
+            let is_pruned = request.prune && unit.set.as_deref() == Some(set);
+            if let Some(record) = cluster.files.get(&unit.hash)
+                && namespace.contains(unit.name.as_str())
+                && !is_pruned
+            {
+                scope.add(&unit.name, &record.file);
+            }
+        }
+        for (name, source) in std::mem::take(&mut self.units) {
+            let path = source.path.clone();
+            let name = namespace.unit(&name);
+            let name =
+                name.map_err(|error| Refusal::new(format!("{}: {error}", path.display())))?;
+            insert(&mut self.units, name, &path, source.file)
+                .map_err(|it| Refusal::of_all([it]))?;
+        }
+        // `service.d` applies to all services, whatever their names
+        let target = |it: &str| {
+            if it.contains('.') {
+                namespace.qualify(it)
+            } else {
+                it.to_owned()
+            }
+        };
+        self.drop_ins = rename(self.drop_ins, target);
+        self.credentials = rename(self.credentials, |it| namespace.prefixed(it));
+        self.credential_paths = rename(self.credential_paths, |it| namespace.prefixed(it));
+        if let Some(name) = self.credentials.keys().find(|it| !is_credential_name(it)) {
+            return Err(Refusal::new(format!(
+                "the name of the credential {name} is too long"
+            )));
+        }
+        self.scope = Some(scope);
+        Ok(self)
+    }
+
+    /// Its namespace.
+    pub(crate) fn scope(&self) -> Option<&Scope> {
+        self.scope.as_ref()
     }
 
     /// The units that have a unit file, and the templates.
@@ -93,12 +160,12 @@ impl UnitDirectory {
         };
         let drop_ins = self.drop_ins_of(name);
         if drop_ins.is_empty() && !source.file.options().iter().any(is_reset) {
-            return Ok(Some(self.complete(name, &source.file)));
+            return self.complete(name, &source.file, &source.path).map(Some);
         }
         let files = std::iter::once(source).chain(drop_ins);
         let options = files.flat_map(|file| file.file.options()).cloned();
         match UnitFile::from_options(without_resets(options)) {
-            Ok(merged) => Ok(Some(self.complete(name, &merged))),
+            Ok(merged) => self.complete(name, &merged, &source.path).map(Some),
             Err(error) => Err(DirectoryError::Merge {
                 path: source.path.clone(),
                 source: error.kind,
@@ -106,8 +173,20 @@ impl UnitDirectory {
         }
     }
 
-    fn complete(&self, name: &UnitName, file: &UnitFile) -> UnitFile {
-        with_credential_versions(&without_instances(name, file), &self.credential_versions)
+    fn complete(
+        &self,
+        name: &UnitName,
+        file: &UnitFile,
+        path: &Path,
+    ) -> Result<UnitFile, DirectoryError> {
+        let mut file = without_instances(name, file);
+        if let Some(scope) = &self.scope {
+            file = scope.translate(name, &file).map_err(|source| {
+                let path = path.to_owned();
+                DirectoryError::Namespace { path, source }
+            })?;
+        }
+        Ok(with_credential_versions(&file, &self.credential_versions))
     }
 
     /// The instances that have a drop-in directory of their own.
@@ -178,6 +257,10 @@ impl UnitDirectory {
             .map(|file| DirectoryError::StrayDropIn(file.path.clone()))
             .collect()
     }
+}
+
+fn rename<T>(map: BTreeMap<String, T>, name: impl Fn(&str) -> String) -> BTreeMap<String, T> {
+    map.into_iter().map(|(key, it)| (name(&key), it)).collect()
 }
 
 /// Adds a file, unless another one has the same name.

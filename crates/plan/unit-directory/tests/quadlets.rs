@@ -92,6 +92,7 @@ impl Player {
             is_used: &|path| path.ends_with("used"),
             look: &|path| self.look(path),
             present: &self.present,
+            outside: &BTreeMap::new(),
         };
         let report = translate_quadlets(&mut files, &around);
         let mut output = String::new();

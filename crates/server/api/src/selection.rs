@@ -1,7 +1,7 @@
-//! The query parameters `unit=` and `machine=` of lists.
+//! The query parameters `unit=`, `namespace=` and `machine=` of lists.
 
-use model::MachineId;
 use model::glob::Pattern;
+use model::{MachineId, Namespace};
 use unitfile::UnitName;
 
 use crate::error::ApiError;
@@ -16,6 +16,7 @@ pub(crate) struct Selection {
     /// Names of units, or of templates for their instances.
     names: Vec<UnitName>,
     patterns: Vec<Pattern>,
+    namespace: Option<Namespace>,
     pub(crate) machine: Option<MachineId>,
 }
 
@@ -24,6 +25,7 @@ impl Selection {
         let machine = query.first("machine").map(MachineId::parse).transpose();
         let mut selection = Selection {
             machine: machine.map_err(ApiError::bad_request)?,
+            namespace: query.namespace()?,
             ..Selection::default()
         };
         let units = query.iter().filter(|(parameter, _)| parameter == "unit");
@@ -32,6 +34,8 @@ impl Selection {
             return Err(ApiError::bad_request(message));
         }
         for (_, text) in units {
+            let qualified = selection.namespace.as_ref().map(|it| it.qualify(text));
+            let text = qualified.as_ref().unwrap_or(text);
             match (UnitName::parse(text), Pattern::parse(text)) {
                 (Ok(name), _) => selection.names.push(name),
                 (_, Ok(pattern)) if text.contains(['*', '?', '[']) => {
@@ -48,7 +52,9 @@ impl Selection {
     }
 
     pub(crate) fn has_unit(&self, unit: &UnitName) -> bool {
-        (self.names.is_empty() && self.patterns.is_empty())
+        (self.names.is_empty()
+            && self.patterns.is_empty()
+            && is_in(self.namespace.as_ref(), unit.as_str()))
             || self.names.contains(unit)
             || unit.template().is_some_and(|it| self.names.contains(&it))
             || self.patterns.iter().any(|it| it.matches(unit.as_str()))
@@ -57,4 +63,17 @@ impl Selection {
     pub(crate) fn has_machine(&self, machine: &MachineId) -> bool {
         self.machine.as_ref().is_none_or(|it| it == machine)
     }
+}
+
+impl QueryParameters {
+    /// The parameter `namespace=`.
+    pub(crate) fn namespace(&self) -> Result<Option<Namespace>, ApiError> {
+        let text = self.first("namespace").unwrap_or_default();
+        Namespace::parse_optional(text).map_err(ApiError::bad_request)
+    }
+}
+
+/// Whether a list of this namespace has a name. Without a namespace, it has all names.
+pub(crate) fn is_in(namespace: Option<&Namespace>, name: &str) -> bool {
+    namespace.is_none_or(|it| it.contains(name))
 }

@@ -544,6 +544,7 @@ fn state(sub: &str, hash: unitfile::Hash) -> UnitState {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         start_request: 0,
         since: 0,
         ending: None,

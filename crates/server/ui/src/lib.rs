@@ -18,6 +18,7 @@ mod layout;
 mod links;
 mod live;
 mod machine_index;
+mod namespaces;
 mod page;
 mod pages;
 mod paging;

@@ -67,6 +67,19 @@ fn systemd_resolved_and_musl_resolve_the_names() -> Result<()> {
         wait_for_addresses(m2, "web.fleet.internal", &[&web])?;
         wait_for_addresses(m2, "www.corp.test", &[INTRANET])?;
 
+        // a unit of a namespace does not ask systemd-resolved, even if its file lacks the names
+        let idle = format!(
+            "[Service]\nExecStart=/bin/sleep infinity\n[X-Fleet]\nMachineID={}\n",
+            m2.id()
+        );
+        cluster.write_unit("idle.service", &idle)?;
+        cluster.fleetctl("start --namespace staging idle")?;
+        let lookup = |name| cluster.fleetctl(&format!("exec staging--idle getent ahostsv4 {name}"));
+        wait_for_text(&[&web], || lookup("default--web.fleet.internal"))?;
+        wait_for_text(&[INTRANET], || lookup("www.corp.test"))?;
+        ensure!(lookup("web.fleet.internal").is_err());
+        cluster.fleetctl("destroy staging--idle")?;
+
         m2.read([
             "sh",
             "-ec",

@@ -18,7 +18,8 @@ fn variable(option: &str) -> Option<&'static str> {
 }
 
 /// The environment variables of each option. The first one that is set counts.
-const VARIABLES: [(&str, &[&str]); 16] = [
+const VARIABLES: [(&str, &[&str]); 17] = [
+    ("namespace", &["FLEETCTL_NAMESPACE", "FLEET_NAMESPACE"]),
     ("endpoint", &["FLEETCTL_ENDPOINT"]),
     ("cluster", &["FLEETCTL_CLUSTER"]),
     ("ca_file", &["FLEETCTL_ETCD_CAFILE", "FLEETCTL_CA_FILE"]),

@@ -18,7 +18,7 @@ use crate::files::DirectoryFiles;
 use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
 use crate::variables::{UsedVariables, VariableOptions, remembered_variables};
-use crate::{deployment, output, volumes};
+use crate::{deployment, namespace, output, volumes};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pull: bool,
     /// Name under which the cluster remembers the units [default: name of the directory]
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
     set: Option<String>,
     /// Also change units that belong to another set, and move them to this one
     #[arg(long)]
@@ -45,6 +45,9 @@ pub(crate) struct Options {
     /// Keep the values that "fleetctl credential set" has stored, although the directory has others
     #[arg(long)]
     keep_credentials: bool,
+    /// Accept paths and names that a copy in another namespace uses, too
+    #[arg(long)]
+    allow_shared: bool,
     /// Withdraw all changes if one service fails
     #[arg(long)]
     atomic: bool,
@@ -97,6 +100,7 @@ of the deployment.
 
 Examples:
   fleetctl apply --dry-run shop
+  fleetctl apply --namespace staging --var-file staging.env shop
   fleetctl apply --prune -m \"Raise the memory limit\" shop";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -120,6 +124,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let request = ApplyRequest {
         files: files.into_iter().map(Into::into).collect(),
+        namespace: namespace::current().cloned(),
+        allow_shared: options.allow_shared,
         prune: options.prune,
         take_over: options.take_over,
         keep_credentials: options.keep_credentials,
@@ -228,7 +234,7 @@ fn not_applied(directory: &Path) -> anyhow::Error {
 fn set_name(options: &Options) -> anyhow::Result<String> {
     match &options.set {
         Some(set) => Ok(set.clone()),
-        None => default_set(&options.directory),
+        None => default_set(&options.directory).map(|set| namespace::qualify(&set)),
     }
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let file = unit_file(&unit)
         .with_context(|| format!("The cluster's store has a malformed unit file for {name}"))?;
     let file = without_files_version(&file);
-    let file = without_credential_versions(&file);
+    let file = model::namespace::as_written(&without_credential_versions(&file));
     output::print_file(&quadlet::as_source(&file).unwrap_or_else(|| file.to_string()));
     Ok(ExitCode::SUCCESS)
 }

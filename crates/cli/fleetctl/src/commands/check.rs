@@ -20,7 +20,7 @@ use crate::files::DirectoryFiles;
 use crate::quadlets::{Quadlets, read_siblings};
 use crate::source_files::{read_named_files, read_source_files};
 use crate::variables::VariableOptions;
-use crate::{deployment, output};
+use crate::{deployment, namespace, output};
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
@@ -30,7 +30,7 @@ pub(crate) struct Options {
     #[arg(value_name = "DIR|FILE", required = true)]
     paths: Vec<PathBuf>,
     /// Also check that the units and credentials may belong to this set
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
     set: Option<String>,
     /// The values for `{{NAME}}`.
     #[command(flatten)]
@@ -98,7 +98,10 @@ async fn is_accepted(
     let missing = missing_credentials(client, &files).await;
     // a secret is often stored only just before the deployment
     let stand_ins = missing.iter().map(|name| {
-        output::eprint(&format!("WARNING: {}", missing_credential(name)));
+        output::eprint(&format!(
+            "WARNING: {}",
+            missing_credential(&namespace::qualify(name))
+        ));
         DirectoryFile {
             path: format!("{CREDENTIALS}/{name}"),
             text: Some(String::new()),
@@ -107,6 +110,7 @@ async fn is_accepted(
     });
     let request = ApplyRequest {
         files: files.into_iter().map(Into::into).chain(stand_ins).collect(),
+        namespace: namespace::current().cloned(),
         // `apply` may get any name
         take_over: set.is_none(),
         ..ApplyRequest::default()
@@ -138,9 +142,8 @@ async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<
     let mut names = directory.used_credentials();
     names.retain(|name| !directory.credentials.contains_key(name));
     if !names.is_empty() {
-        for stored in client.credentials().await.unwrap_or_default() {
-            names.remove(&stored.name);
-        }
+        let stored = client.credentials().await.unwrap_or_default();
+        names.retain(|name| stored.iter().all(|it| it.name != namespace::qualify(name)));
     }
     names
 }

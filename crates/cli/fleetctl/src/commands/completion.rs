@@ -26,14 +26,22 @@ Example:
 const UNITS_IN_BASH: &str = r#"
 _fleetctl_units() {
     _fleetctl "$@"
-    if [[ $3 == --set || ($3 == promote && $2 != -*) ]]; then
-        COMPREPLY=($(compgen -W "$(fleetctl list-sets --no-legend --fields=set 2>/dev/null)" -- "$2"))
+    local -x FLEETCTL_NAMESPACE=${FLEETCTL_NAMESPACE:-${FLEET_NAMESPACE-}}
+    [[ ${COMP_LINE-} =~ --namespace[\ =]+([a-z0-9-]+)\  ]] && FLEETCTL_NAMESPACE=${BASH_REMATCH[1]}
+    local plain="s/^$FLEETCTL_NAMESPACE--//" sets
+    if [[ $3 == --namespace ]]; then
+        sets=$(fleetctl list-sets --namespace default --no-legend --fields=set 2>/dev/null)
+        COMPREPLY=($(compgen -W "$(sed -n 's/--.*//p' <<<"$sets")" -- "$2"))
+        return
+    elif [[ $3 == --set || ($3 == promote && $2 != -*) ]]; then
+        sets=$(fleetctl list-sets --no-legend --fields=set 2>/dev/null)
+        COMPREPLY=($(compgen -W "$(sed "$plain" <<<"$sets")" -- "$2"))
         return
     fi
     [[ $2 == -* || $3 == -* ]] && return
     case ${COMP_WORDS[1]} in
     load | start) ;;
-    cat | destroy | history | journal | move | restart | runs | status | stop | undo | unload | why)
+    cat | destroy | exec | history | journal | move | restart | runs | status | stop | undo | unload | why)
         compopt +o default +o bashdefault 2>/dev/null ;;
     *) return ;;
     esac
@@ -41,7 +49,7 @@ _fleetctl_units() {
     local word=${COMP_LINE:0:${COMP_POINT:-0}} units
     word=${word##*[[:space:]]}
     [[ $word == *"$2" ]] || word=$2
-    units=$(fleetctl list-unit-files --no-legend --fields=unit 2>/dev/null)
+    units=$(fleetctl list-unit-files --no-legend --fields=unit 2>/dev/null | sed "$plain")
     COMPREPLY=($(compgen -W "$units" -- "$word"))
     COMPREPLY=("${COMPREPLY[@]#"${word%"$2"}"}")
 }

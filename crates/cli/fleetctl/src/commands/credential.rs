@@ -43,7 +43,7 @@ pub(crate) enum CredentialCommand {
     /// Delete credentials that no unit names
     Delete {
         /// Names of the credentials
-        #[arg(required = true, value_name = "NAME")]
+        #[arg(required = true, value_name = "NAME", value_parser = crate::namespace::name())]
         names: Vec<String>,
     },
 }
@@ -52,6 +52,7 @@ pub(crate) enum CredentialCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CredentialSet {
     /// Name of the credential, as in `LoadCredential=NAME`
+    #[arg(value_parser = crate::namespace::name())]
     name: String,
     /// File with the value [default: standard input]
     file: Option<PathBuf>,
@@ -183,10 +184,11 @@ async fn delete(client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
 }
 
 async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode> {
-    let credentials = client
+    let mut credentials = client
         .credentials()
         .await
         .context("Unable to list the credentials")?;
+    credentials.retain(|it| crate::namespace::contains(&it.name));
     // scripts know the column as `SET`, which people take for the set of the credential
     let is_terminal = std::io::stdout().is_terminal();
     let time = if is_terminal { "CHANGED" } else { "SET" };

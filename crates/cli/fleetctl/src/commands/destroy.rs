@@ -29,7 +29,7 @@ pub(crate) struct Destroy {
         long,
         value_name = "NAME",
         conflicts_with = "units",
-        value_parser = clap::builder::NonEmptyStringValueParser::new()
+        value_parser = crate::namespace::name()
     )]
     set: Option<String>,
 }

@@ -16,7 +16,7 @@ use crate::output;
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Name of the set
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
     set: String,
     /// Number of the first deployment [default: the one before TO]
     from: Option<u64>,

@@ -175,6 +175,7 @@ fn query(options: &Options, machines: &[MachineSummary]) -> Vec<(&'static str, S
     for kind in &options.kind {
         query.push(("kind", kind.to_string()));
     }
+    query.extend(crate::namespace::current().map(|it| ("namespace", it.to_string())));
     for argument in &options.units_or_machines {
         // machine IDs may be given as lists show them: `1f8dd964...`
         let shortened_id = argument.strip_suffix("...");

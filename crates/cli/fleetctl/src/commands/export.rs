@@ -29,10 +29,11 @@ Example:
   fleetctl export backup && fleetctl import --dry-run backup";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let units = client
+    let mut units = client
         .units()
         .await
         .context("Error retrieving list of units from repository")?;
+    units.retain(|unit| crate::namespace::contains(&unit.name));
     let mut exported = Vec::with_capacity(units.len());
     export_dir::check_destination(&options.directory).context("Error exporting units")?;
     let mut trees = LocalTrees::default();

@@ -38,7 +38,7 @@ pub(super) struct Subject {
         long,
         value_name = "NAME",
         conflicts_with = "unit",
-        value_parser = clap::builder::NonEmptyStringValueParser::new()
+        value_parser = crate::namespace::name()
     )]
     pub(super) set: Option<String>,
 }

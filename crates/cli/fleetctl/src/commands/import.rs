@@ -142,7 +142,11 @@ async fn candidates(
     }
 }
 
-fn select(all: Vec<ImportCandidate>, selected: &[String]) -> anyhow::Result<Vec<ImportCandidate>> {
+fn select(
+    mut all: Vec<ImportCandidate>,
+    selected: &[String],
+) -> anyhow::Result<Vec<ImportCandidate>> {
+    all.retain(|candidate| crate::namespace::contains(&candidate.name));
     if selected.is_empty() {
         return Ok(all);
     }

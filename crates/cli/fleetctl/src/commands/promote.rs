@@ -16,7 +16,7 @@ use crate::{deployment, output};
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Name of the set
-    #[arg(value_name = "SET", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_name = "SET", value_parser = crate::namespace::name())]
     set: String,
     /// How long to wait.
     #[command(flatten)]

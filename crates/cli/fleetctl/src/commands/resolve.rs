@@ -32,7 +32,9 @@ Examples:
   fleetctl resolve web@1.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let resolution = client.resolve(&options.name).await;
+    let resolution = client
+        .resolve(&options.name, crate::namespace::current())
+        .await;
     let resolution = resolution.with_context(|| format!("Error resolving {}", options.name))?;
     if options.output == OutputFormat::Json {
         output::print_json(&resolution)?;

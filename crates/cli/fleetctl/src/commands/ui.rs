@@ -75,10 +75,10 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
 
 /// Returns the path and query of a view.
 fn parse_view(text: &str) -> Result<String, &'static str> {
-    let address = if text.contains('/') {
-        text.to_owned()
-    } else {
-        format!("/units/{text}")
+    let address = match crate::namespace::current() {
+        Some(namespace) if text == "/" => format!("/sets?namespace={namespace}"),
+        _ if text.contains('/') => text.to_owned(),
+        _ => format!("/units/{}", crate::namespace::qualify(text)),
     };
     let address: Option<Uri> = address.replace('\\', "%5C").parse().ok();
     let view = address.and_then(|address| Some(address.path_and_query()?.to_string()));

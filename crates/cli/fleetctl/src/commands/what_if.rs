@@ -182,12 +182,15 @@ async fn find_file(
     if let Ok(bytes) = local_file::read(&argument.path, MAX_SOURCE_BYTES) {
         let place = || argument.path.display().to_string();
         let file = UnitFile::parse(&bytes).with_context(place)?;
-        return match UnitName::parse(&argument.name) {
-            Ok(name) => trees
-                .pin_beside(&name, file, &argument.path)
-                .with_context(place),
+        let Ok(name) = UnitName::parse(&argument.name) else {
             // the cluster refuses the name
-            Err(_) => Ok(file),
+            return Ok(file);
+        };
+        let pinned = trees.pin_beside(&name, file, &argument.path);
+        let file = pinned.with_context(place)?;
+        return match crate::namespace::scope(client).await? {
+            Some(scope) => scope.translate(&name, &file).with_context(place),
+            None => Ok(file),
         };
     }
     if let Some(unit) = client.unit(&argument.name).await? {

@@ -14,8 +14,8 @@ use super::images::{self, Pulls};
 use super::{Quadlets, parse_source, present_units, quadlet_of};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::output;
 use crate::unit_argument::UnitArgument;
+use crate::{namespace, output};
 
 /// Reads the Quadlets of a directory and their drop-ins, without those of sub-directories.
 pub(crate) fn read_siblings(directory: &Path) -> Vec<SourceFile> {
@@ -106,7 +106,10 @@ impl LocalQuadlets {
     ) -> anyhow::Result<()> {
         let is_submitted = |name: &UnitName| {
             let mut names = submitted.iter().map(|(name, _)| *name);
-            names.any(|it| it == name || it.template().as_ref() == Some(name))
+            let name = namespace::qualify(name.as_str());
+            names.any(|it| {
+                it.as_str() == name || it.template().is_some_and(|it| it.as_str() == name)
+            })
         };
         let mut check = Check::default();
         for (directory, (quadlets, files)) in &mut self.0 {
@@ -161,7 +164,7 @@ pub(crate) async fn with_needed(
     let mut next = 0;
     while let Some(argument) = arguments.get(next).cloned() {
         next += 1;
-        let Ok(name) = UnitName::parse(&argument.name) else {
+        let Ok(name) = UnitName::parse(namespace::plain(&argument.name)) else {
             continue;
         };
         if argument.path.exists() {
@@ -178,7 +181,11 @@ pub(crate) async fn with_needed(
         let required = model::UnitSpec::new(&name, &own.file).starts;
         for (other, quadlet) in quadlets.iter().filter(|(other, _)| !other.is_template()) {
             let is_needed = required.contains(other) || starts_with_pod(quadlet, name.as_str());
-            if is_needed && arguments.iter().all(|it| it.name != other.as_str()) {
+            if is_needed
+                && arguments
+                    .iter()
+                    .all(|it| namespace::plain(&it.name) != other.as_str())
+            {
                 arguments.push(argument.for_sibling(other.as_str()));
             }
         }
@@ -221,9 +228,15 @@ pub(crate) async fn with_members(
     let belongs_to = if is_start { starts_with_pod } else { is_member };
     for (name, unit) in present_units(client).await? {
         let quadlet = Quadlet::of(&unit.file).filter(|_| !name.is_template());
-        let pod =
-            quadlet.and_then(|quadlet| pods.iter().find(|pod| belongs_to(&quadlet, &pod.name)));
-        if let Some(pod) = pod.filter(|_| arguments.iter().all(|it| it.name != name.as_str())) {
+        let pod = quadlet.and_then(|quadlet| {
+            pods.iter()
+                .find(|pod| belongs_to(&quadlet, namespace::plain(&pod.name)))
+        });
+        if let Some(pod) = pod.filter(|_| {
+            arguments
+                .iter()
+                .all(|it| namespace::plain(&it.name) != name.as_str())
+        }) {
             arguments.push(pod.for_sibling(name.as_str()));
         }
     }

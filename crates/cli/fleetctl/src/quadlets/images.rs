@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use api_types::v2::{ImageRequest, PullState};
 use client::{Client, ClientError};
+use model::requirements::{NAMESPACE, SECTION};
 use quadlet::{Quadlet, with_pinned_image};
 use unit_directory::PresentUnit;
 use unitfile::UnitName;
 
 use crate::format::short_id;
-use crate::output;
+use crate::{namespace, output};
 
 /// The status of the answer that no machine has podman.
 const NO_PODMAN: u16 = 409;
@@ -64,9 +65,12 @@ pub(super) async fn resolve(
         let file = known.map_or(quadlet.file.clone(), |pin| {
             with_pinned_image(&quadlet.file, pin)
         });
+        // the pull gets the credentials of the namespace
+        let in_namespace =
+            namespace::current().map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
         let request = ImageRequest {
-            unit: unit.to_string(),
-            text: file.to_string(),
+            unit: namespace::qualify(unit.as_str()),
+            text: file.to_string() + &in_namespace.unwrap_or_default(),
             login: login.clone(),
             machine_id: String::new(),
         };

@@ -66,6 +66,7 @@ pub(crate) fn running(hash: Hash) -> UnitState {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         start_request: 0,
         since: 0,
         ending: None,

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use agent_plan::FileState;
 use agent_plan::Version;
 use model::UnitSpec;
-use model::credentials::{EnvironmentFile, UsedCredential};
+use model::credentials::{EnvironmentFile, UsedCredential, credential_id};
 use unitfile::UnitName;
 
 use super::error::OrFileError as _;
@@ -45,7 +45,7 @@ const RECEIVED_CREDENTIALS: &str = "/run/credentials/@system";
 /// from a hypervisor. fleet.service writes it, because fleetd cannot read their directory.
 const SYSTEM_CREDENTIALS: &str = "system-credentials";
 
-/// The credentials of a unit by name.
+/// The credentials of a unit, by the names in its file.
 pub(crate) type Credentials = BTreeMap<String, Credential>;
 
 /// Where a credential comes from.
@@ -155,7 +155,8 @@ impl UnitFiles {
                 continue;
             };
             for used in &version.spec.credentials {
-                let value = fs::read(self.credential_directory(&name).join(&used.name));
+                let id = credential_id(&version.file, &used.name);
+                let value = fs::read(self.credential_directory(&name).join(id));
                 values.extend(value.map(|value| (used.clone(), value)));
             }
         }

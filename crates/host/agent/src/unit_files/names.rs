@@ -12,7 +12,7 @@ use agent_plan::Version;
 use dns::{UnitView, View};
 use model::names::{
     RELAY_INTERFACE, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET,
-    are_mentioned_in, resolver_is_mentioned_in,
+    are_mentioned_in, are_requested, resolver_is_mentioned_in,
 };
 use model::requirements::{RESOLVE_NAMES, SECTION};
 use quadlet::Quadlet;
@@ -25,6 +25,10 @@ use super::{
 };
 
 const DROP_IN: &str = "zz-fleet-names.conf";
+
+/// With nss-resolve, the C library ignores resolv.conf. It would ask systemd-resolved at a socket in this
+/// directory, and get the names of no namespace.
+const WITHOUT_RESOLVED: &str = "TemporaryFileSystem=/run/systemd/resolve:ro\n";
 
 impl UnitFiles {
     /// Gives a unit the names if it uses them. Returns whether systemd must reload its files.
@@ -41,7 +45,11 @@ impl UnitFiles {
         let quadlet = Quadlet::of(&version.file);
         let filter = filter::of_service(version, &self.directories);
         let is_filtered = filter.denies_any();
-        let mut view = View::default();
+        let namespace = version.spec.requirements.namespace.as_ref();
+        let mut view = View {
+            namespace: namespace.map(ToString::to_string),
+            ..View::default()
+        };
         match &quadlet {
             // podman's server may ask for the container, outside of the unit's control group
             Some(quadlet) => view.servers = quadlet.relayed_servers().unwrap_or_default(),
@@ -76,6 +84,7 @@ impl UnitFiles {
         }
         drop_in += &match quadlet {
             Some(_) => container_options(&own),
+            None if namespace.is_some() => format!("{WITHOUT_RESOLVED}{}", service_options(&own)),
             None => service_options(&own),
         };
         let directory = self.lasting_drop_in_directory(name);
@@ -131,7 +140,7 @@ fn lists_interfaces(file: &UnitFile) -> bool {
 fn uses_names(version: &Version, credentials: &Credentials) -> bool {
     let Version { file, spec, .. } = version;
     if spec.requirements.is_quadlet {
-        return file.is_enabled(SECTION, RESOLVE_NAMES);
+        return are_requested(file);
     }
     // only the machine's network has a route to the relay
     let has_own_network = file.is_enabled("Service", "PrivateNetwork")
@@ -146,6 +155,7 @@ fn uses_names(version: &Version, credentials: &Credentials) -> bool {
     if choice.is_some_and(|value| !value.trim().is_empty()) {
         return file.is_enabled(SECTION, RESOLVE_NAMES);
     }
-    (spec.requirements.files.is_some() && !shares_mounts(version))
+    are_requested(file)
+        || (spec.requirements.files.is_some() && !shares_mounts(version))
         || mentions::in_unit(version, credentials, are_mentioned_in)
 }

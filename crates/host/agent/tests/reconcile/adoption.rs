@@ -47,6 +47,7 @@ async fn new_agent_adopts_units_and_changes_nothing() {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         since: 0,
         ..state.clone()
     };

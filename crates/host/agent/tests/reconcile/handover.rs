@@ -126,6 +126,7 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         start_request: 0,
         since: 0,
         ending: None,

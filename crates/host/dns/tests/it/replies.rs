@@ -57,7 +57,7 @@ fn zone_with_instances(count: usize) -> Zone {
 fn reply(zone: Option<&Zone>, query: &[u8], transport: Transport) -> Message<Vec<u8>> {
     let query = Query::parse(query, transport, Role::Authority).unwrap();
     assert!(!query.must_be_forwarded());
-    Message::from_octets(query.reply(zone, 0).unwrap()).unwrap()
+    Message::from_octets(query.reply(zone, None, 0).unwrap()).unwrap()
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn damaged_input_gets_a_valid_reply_or_none() {
         );
         let bytes = damaged(&mut rng, valid);
         let query = Query::parse(&bytes, REMOTE, Role::Authority);
-        if let Some(reply) = query.and_then(|query| query.reply(Some(&zone), 7)) {
+        if let Some(reply) = query.and_then(|query| query.reply(Some(&zone), None, 7)) {
             let message = Message::from_octets(reply.as_slice()).unwrap();
             assert!(
                 reply.len() <= 1232 && message.iter().all(|it| it.is_ok()),

@@ -166,3 +166,51 @@ fn a_socket_leaves_its_name_while_its_service_is_unhealthy() {
         assert_eq!(records(&cluster, "db"), addresses);
     }
 }
+
+#[test]
+fn a_namespace_has_the_short_names_to_itself() {
+    let mut cluster = three_machines();
+    run(&mut cluster, "db.service", "m1", "");
+    run(&mut cluster, "mail@1.service", "m1", "Port=smtp:25");
+    run(&mut cluster, "staging--db.service", "m2", "");
+    run(
+        &mut cluster,
+        "staging--web@1.service",
+        "m2",
+        "Port=http:auto",
+    );
+    let ports = &mut state(&mut cluster, "staging--web@1.service").ports;
+    ports.insert("http".to_owned(), 20001);
+    let seen = |cluster: &Cluster, name: &str| {
+        let (zone, staging) = (Zone::of(cluster), "staging".parse().ok());
+        let records = zone.records(&model::names::cluster_name(staging.as_ref(), name))?;
+        let addresses = records.addresses.iter().map(ToString::to_string);
+        let targets = records.targets.iter().map(|it| {
+            format!(
+                "{}:{}",
+                model::names::name_in(staging.as_ref(), &it.host),
+                it.port
+            )
+        });
+        Some(Vec::from_iter(addresses.chain(targets)).join(" "))
+    };
+    for (name, inside, outside) in [
+        ("db", Some("10.0.0.2"), "10.0.0.1"),
+        ("staging--db", Some("10.0.0.2"), "10.0.0.2"),
+        ("default--db", Some("10.0.0.1"), "10.0.0.1"),
+        ("n1.member", Some("10.0.0.1"), "10.0.0.1"),
+        ("mail", None, "10.0.0.1 1.mail:25"),
+        ("default--web", None, "unknown"),
+        (
+            "_smtp._tcp.default--mail",
+            Some("1.default--mail:25"),
+            "1.mail:25",
+        ),
+        ("_http._tcp.web", Some("1.staging--web:20001"), "unknown"),
+    ] {
+        assert_eq!(seen(&cluster, name).as_deref(), inside, "{name}");
+        assert_eq!(records(&cluster, name), outside, "{name}");
+    }
+    state(&mut cluster, "staging--db.service").active = "failed".to_owned();
+    assert_eq!(seen(&cluster, "db").as_deref(), Some(""));
+}

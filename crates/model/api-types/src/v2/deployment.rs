@@ -14,6 +14,12 @@ use model::deployment::{self, Action, CredentialAction, Phase, Progress, Variabl
 pub struct ApplyRequest {
     /// The files.
     pub files: Vec<DirectoryFile>,
+    /// The namespace of the set, and of all that the directory has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<model::Namespace>,
+    /// Whether to accept paths and names that a unit of another namespace uses, too.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub allow_shared: bool,
     /// Whether to remove the units and credentials of the set that the directory does not have.
     #[serde(skip_serializing_if = "Not::not")]
     pub prune: bool,

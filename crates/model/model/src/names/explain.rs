@@ -6,15 +6,21 @@ use unitfile::UnitName;
 
 use super::labels::UnitNaming;
 use super::zone::{Selector, split_selector};
-use super::{DOMAIN, MEMBER, Records, Zone};
+use super::{DOMAIN, MEMBER, Records, Zone, cluster_name};
 use super::{NamedUnit, Resolution};
 use crate::endpoints::{Availability, UnitCopy};
-use crate::{Cluster, DesiredState};
+use crate::{Cluster, DesiredState, Namespace};
 
 /// Resolves a name with or without the domain, or the name of a unit.
 pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
+    explain_in(cluster, None, text)
+}
+
+/// Like [`explain`], for the units of a namespace.
+pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) -> Resolution {
+    let unit = namespace.map_or_else(|| text.to_owned(), |it| it.qualify(text));
     let naming = UnitNaming::of(cluster);
-    let name = match find_unit(cluster, text) {
+    let name = match find_unit(cluster, &unit) {
         Some(unit) => match naming
             .instance(unit)
             .unwrap_or_else(|| naming.service(unit))
@@ -27,7 +33,7 @@ pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
                 };
             }
         },
-        None => without_domain(text),
+        None => cluster_name(namespace, &without_domain(text)),
     };
     let zone = Zone::of(cluster);
     let (records, (selector, node)) = (zone.records(&name), split_selector(&name));

@@ -84,7 +84,8 @@ impl Zone {
         if name.is_empty() && selector == Selector::All {
             return Some(Records::default());
         }
-        let node = self.nodes.get(name)?;
+        let node = self.nodes.get(name);
+        let node = node.or_else(|| self.nodes.get(&super::cluster_name(None, name)))?;
         let mut records = Records::default();
         match selector {
             Selector::All => {

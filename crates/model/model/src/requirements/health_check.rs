@@ -10,6 +10,7 @@ use super::option_names::{
     HEALTH_CHECK, HEALTH_CHECK_ACTION, HEALTH_CHECK_FAILURES, HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_START, HEALTH_CHECK_TIMEOUT,
 };
+use super::port::{AutoPorts, auto_ports, port_variable};
 use super::section::Section;
 use super::{RequirementsError, SECTION};
 use crate::kind::is_job;
@@ -26,6 +27,7 @@ const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=DAY;
 const START_PERIODS: RangeInclusive<Duration> = Duration::ZERO..=DAY;
 
 const EXPECTED: &str = "http://HOST[:PORT][/PATH], https://..., tcp://HOST:PORT or a command";
+const EXPECTED_PORT: &str = "a URL without variables, apart from $PORT_NAME with Port=name:auto";
 const EXPECTED_COMMAND: &str =
     "one command, without a prefix such as + or -; use /bin/sh -c '...' for several";
 
@@ -73,6 +75,9 @@ pub struct ProbeAddress {
     pub port: u16,
     /// Host and port as the option has them.
     pub authority: String,
+    /// The name of the `Port=NAME:auto` whose variable stands for the port. The port is 0 until
+    /// [`HealthCheck::with_ports`] sets it.
+    pub auto_port: Option<String>,
 }
 
 /// What becomes of an unhealthy unit, apart from leaving the endpoints.
@@ -85,6 +90,19 @@ pub enum HealthAction {
 }
 
 impl HealthCheck {
+    /// Returns the check of a copy whose machine has chosen these ports.
+    #[must_use]
+    pub fn with_ports(&self, chosen: &AutoPorts) -> HealthCheck {
+        let mut check = self.clone();
+        if let Probe::Http { address, .. } | Probe::Tcp(address) = &mut check.probe
+            && let Some(port) = address.auto_port.as_ref().and_then(|it| chosen.get(it))
+        {
+            address.port = *port;
+            address.authority += &format!(":{port}");
+        }
+        check
+    }
+
     /// Reads the options, and ignores invalid values. An empty `HealthCheck=` removes the check.
     pub(super) fn from_section(section: &Section<'_>) -> Option<HealthCheck> {
         let line = probe_line(section).filter(|_| keeps_running(section))?;
@@ -153,7 +171,8 @@ fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str>
     if first.contains("://") {
         let parts = Vec::from_iter(line.split("%%").map(|part| section.expand(part)));
         let url = parts.join("%");
-        return parse_url(&url).ok_or_else(|| expected_of_url(&url));
+        let (url, auto_port) = split_auto_port(section, &url)?;
+        return parse_url(&url, auto_port.as_deref()).ok_or_else(|| expected_of_url(&url));
     }
     let program = first.trim_matches(['"', '\'']);
     if program.starts_with(['+', '!', '-', '@', ':', '|']) || words.any(|word| word == ";") {
@@ -182,19 +201,41 @@ fn expected_of_url(url: &str) -> &'static str {
     }
 }
 
-fn parse_url(text: &str) -> Option<Probe> {
+/// Takes a variable out of the place of the port: `http://localhost:$PORT_HTTP/health`. Also returns the
+/// name of its port.
+fn split_auto_port(
+    section: &Section<'_>,
+    url: &str,
+) -> Result<(String, Option<String>), &'static str> {
+    let (before, rest) = url.split_once(":$").unwrap_or((url, ""));
+    let is_in_path = before.matches('/').count() > 2;
+    if rest.is_empty() || is_in_path {
+        return Ok((url.to_owned(), None));
+    }
+    let (variable, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let mut names = auto_ports(section).into_iter();
+    let name = names.find(|name| port_variable(name) == variable.trim_matches(['{', '}']));
+    Ok((format!("{before}{path}"), Some(name.ok_or(EXPECTED_PORT)?)))
+}
+
+fn parse_url(text: &str, auto_port: Option<&str>) -> Option<Probe> {
     let uri: Uri = text.parse().ok()?;
     let authority = uri.authority()?;
     let host = authority.host();
     // this also refuses a user and password, which every viewer could read
     let port = match authority.as_str().strip_prefix(host)? {
         "" => None,
+        _ if auto_port.is_some() => return None,
         port => Some(port.strip_prefix(':')?.parse::<u16>().ok()?),
     };
     let address = |default: Option<u16>| {
         Some(ProbeAddress {
             host: Some(host.trim_matches(['[', ']']).to_owned()).filter(|it| !it.is_empty())?,
-            port: port.or(default).filter(|port| *port != 0)?,
+            port: match auto_port {
+                Some(_) => 0,
+                None => port.or(default).filter(|port| *port != 0)?,
+            },
+            auto_port: auto_port.map(str::to_owned),
             authority: authority.to_string(),
         })
     };

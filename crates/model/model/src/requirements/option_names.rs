@@ -59,6 +59,8 @@ pub const VOLUME_BACKUP: &str = "VolumeBackup";
 pub(super) const VOLUME_DUMP: &str = "VolumeDump";
 /// The options that all units of a volume have in common.
 pub const VOLUME_OPTIONS: [&str; 3] = [VOLUME_MODE, VOLUME_SIZE, VOLUME_MAX_LOSS];
+/// Written for `--namespace`; see [`namespace`](crate::namespace).
+pub const NAMESPACE: &str = "Namespace";
 /// See [`files`](crate::files).
 pub const FILES: &str = "Files";
 /// Written by fleetctl; see [`files`](crate::files).
@@ -78,7 +80,8 @@ pub const QUADLET_USES: &str = "QuadletUses";
 pub const IMAGE_VERSION: &str = "ImageVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 53] = [
+pub const ALL: [&str; 54] = [
+    NAMESPACE,
     MACHINE_ID,
     MACHINE_OF,
     MACHINE_METADATA,
@@ -151,13 +154,14 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 27] = [
+const WITHOUT_PLACEMENT: [&str; 28] = [
     VOLUME_MODE,
     VOLUME_PATH,
     VOLUME_SIZE,
     VOLUME_MAX_LOSS,
     VOLUME_BACKUP,
     VOLUME_DUMP,
+    NAMESPACE,
     PORT,
     STOP_DELAY,
     HEALTH_CHECK,
@@ -188,8 +192,9 @@ pub fn has_placement(file: &UnitFile) -> bool {
 }
 
 /// The options that take effect when a unit starts.
-const READ_AT_START: [&str; 10] = [
+const READ_AT_START: [&str; 11] = [
     VOLUME_MODE,
+    NAMESPACE,
     FENCE,
     ADDRESS,
     CREDENTIAL_VERSION,

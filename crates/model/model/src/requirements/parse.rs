@@ -74,6 +74,8 @@ impl Requirements {
             fence: section.is_enabled(FENCE) || super::is_replicated(section.file),
             addresses: addresses(section),
             ports: ports(section),
+            auto_ports: super::port::auto_ports(section),
+            namespace: crate::Namespace::of(section.file),
             stop_delay: seconds(section, STOP_DELAY),
             health_check: HealthCheck::from_section(section).map(Box::new),
             reschedule_after: reschedule_after(section),

@@ -1,8 +1,14 @@
 //! Where a unit listens: `Port=`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Requirements;
+use super::option_names::PORT;
+use super::section::Section;
+
 /// What `Port=` accepts, for error messages.
 pub(super) const EXPECTED: &str =
-    "a port from 1 to 65535, optionally with a name: 8080 or metrics:9100";
+    "a port from 1 to 65535 or auto, optionally with a name: 8080, metrics:9100 or http:auto";
 
 /// A port on which a unit listens.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,22 +19,64 @@ pub struct Port {
     pub name: String,
 }
 
+/// The numbers that a machine has chosen for `Port=NAME:auto`, by name.
+pub type AutoPorts = BTreeMap<String, u16>;
+
 impl Port {
-    /// Parses `[NAME:]NUMBER`. A name begins with a letter, so that no IP address passes as one.
+    /// Parses `[NAME:]NUMBER`.
     pub(super) fn parse(text: &str) -> Option<Port> {
-        let is_name = |name: &str| {
-            name.starts_with(|c: char| c.is_ascii_alphabetic())
-                && name
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-        };
-        let named = text.split_once(':').filter(|(name, _)| is_name(name));
-        let (name, number) = named.unwrap_or(("", text));
+        let (name, number) = split_name(text);
         Some(Port {
             number: number.parse().ok().filter(|number| *number > 0)?,
             name: name.to_owned(),
         })
     }
+}
+
+impl Requirements {
+    /// Returns the requirements of a copy whose machine has chosen these ports.
+    #[must_use]
+    pub fn with_ports(&self, chosen: &AutoPorts) -> Requirements {
+        let mut requirements = self.clone();
+        let ports = self.auto_ports.iter().filter_map(|name| {
+            let (number, name) = (*chosen.get(name)?, name.clone());
+            Some(Port { number, name })
+        });
+        requirements.ports.extend(ports);
+        requirements
+    }
+}
+
+/// The environment variable with the number of `Port=NAME:auto`: `PORT_HTTP`, or `PORT` without a name.
+pub fn port_variable(name: &str) -> String {
+    match name {
+        "" => "PORT".to_owned(),
+        name => format!("PORT_{}", name.to_ascii_uppercase().replace('-', "_")),
+    }
+}
+
+/// Parses `[NAME:]auto`, and returns the name.
+pub(super) fn parse_auto(text: &str) -> Option<&str> {
+    let (name, number) = split_name(text);
+    (number == "auto").then_some(name)
+}
+
+pub(super) fn auto_ports(section: &Section<'_>) -> BTreeSet<String> {
+    let values = section.values(PORT);
+    let names = values.filter_map(|text| parse_auto(&text).map(str::to_owned));
+    names.collect()
+}
+
+/// A name begins with a letter, so that no IP address passes as one.
+fn split_name(text: &str) -> (&str, &str) {
+    let is_name = |name: &str| {
+        name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
+    let named = text.split_once(':').filter(|(name, _)| is_name(name));
+    named.unwrap_or(("", text))
 }
 
 #[cfg(test)]

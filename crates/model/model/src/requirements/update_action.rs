@@ -3,7 +3,10 @@
 use unitfile::{UnitFile, UnitOption};
 
 use super::SECTION;
-use super::option_names::{ADDRESS, FILES, FILES_VERSION, MOVE_ORDER, UPDATE_MODE, is_read_later};
+use super::option_names::{
+    ADDRESS, FILES, FILES_VERSION, MOVE_ORDER, PORT, UPDATE_MODE, is_read_later,
+};
+use super::port::parse_auto;
 
 /// The value of `UpdateMode=` with which new files of a unit need only a reload.
 pub(super) const RELOAD: &str = "reload";
@@ -43,6 +46,7 @@ impl UpdateAction {
             (SECTION, MOVE_ORDER) if file.values(SECTION, ADDRESS).next().is_some() => {
                 UpdateAction::Restart
             }
+            (SECTION, PORT) if parse_auto(option.value.trim()).is_some() => UpdateAction::Restart,
             (SECTION, name) if is_read_later(name) => UpdateAction::Keep,
             _ => UpdateAction::Restart,
         }

@@ -1,7 +1,7 @@
 //! Validates the `[X-Fleet]` section of a unit that is being submitted.
 
 use unitfile::quote::quoted;
-use unitfile::{UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName, UnitType};
 
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
@@ -21,6 +21,7 @@ use crate::credentials::split_version;
 use crate::fence::{FenceError, max_stop_time};
 use crate::glob::Pattern;
 use crate::limits::{self, LimitExceeded};
+use crate::namespace::{self, Namespace};
 use crate::resources::{parse_cpu, parse_memory};
 use crate::rollout::MAX_SETTLE_TIME;
 use crate::time_span::parse_time_span;
@@ -57,6 +58,10 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     instances::check(unit, file)?;
     super::quadlet::check(unit, file)?;
     super::files::check(unit, file)?;
+    check_namespace(unit, &section)?;
+    if !requirements.auto_ports.is_empty() && unit.unit_type() != UnitType::Service {
+        return Err(RequirementsError::AutoPort);
+    }
     // The values of a template may contain specifiers, which only its instances expand.
     if section.unit.is_some() {
         check_weights(&section)?;
@@ -134,6 +139,12 @@ pub enum RequirementsError {
     /// An option of services in a job, or in a unit of another type.
     #[error("{0} can only be used in a service that keeps running")]
     NotService(&'static str),
+    /// `Port=auto` in a unit that has no environment.
+    #[error("only a service can have Port=auto: it gets the number in its environment")]
+    AutoPort,
+    /// `Namespace=` in a unit whose name lacks the prefix.
+    #[error("Namespace={0} is written by \"fleetctl --namespace {0}\": remove it from the file")]
+    Namespace(Namespace),
     /// `Fence=` in a unit that cannot be fenced.
     #[error(transparent)]
     Fence(#[from] FenceError),
@@ -252,6 +263,17 @@ fn check_option_names(file: &UnitFile) -> Result<(), RequirementsError> {
     }
 }
 
+fn check_namespace(unit: &UnitName, section: &Section<'_>) -> Result<(), RequirementsError> {
+    let (option, file) = (option_names::NAMESPACE, section.file);
+    let values = file.values(SECTION, option).map(str::to_owned);
+    let is_valid = |name: &str| name.parse::<Namespace>().is_ok();
+    check_values(values, option, is_valid, namespace::EXPECTED)?;
+    match Namespace::of(file) {
+        Some(it) if !it.contains(unit.as_str()) => Err(RequirementsError::Namespace(it)),
+        _ => Ok(()),
+    }
+}
+
 fn check_metadata(section: &Section<'_>) -> Result<(), RequirementsError> {
     let items = section.items(&[LEGACY_METADATA, MACHINE_METADATA]);
     match items
@@ -337,7 +359,8 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(CPU_RESERVATION, &is_cpu, "a percentage such as 50%")?;
     let is_address = |value: &str| value.parse::<UnitAddress>().is_ok();
     check(ADDRESS, &is_address, address::EXPECTED)?;
-    check(PORT, &|value| Port::parse(value).is_some(), port::EXPECTED)?;
+    let is_port = |value: &str| Port::parse(value).is_some() || port::parse_auto(value).is_some();
+    check(PORT, &is_port, port::EXPECTED)?;
     check(MAX_PER_MACHINE, &is_positive, "a positive number")?;
     check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
     check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;

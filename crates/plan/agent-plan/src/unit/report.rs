@@ -79,6 +79,7 @@ impl Unit {
             order: self.orders.result(),
             health: self.reported_health(),
             will_not_elapse: false,
+            ports: model::requirements::AutoPorts::new(),
         })
     }
 

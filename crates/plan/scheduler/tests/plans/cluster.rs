@@ -31,6 +31,7 @@ fn state(current: DesiredState) -> UnitState {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         start_request: 0,
         since: 0,
         ending: None,

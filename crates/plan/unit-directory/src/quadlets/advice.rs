@@ -94,7 +94,13 @@ fn check_variables(member: &mut Member) {
     if service.any(|it| ["EnvironmentFile", "PassEnvironment"].contains(&&*it.name)) {
         return;
     }
-    let defined = Vec::from_iter(file.values("Service", "Environment")).join(" ");
+    let mut defined = Vec::from_iter(file.values("Service", "Environment")).join(" ");
+    let ports = model::Requirements::from_unit_file(&member.service, &file).auto_ports;
+    defined.extend(
+        ports
+            .iter()
+            .map(|it| model::requirements::port_variable(it) + "="),
+    );
     let options = file.section(member.quadlet.kind().section());
     let texts = Vec::from_iter(options.map(|it| it.value.replace("$$", "")));
     let names = texts.iter().flat_map(|text| text.split("${").skip(1));

@@ -37,6 +37,29 @@ pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<St
             notes.push(format!("Together on one machine: {}", names.join(", ")));
         }
     }
+    notes.extend(members.iter_mut().flat_map(follow_networks));
+    notes
+}
+
+/// Places a Quadlet beside the networks that it joins in other sets. Returns a note about each.
+fn follow_networks(member: &mut Member) -> Vec<String> {
+    let is_pinned =
+        member.implied.has_fleet("MachineID") || requirements(member).machine_id.is_some();
+    let mut notes = Vec::new();
+    for network in std::mem::take(&mut member.joined) {
+        if is_global(member) {
+            let message = format!(
+                "the unit is global, but {network} is on one machine; give that network Global=yes"
+            );
+            member.refuse("Network=", message);
+        } else if !is_pinned {
+            member.implied.add_fleet("MachineOf", &network);
+            notes.push(format!(
+                "{} runs beside {network} of another set",
+                file_name(member)
+            ));
+        }
+    }
     notes
 }
 
@@ -237,6 +260,8 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
             follower.refuse("", message);
         }
         let (quadlet, is_sticky) = (follower.quadlet.clone(), is_sticky(follower));
+        let joined = std::mem::take(&mut follower.joined);
+        members[anchor].joined.extend(joined);
         choose_for(&mut members[anchor], &quadlet, is_sticky, &services);
     }
     true

@@ -5,22 +5,33 @@ use std::time::Duration;
 
 use model::Requirements;
 use model::credentials::used_credentials;
-use model::requirements::{QUADLET_USES, stop_dependencies};
-use quadlet::{DEPENDENCIES, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
+use model::requirements::{QUADLET_USES, SECTION, stop_dependencies};
+use quadlet::{DEPENDENCIES, Quadlet, QuadletKind, QuadletName, REGISTRY_LOGIN, Used};
 
-use super::{Member, health};
+use super::{Member, Surroundings, health};
 use crate::{FileKind, SourceFile};
 
 /// `TimeoutStopSec=` of a fenced container. It may run for twice as long after its machine's lease.
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
+pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
     let known = members.iter().map(|it| Used::new(&it.quadlet, &it.service));
-    let known: BTreeMap<QuadletName, Used> = known.map(|it| (it.name.clone(), it)).collect();
+    let mut known: BTreeMap<QuadletName, Used> = known.map(|it| (it.name.clone(), it)).collect();
+    let mut networks = networks_of_cluster(around);
+    networks.retain(|name, _| !known.contains_key(name));
+    known.extend(
+        networks
+            .iter()
+            .map(|(name, (used, _))| (name.clone(), used.clone())),
+    );
     let login = FileKind::Credential(REGISTRY_LOGIN.to_owned());
     let has_login = files.iter().any(|file| file.kind == login);
     for member in members {
         dependencies(member, &known);
+        let references = member.quadlet.references();
+        let joined = references.iter().filter_map(|name| networks.get(name));
+        let joined = joined.filter(|(_, is_global)| !is_global);
+        member.joined = joined.map(|(used, _)| used.service.clone()).collect();
         network_owner(member, &known);
         credentials(member, has_login);
         ports(member);
@@ -50,6 +61,18 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile]) {
             }
         }
     }
+}
+
+/// The networks that a Quadlet may join, each with whether it is on all machines. Those of the
+/// directory's own namespace take precedence.
+fn networks_of_cluster(around: &Surroundings<'_>) -> BTreeMap<QuadletName, (Used, bool)> {
+    let units = around.outside.iter().chain(around.present);
+    let networks = units.filter_map(|(service, unit)| {
+        let name = QuadletName::of(&unit.file).filter(|it| it.kind == QuadletKind::Network)?;
+        let used = Used::new(&Quadlet::of(&unit.file)?, service);
+        Some((name, (used, unit.file.is_enabled(SECTION, "Global"))))
+    });
+    networks.collect()
 }
 
 fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {

@@ -86,6 +86,7 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             is_plain: true,
             is_shadowed: false,
             implied: Implied::default(),
+            joined: Vec::new(),
             data: Vec::new(),
             problems: Vec::new(),
         })
@@ -259,6 +260,7 @@ impl<'a> Reader<'a> {
             is_plain: false,
             is_shadowed,
             implied: Implied::default(),
+            joined: Vec::new(),
             data: Vec::new(),
             problems: Vec::new(),
         })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
-use model::protocol::{ADDRESSES, HEALTH_CHECKS, UPDATE_OPTIONS};
+use model::protocol::{ADDRESSES, HEALTH_CHECKS, NAMESPACES, UPDATE_OPTIONS};
 use model::requirements::later_update_option;
 use model::{Cluster, DesiredState, Requirements};
 use unitfile::UnitName;
@@ -62,6 +62,8 @@ impl<'a> ChangedUnit<'a> {
         let options = [
             (!it.addresses.is_empty(), "Address", ADDRESSES),
             (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
+            (it.namespace.is_some(), "Namespace", NAMESPACES),
+            (!it.auto_ports.is_empty(), "Port=auto", NAMESPACES),
         ];
         let used = options
             .into_iter()
@@ -132,8 +134,9 @@ fn launched_with_addresses<'a>(
 fn check_releases(unit: &ChangedUnit<'_>, cluster: &Cluster) -> Result<(), RequestError> {
     for (option, protocol) in unit.new_options() {
         if let Some(machine) = cluster.machine_without(protocol) {
+            let sign = if option.contains('=') { "" } else { "=" };
             return Err(RequestError::conflict(format!(
-                "{option}= cannot be used before all machines are upgraded: machine {} runs fleetd {}",
+                "{option}{sign} cannot be used before all machines are upgraded: machine {} runs fleetd {}",
                 machine.id.short(),
                 machine.version
             )));

@@ -28,8 +28,13 @@ use crate::request::{QueryParameters, read_body, read_json};
 use crate::worker;
 
 /// `GET /fleet/v2/credentials`
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let namespace = query.namespace()?;
     let mut credentials = api.latest_credentials().await?;
+    credentials.retain(|it| crate::selection::is_in(namespace.as_ref(), &it.name));
     if !credentials.is_empty() {
         let mut users = api.credential_users().await?;
         for credential in &mut credentials {

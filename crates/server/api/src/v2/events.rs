@@ -9,6 +9,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use members::ClientLimits;
+use model::Namespace;
 use model::event::EventKind;
 use model::glob;
 use records::{EventRecord, EventWatch};
@@ -76,11 +77,14 @@ struct EventFilter {
 impl EventsRequest {
     fn from_query(query: &[(String, String)]) -> Result<Self, String> {
         let mut request = EventsRequest::default();
-        let filter = &mut request.filter;
+        let (filter, mut namespace) = (&mut request.filter, None);
         for (name, value) in query.iter().filter(|(_, value)| !value.is_empty()) {
             let not_a_number = || format!("{name} must be a number, not {value:?}");
             match name.as_str() {
                 "unit" => filter.units.push(value.clone()),
+                "namespace" => {
+                    namespace = Namespace::parse_optional(value).map_err(|it| it.to_string())?;
+                }
                 "machine" => filter.machines.push(value.clone()),
                 "kind" => filter.kinds.push(parse_kind(value)?),
                 "since" => filter.since = Some(value.parse().map_err(|_| not_a_number())?),
@@ -89,6 +93,16 @@ impl EventsRequest {
                 "follow" => request.follow = !matches!(value.as_str(), "0" | "false"),
                 _ => {}
             }
+        }
+        if let Some(namespace) = namespace {
+            if filter.units.is_empty() && filter.machines.is_empty() {
+                filter.units.push("*".to_owned());
+            }
+            filter.units = filter
+                .units
+                .iter()
+                .map(|it| namespace.qualify(it))
+                .collect();
         }
         Ok(request)
     }

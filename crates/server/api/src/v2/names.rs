@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
+use model::names::explain_in;
 
 use crate::error::ApiError;
+use crate::request::QueryParameters;
 use crate::{Api, json};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
+    query: QueryParameters,
 ) -> Result<Response, ApiError> {
-    let resolution = api.query(move |it| model::names::explain(it.cluster(), &name));
+    let namespace = query.namespace()?;
+    let resolution = api.query(move |it| explain_in(it.cluster(), namespace.as_ref(), &name));
     Ok(json::response(&resolution.await?))
 }

@@ -24,6 +24,7 @@ use unitfile::UnitName;
 
 use crate::error::ApiError;
 use crate::request::{QueryParameters, read_json};
+use crate::selection::is_in;
 use crate::{Api, json, worker};
 
 /// `GET /fleet/v2/sets`. With `brief=1`, no unit is read or counted.
@@ -31,9 +32,14 @@ pub(crate) async fn list(
     State(api): State<Arc<Api>>,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
+    let namespace = query.namespace()?;
+    let respond = |mut sets: Vec<Set>| {
+        sets.retain(|set| is_in(namespace.as_ref(), &set.name));
+        Ok(json::response(&sets))
+    };
     if query.is_on("brief") {
         let cluster = api.read_records(&[RecordKind::Sets]).await?;
-        return Ok(json::response(&sets(&cluster)));
+        return respond(sets(&cluster));
     }
     let kinds = [
         RecordKind::Files,
@@ -43,7 +49,7 @@ pub(crate) async fn list(
         RecordKind::Targets,
         RecordKind::Units,
     ];
-    Ok(json::response(&api.list(&kinds, sets).await?))
+    respond(api.list(&kinds, sets).await?)
 }
 
 fn sets(cluster: &Cluster) -> Vec<Set> {

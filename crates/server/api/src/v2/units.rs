@@ -19,8 +19,10 @@ use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::json::{self, Object, from_fields};
+use crate::request::QueryParameters;
 use crate::request::{read_body, read_json};
 use crate::rules::{RequestError, UnitRequest, WriteMode};
+use crate::selection::is_in;
 use crate::snapshot::Snapshot;
 use crate::worker;
 use crate::write_units::Accepted;
@@ -39,7 +41,11 @@ fn unwrap_units<E>(units: Vec<Object<v1::Unit>>) -> Result<Vec<v1::Unit>, E> {
 }
 
 /// `GET /fleet/v2/units` lists all units without their files.
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let namespace = query.namespace()?;
     let kinds = [
         RecordKind::Files,
         RecordKind::Rollouts,
@@ -47,7 +53,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
         RecordKind::Targets,
         RecordKind::Units,
     ];
-    Ok(json::response(&api.list(&kinds, summaries).await?))
+    let mut units = api.list(&kinds, summaries).await?;
+    units.retain(|it| is_in(namespace.as_ref(), &it.name));
+    Ok(json::response(&units))
 }
 
 pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {

@@ -150,6 +150,7 @@ impl TestApi {
                     start_failed: false,
                     health: None,
                     will_not_elapse: false,
+                    ports: Default::default(),
                     start_request: 0,
                     since: 0,
                     ending: None,

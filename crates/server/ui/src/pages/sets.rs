@@ -6,34 +6,48 @@ use axum::extract::Query;
 use maud::{Markup, html};
 use model::deployment::Phase;
 use model::text::unit_count;
+use serde::Deserialize;
 
 use crate::Visit;
 use crate::error::Result;
-use crate::links::{set_link, set_path, unit_link};
+use crate::links::{set_link, set_path, unit_link, with_query};
+use crate::namespaces;
 use crate::page::{Page, Section};
 use crate::paging;
 use crate::widgets::{Health, ago, command, excerpt, table};
 
 const PAGE_SIZE: usize = 100;
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Filter {
+    namespace: String,
+    page: usize,
+}
+
 pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
-    Query(parameters): Query<paging::Parameters>,
+    Query(parameters): Query<Filter>,
 ) -> Result<Page> {
     let mut sets = visit.client.sets().await?;
+    let selected = parameters.namespace.as_str();
+    let tabs = namespaces::tabs("/sets", sets.iter().map(|set| set.name.as_str()), selected);
+    sets.retain(|set| namespaces::contains(selected, &set.name));
+    let address = with_query("/sets", &[("namespace", selected)]);
     sets.sort_by_key(|set| {
         (
             set.down == 0,
             set.deployment.as_ref().map_or(Health::Good, health),
         )
     });
-    let (shown, pages) = paging::page(&sets, PAGE_SIZE, parameters.page, "/sets");
+    let (shown, pages) = paging::page(&sets, PAGE_SIZE, parameters.page, &address);
     let rows = shown.iter().map(|set| {
         let latest = html! { @if let Some(it) = &set.deployment { (summary(it, visit.now)) } };
         [set_link(&set.name), units(set), latest]
     });
     let body = html! {
         h1 { "Applications" }
+        (tabs)
         section {
             @if sets.is_empty() {
                 p.muted { "No applications. " (command("apply", &["DIR"])) " deploys a directory of unit files." }

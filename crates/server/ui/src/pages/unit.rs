@@ -177,7 +177,7 @@ async fn resources(client: &Client, unit: &UnitStatus) -> Markup {
     }
     let selected = std::slice::from_ref(&unit.name);
     let (resolution, endpoints, usage) = tokio::join!(
-        client.resolve(&unit.name),
+        client.resolve(&unit.name, None),
         client.unit_endpoints(selected, None),
         client.usage(selected, None)
     );

@@ -10,6 +10,7 @@ use crate::Visit;
 use crate::error::Result;
 use crate::links::with_query;
 use crate::machine_index::MachineIndex;
+use crate::namespaces;
 use crate::page::{Page, Section};
 use crate::paging;
 use crate::unit_row::{self, UnitRow};
@@ -32,6 +33,7 @@ pub(crate) struct Filter {
     /// A part of the name, or a pattern.
     q: String,
     state: String,
+    namespace: String,
     page: usize,
 }
 
@@ -46,10 +48,20 @@ pub(crate) async fn get(
     let search = filter.q.trim().to_lowercase();
     let found = units.iter().filter(|unit| {
         let name = unit.name.to_lowercase();
-        name.contains(&search) || glob::matches(&search, &name)
+        namespaces::contains(&filter.namespace, &unit.name)
+            && (name.contains(&search) || glob::matches(&search, &name))
     });
     let found = unit_row::rows(found, visit.now);
-    let address = |state| with_query("/units", &[("q", &filter.q), ("state", state)]);
+    let address = |state| {
+        with_query(
+            "/units",
+            &[
+                ("q", &filter.q),
+                ("state", state),
+                ("namespace", &filter.namespace),
+            ],
+        )
+    };
     let selected: Vec<_> = found
         .iter()
         .filter(|row| has_state(row, &filter.state))
@@ -66,9 +78,11 @@ pub(crate) async fn get(
             h1 { "Units" }
             form.search role="search" {
                 input type="search" name="q" value=(filter.q) placeholder="Name or pattern" aria-label="Name or pattern";
+                @if !filter.namespace.is_empty() { input type="hidden" name="namespace" value=(filter.namespace); }
                 button { "Search" }
             }
         }
+        (namespaces::tabs("/units", units.iter().map(|unit| unit.name.as_str()), &filter.namespace))
         nav.tabs aria-label="States" {
             @for (state, label) in STATES {
                 a href=(address(state)) aria-current=[(state == filter.state).then_some("true")] {

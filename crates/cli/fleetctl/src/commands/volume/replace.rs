@@ -30,7 +30,7 @@ pub(super) struct Restore {
     subject: Subject,
     /// ID from "fleetctl volume backups" [default: the latest]
     backup: Option<String>,
-    /// Take a backup of this other unit
+    /// Take a backup of this other unit; --namespace does not apply to its name
     #[arg(long, value_name = "UNIT", conflicts_with = "to")]
     from: Option<String>,
     /// Write the backup to a new local directory, and leave the unit alone
@@ -100,7 +100,7 @@ pub(super) async fn restore(client: &Client, options: &Restore) -> anyhow::Resul
     let from = options
         .from
         .as_deref()
-        .map(|it| crate::unit_argument::UnitArgument::new(it).name);
+        .map(crate::unit_argument::whole_name);
     let which = options
         .backup
         .as_ref()

@@ -24,6 +24,7 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         start_failed: false,
         health: None,
         will_not_elapse: false,
+        ports: Default::default(),
         start_request: 0,
         since: 0,
         ending: None,

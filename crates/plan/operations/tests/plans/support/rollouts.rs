@@ -302,6 +302,7 @@ impl TestRollouts {
             start_failed: false,
             health: self.health.get(&assignment.hash).cloned(),
             will_not_elapse: false,
+            ports: Default::default(),
             start_request: 0,
             since: 0,
             ending,

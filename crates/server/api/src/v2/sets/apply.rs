@@ -14,10 +14,11 @@ use model::credentials::used_credentials;
 use model::deployment::Refused;
 use model::limits::DIRECTORY_REQUEST;
 use model::protocol::{CANARIES, DEPLOYMENTS};
-use model::requirements::{ADDRESS, SECTION};
+use model::requirements::{ADDRESS, NAMESPACE, SECTION};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
+use unitfile::UnitOption;
 
 use crate::author::Author;
 use crate::error::ApiError;
@@ -138,7 +139,12 @@ async fn read_directory(body: Body) -> Result<Source, ApiError> {
 
 impl Submission {
     fn new(set: &str, source: Source, caller: Caller) -> Result<Self, ApiError> {
-        let set = parse_set(set)?.ok_or_else(|| ApiError::bad_request("the set has no name"))?;
+        let namespace = match &source {
+            Source::Directory(request) => request.namespace.as_ref(),
+            Source::Earlier(_) => None,
+        };
+        let set = namespace.map_or_else(|| set.to_owned(), |it| it.qualify(set));
+        let set = parse_set(&set)?.ok_or_else(|| ApiError::bad_request("the set has no name"))?;
         Ok(Submission {
             set,
             source,
@@ -194,7 +200,11 @@ impl Submission {
         let plan = match &self.source {
             Source::Directory(request) => {
                 let (files, request) = (Arc::clone(request), Arc::clone(request));
-                let read = worker::decode(move || UnitDirectory::from_request(&files.files));
+                let (own_set, present) = (Arc::clone(&set), Arc::clone(&records));
+                let read = worker::decode(move || {
+                    UnitDirectory::from_request(&files.files)?
+                        .in_namespace(&files, &own_set, &present)
+                });
                 let mut directory = read.await??;
                 values = self.compare(api, &directory, &mut credentials).await?;
                 let plan = worker::decode(move || {
@@ -297,11 +307,15 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
     }
 }
 
-/// Refuses addresses that belong to a machine, or to a unit that stays.
+/// Refuses addresses that belong to a machine, or to a unit that stays, and options that a machine
+/// of an earlier release would ignore.
 fn check_new_addresses(api: &Api, plan: &Plan, cluster: &Cluster) -> Result<(), Refusal> {
     let plan = &plan.deployment;
     let mut files = plan.files.values();
-    if files.all(|file| file.values(SECTION, ADDRESS).next().is_none()) {
+    let is_checked = |option: &UnitOption| {
+        [ADDRESS, NAMESPACE].contains(&&*option.name) || option.value.ends_with("auto")
+    };
+    if !files.any(|file| file.section(SECTION).any(is_checked)) {
         return Ok(());
     }
     let changed = plan.content.units.iter().filter_map(|unit| {

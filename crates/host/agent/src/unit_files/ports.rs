@@ -1,0 +1,133 @@
+//! Chooses the ports of `Port=NAME:auto`, and gives them to the unit in a drop-in.
+//!
+//! The drop-in is the only record of the choice. A unit keeps its ports until it leaves the machine.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::sync::{MutexGuard, PoisonError};
+
+use model::UnitSpec;
+use model::requirements::{AutoPorts, port_variable};
+use unitfile::{Hash, UnitName};
+
+use super::error::OrFileError as _;
+use super::{FileError, UnitFiles, create_directory, write_if_changed};
+
+const DROP_IN: &str = "zz-fleet-ports.conf";
+
+/// Begins the line of the drop-in that has the name and the number of a port.
+const RECORD: &str = "X-Port=";
+
+/// Below the ports that Linux gives to outgoing connections, and those of Kubernetes' services.
+const RANGE: Range<u16> = 20_000..30_000;
+
+impl UnitFiles {
+    /// Returns the ports that this machine has chosen for a unit.
+    pub(crate) fn ports(&self, name: &UnitName) -> AutoPorts {
+        self.lock_ports().get(name).cloned().unwrap_or_default()
+    }
+
+    /// Reads the choices of an earlier agent.
+    pub(super) fn load_ports<'a>(&self, units: impl IntoIterator<Item = &'a UnitName>) {
+        let read = |name: &UnitName| {
+            let path = self.lasting_drop_in_directory(name).join(DROP_IN);
+            let text = fs::read_to_string(path).ok()?;
+            let ports = text.lines().filter_map(|line| {
+                let (name, number) = line.strip_prefix(RECORD)?.split_once(':')?;
+                Some((name.to_owned(), number.parse().ok()?))
+            });
+            Some((name.clone(), ports.collect()))
+        };
+        self.lock_ports().extend(units.into_iter().filter_map(read));
+    }
+
+    /// Chooses the ports that a unit lacks. Returns whether systemd must reload its files.
+    pub(super) fn write_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
+        let (unit, wanted) = (&spec.names.record, &spec.requirements.auto_ports);
+        if wanted.is_empty() || unit.is_template() {
+            return self.remove_ports(unit);
+        }
+        let directory = self.lasting_drop_in_directory(unit);
+        let mut all = self.lock_ports();
+        let mut ports = all.get(unit).cloned().unwrap_or_default();
+        ports.retain(|name, _| wanted.contains(name));
+        let mut drop_in = "# written by fleetd because of Port=\n[Service]\n".to_owned();
+        for name in wanted {
+            let taken = all.values().chain([&ports]).flat_map(AutoPorts::values);
+            let taken = Vec::from_iter(taken.copied());
+            let number = match ports.get(name) {
+                Some(number) => *number,
+                None => {
+                    choose(unit, name, &taken).or_file_error("choose a port for", &directory)?
+                }
+            };
+            ports.insert(name.clone(), number);
+            let variable = port_variable(name);
+            // writing to a string cannot fail
+            let _ = writeln!(
+                drop_in,
+                "{RECORD}{name}:{number}\nEnvironment={variable}={number}"
+            );
+        }
+        create_directory(&directory, 0o755)?;
+        let is_changed = write_if_changed(&directory.join(DROP_IN), &drop_in)?;
+        all.insert(unit.clone(), ports);
+        Ok(is_changed)
+    }
+
+    /// Frees the ports of a unit. Returns whether it had any.
+    pub(super) fn remove_ports(&self, unit: &UnitName) -> Result<bool, FileError> {
+        let was_there = self.remove_lasting_drop_in(unit, DROP_IN)?;
+        self.lock_ports().remove(unit);
+        Ok(was_there)
+    }
+
+    fn lock_ports(&self) -> MutexGuard<'_, BTreeMap<UnitName, AutoPorts>> {
+        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The search begins at a port that follows from the names. So a port that has become free rarely goes
+/// to another unit, which would get the requests of clients that still have it.
+fn choose(unit: &UnitName, name: &str, taken: &[u16]) -> io::Result<u16> {
+    let hash = Hash::of(&format!("{unit} {name}")).to_string();
+    let first = usize::from_str_radix(&hash[..6], 16).unwrap_or_default() % RANGE.len();
+    let mut ports = RANGE.cycle().skip(first).take(RANGE.len());
+    let free = ports.find(|port| !taken.contains(port) && !is_in_use(*port));
+    free.ok_or_else(|| {
+        io::Error::other(format!(
+            "all from {} to {} are in use",
+            RANGE.start,
+            RANGE.end - 1
+        ))
+    })
+}
+
+/// `Port=` names no protocol, and the machine may lack IPv6.
+fn is_in_use(port: u16) -> bool {
+    let is_refused = |error: io::Error| error.kind() == ErrorKind::AddrInUse;
+    let any: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    any.into_iter().any(|ip| {
+        TcpListener::bind((ip, port)).is_err_and(is_refused)
+            || UdpSocket::bind((ip, port)).is_err_and(is_refused)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_port_is_skipped_if_a_unit_has_it_or_a_program_listens() {
+        let unit = UnitName::parse("web@1.service").unwrap();
+        let first = choose(&unit, "http", &[]).unwrap();
+        assert_ne!(choose(&unit, "http", &[first]).unwrap(), first);
+        let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, first)).unwrap();
+        assert_ne!(choose(&unit, "http", &[]).unwrap(), first);
+    }
+}

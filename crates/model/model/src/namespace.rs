@@ -1,0 +1,177 @@
+//! Namespaces, in which one directory runs several times.
+//!
+//! A namespace is a prefix of names: `db.service` in `staging` is the unit `staging--db.service`, in
+//! the records and on machines. The stored file of such a unit has `Namespace=staging` in `[X-Fleet]`,
+//! and the prefix in all names of units, directories and containers. The crate `unit-directory` adds
+//! it, so that neither the planners nor systemd need to know namespaces.
+//!
+//! Two kinds of names stay as written, because programs know them: those of
+//! [credentials](crate::credentials) and [DNS names](crate::names::cluster_name).
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use unitfile::quote::quoted;
+use unitfile::{NameError, UnitFile, UnitName};
+
+use crate::requirements::{NAMESPACE, SECTION};
+
+/// Separates a namespace from a name in it. No namespace contains it.
+const SEPARATOR: &str = "--";
+
+/// Stands for all that is in no namespace.
+pub const DEFAULT: &str = "default";
+
+/// The options of `[Service]` that a namespace adds follow this one. systemd ignores it.
+pub const MARK: &str = "X-Namespace";
+
+/// Leaves room in the name of a user, which has 31 characters.
+const MAX_LENGTH: usize = 20;
+
+/// What a namespace may be called, for error messages.
+pub(crate) const EXPECTED: &str = "up to 20 lower-case letters, digits and single hyphens, \
+     beginning with a letter, and not \"default\"";
+
+/// The name of a namespace. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Namespace(Arc<str>);
+
+/// A text that no namespace can be called.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid namespace {}: expected {EXPECTED}", quoted(_0))]
+pub struct InvalidNamespace(String);
+
+impl Namespace {
+    /// Parses an option or a parameter, which selects no namespace if it is empty or [`DEFAULT`].
+    ///
+    /// # Errors
+    /// The text is not the name of a namespace.
+    pub fn parse_optional(text: &str) -> Result<Option<Namespace>, InvalidNamespace> {
+        match text {
+            "" | DEFAULT => Ok(None),
+            name => name.parse().map(Some),
+        }
+    }
+
+    /// The namespace of a stored unit.
+    pub fn of(file: &UnitFile) -> Option<Namespace> {
+        file.values(SECTION, NAMESPACE).last()?.parse().ok()
+    }
+
+    /// The namespace whose prefix a name has.
+    pub fn of_name(name: &str) -> Option<Namespace> {
+        name.split_once(SEPARATOR)?.0.parse().ok()
+    }
+
+    /// Adds the prefix to the name of a set, a credential or anything else.
+    pub fn prefixed(&self, name: &str) -> String {
+        format!("{self}{SEPARATOR}{name}")
+    }
+
+    /// Adds the prefix unless a name has it: people give both forms.
+    pub fn qualify(&self, name: &str) -> String {
+        self.prefixed(self.plain(name))
+    }
+
+    /// Returns the name that a unit has in this namespace, whether or not it has the prefix.
+    ///
+    /// # Errors
+    /// The name becomes too long.
+    pub fn unit(&self, name: &UnitName) -> Result<UnitName, NameError> {
+        UnitName::parse(&self.qualify(name.as_str()))
+    }
+
+    /// Whether a name has the prefix.
+    pub fn contains(&self, name: &str) -> bool {
+        self.plain(name).len() < name.len()
+    }
+
+    /// Removes the prefix, if a name has it.
+    pub fn plain<'a>(&self, name: &'a str) -> &'a str {
+        let rest = name.strip_prefix(&*self.0);
+        rest.and_then(|it| it.strip_prefix(SEPARATOR))
+            .unwrap_or(name)
+    }
+}
+
+/// Removes the prefix of [`DEFAULT`], if a name has it.
+pub(crate) fn without_default(name: &str) -> Option<&str> {
+    name.strip_prefix(DEFAULT)?.strip_prefix(SEPARATOR)
+}
+
+/// Adds the prefix of [`DEFAULT`].
+pub(crate) fn in_default(name: &str) -> String {
+    format!("{DEFAULT}{SEPARATOR}{name}")
+}
+
+/// Whether a service must not get a mount namespace: it says so, or it runs podman, whose mounts that
+/// would hide from its other commands.
+pub fn needs_machine_mounts(file: &UnitFile) -> bool {
+    let has_choice = file.values("Service", "PrivateMounts").next().is_some();
+    (has_choice && !file.is_enabled("Service", "PrivateMounts"))
+        || file
+            .section("Service")
+            .any(|it| it.value.contains("podman"))
+}
+
+/// Returns a stored file as its author wrote it: without the prefix and the options of its namespace.
+#[must_use]
+pub fn as_written(file: &UnitFile) -> UnitFile {
+    let Some(namespace) = Namespace::of(file) else {
+        return file.clone();
+    };
+    let (prefix, mut is_marked) = (namespace.prefixed(""), false);
+    let mut options = file.without(SECTION, NAMESPACE).options().to_vec();
+    options.retain(|option| {
+        is_marked |= option.name == MARK;
+        !is_marked || option.section != "Service"
+    });
+    for option in &mut options {
+        option.value = option.value.replace(&prefix, "");
+    }
+    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
+}
+
+impl FromStr for Namespace {
+    type Err = InvalidNamespace;
+
+    fn from_str(name: &str) -> Result<Self, InvalidNamespace> {
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        let is_word = |word: &str| !word.is_empty() && word.chars().all(is_allowed);
+        let is_valid = name.len() <= MAX_LENGTH
+            && name.starts_with(|c: char| c.is_ascii_lowercase())
+            && name.split('-').all(is_word)
+            && name != DEFAULT;
+        is_valid
+            .then(|| Namespace(name.into()))
+            .ok_or_else(|| InvalidNamespace(name.to_owned()))
+    }
+}
+
+impl fmt::Display for Namespace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+unitfile::serde_as_text!(Namespace);
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn no_prefix_is_the_beginning_of_another() {
+        assert!("pr-12".parse::<Namespace>().is_ok());
+        for invalid in ["", "a--b", "a-", "1a", "A", "a.b", "a/b", DEFAULT] {
+            assert!(invalid.parse::<Namespace>().is_err(), "{invalid}");
+        }
+        let namespace: Namespace = "pr".parse().unwrap();
+        assert!(!namespace.contains("pr-12--db.service"));
+        assert_eq!(namespace.qualify("db.service"), "pr--db.service");
+        assert_eq!(namespace.qualify("pr--db.service"), "pr--db.service");
+        assert_eq!(Namespace::of_name("pr--a--b.service"), Some(namespace));
+    }
+}

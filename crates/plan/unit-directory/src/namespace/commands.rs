@@ -1,0 +1,52 @@
+//! The units, containers and volumes that a command line names.
+
+use super::{Scope, map_words};
+
+/// What the next words of a command line are.
+#[derive(Clone, Copy)]
+enum Expected {
+    Other,
+    /// The verb of `systemctl`.
+    UnitVerb,
+    Units,
+    /// The verb of `podman`.
+    PodmanVerb,
+    /// Only the first name counts: the rest is a command for the container.
+    Container,
+}
+
+impl Scope {
+    /// Translates `systemctl reload web` and `podman exec db pg_dump`, also within `sh -c`.
+    pub(super) fn command(&self, line: &str) -> String {
+        let mut expected = Expected::Other;
+        map_words(line, |word| {
+            let name = word.trim_end_matches([';', ')']);
+            let program = name.rsplit(['/', '(']).next().unwrap_or_default();
+            let is_podman_name =
+                || self.podman.containers.contains(name) || self.podman.volumes.contains(name);
+            let mut translated = name.to_owned();
+            expected = match (program.trim_start_matches(['-', '+', '!', ':']), expected) {
+                ("systemctl", _) => Expected::UnitVerb,
+                ("podman", _) => Expected::PodmanVerb,
+                ("&&" | "||" | "|", _) => Expected::Other,
+                _ if name.starts_with('-') => expected,
+                (_, Expected::UnitVerb) => Expected::Units,
+                (_, Expected::PodmanVerb) => Expected::Container,
+                (_, Expected::Units) => {
+                    let is_own = self.has_unit(name) || self.has_unit(&format!("{name}.service"));
+                    translated = self.if_own(is_own, name);
+                    expected
+                }
+                (_, Expected::Container) if is_podman_name() => {
+                    translated = self.podman_name(name);
+                    Expected::Other
+                }
+                _ => expected,
+            };
+            if name.len() < word.len() {
+                expected = Expected::Other;
+            }
+            translated + &word[name.len()..]
+        })
+    }
+}

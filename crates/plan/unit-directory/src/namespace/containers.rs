@@ -1,0 +1,139 @@
+//! The names of containers, pods, volumes, networks and built images.
+
+use std::collections::BTreeSet;
+
+use quadlet::{Quadlet, QuadletKind, QuadletName};
+use unitfile::{UnitName, UnitOption, expand_specifiers};
+
+use super::Scope;
+
+/// Begins the name that podman derives from the name of a Quadlet.
+const DERIVED: &str = "systemd-";
+
+/// What the Quadlets of a namespace are called in podman.
+#[derive(Debug, Clone, Default)]
+pub(super) struct PodmanNames {
+    /// Containers and pods.
+    pub(super) containers: BTreeSet<String>,
+    pub(super) volumes: BTreeSet<String>,
+    networks: BTreeSet<String>,
+    /// Without their tags.
+    images: BTreeSet<String>,
+}
+
+impl PodmanNames {
+    pub(super) fn add(&mut self, unit: &UnitName, quadlet: &Quadlet) {
+        let name = quadlet.podman_name();
+        let names = [expand_specifiers(&name, unit), name];
+        match quadlet.kind() {
+            QuadletKind::Container | QuadletKind::Pod => self.containers.extend(names),
+            QuadletKind::Volume => self.volumes.extend(names),
+            QuadletKind::Network => self.networks.extend(names),
+            QuadletKind::Build => {
+                let tags = quadlet.values("ImageTag").into_iter();
+                self.images.extend(tags.map(repository));
+            }
+            QuadletKind::Image | QuadletKind::Kube => {}
+        }
+        let mounts = quadlet.mounts().into_iter();
+        self.volumes.extend(mounts.filter_map(|it| match it.source {
+            quadlet::MountSource::Volume(name) => Some(name),
+            _ => None,
+        }));
+    }
+}
+
+/// The name of an image without its tag, and without the registry of local images.
+fn repository(image: &str) -> String {
+    let image = image.strip_prefix("localhost/").unwrap_or(image);
+    match image.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => name.to_owned(),
+        _ => image.to_owned(),
+    }
+}
+
+impl Scope {
+    /// Translates an option of a Quadlet's own section. Its other paths are those of the container.
+    pub(super) fn podman_value(&self, option: &UnitOption) -> String {
+        let value = option.value.trim_matches('"');
+        let translated = match option.name.as_str() {
+            "ContainerName" | "PodName" | "VolumeName" | "NetworkName" => self.podman_name(value),
+            "ServiceName" => self.own(value),
+            "Pod" => self.if_own(self.has_unit(value), value),
+            "Image" | "ImageTag" if option.section != "Image" => self.image(value),
+            "Network" => self.network(value),
+            "EnvironmentFile" | "Device" | "Rootfs" => self.paths(value),
+            "Volume" => match value.split_once(':') {
+                Some((source, rest)) => format!("{}:{rest}", self.mount_source(source)),
+                None => value.to_owned(),
+            },
+            "Mount" => self.mount(value),
+            _ => return option.value.clone(),
+        };
+        option.value.replacen(value, &translated, 1)
+    }
+
+    /// Translates `QuadletUses=FILE SERVICE NAME`.
+    pub(super) fn used_quadlet(&self, value: &str) -> String {
+        let words = Vec::from_iter(value.split_whitespace());
+        let [file, service, name] = words.as_slice() else {
+            return value.to_owned();
+        };
+        let name = match QuadletName::parse(file).filter(|_| self.has_unit(file)) {
+            None => return value.to_owned(),
+            Some(it) if it.kind == QuadletKind::Image => (*name).to_owned(),
+            Some(it) if it.kind == QuadletKind::Build => self.image(name),
+            Some(_) => self.podman_name(name),
+        };
+        format!("{} {} {name}", self.own(file), self.own(service))
+    }
+
+    /// A name that podman derives has the prefix where the name of its Quadlet begins.
+    pub(super) fn podman_name(&self, name: &str) -> String {
+        match name.strip_prefix(DERIVED) {
+            Some(stem) => format!("{DERIVED}{}", self.own(stem)),
+            None => self.own(name),
+        }
+    }
+
+    fn image(&self, image: &str) -> String {
+        if self.podman.images.contains(&repository(image)) {
+            let (path, name) = image.split_at(image.rfind('/').map_or(0, |slash| slash + 1));
+            format!("{path}{}", self.own(name))
+        } else {
+            self.if_own(self.units.contains(image), image)
+        }
+    }
+
+    fn network(&self, value: &str) -> String {
+        let (name, options) = value.split_at(value.find(':').unwrap_or(value.len()));
+        let container = options.strip_prefix(':').filter(|_| name == "container");
+        match container {
+            Some(it) if self.podman.containers.contains(it) => {
+                format!("container:{}", self.podman_name(it))
+            }
+            None if self.podman.networks.contains(name) => self.podman_name(name) + options,
+            _ => self.if_own(self.has_unit(name), name) + options,
+        }
+    }
+
+    fn mount(&self, value: &str) -> String {
+        let is_image = value.split(',').any(|field| field == "type=image");
+        let fields = value.split(',').map(|field| match field.split_once('=') {
+            Some((key @ ("source" | "src"), it)) if is_image => format!("{key}={}", self.image(it)),
+            Some((key @ ("source" | "src"), it)) => format!("{key}={}", self.mount_source(it)),
+            _ => field.to_owned(),
+        });
+        Vec::from_iter(fields).join(",")
+    }
+
+    fn mount_source(&self, source: &str) -> String {
+        if self.podman.volumes.contains(source) {
+            self.podman_name(source)
+        } else if self.has_unit(source) {
+            self.own(source)
+        } else {
+            self.paths(source)
+        }
+    }
+}

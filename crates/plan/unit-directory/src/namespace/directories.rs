@@ -1,0 +1,124 @@
+//! The directories that systemd and fleetd create for a unit, and the paths that lead into them.
+
+use std::collections::BTreeSet;
+
+use model::files::{self, words};
+use model::namespace::needs_machine_mounts;
+use quadlet::{DATA_DIRECTORY, QuadletName};
+use unitfile::{UnitFile, UnitName, expand_specifiers};
+
+use super::Scope;
+
+const CONFIGURATION: &str = "ConfigurationDirectory";
+
+/// Each option, with the spellings of the directory in which systemd creates its directories.
+const ROOTS: [(&str, &[&str]); 5] = [
+    ("StateDirectory", &["%S", "/var/lib", "/var/lib/private"]),
+    (
+        "CacheDirectory",
+        &["%C", "/var/cache", "/var/cache/private"],
+    ),
+    ("LogsDirectory", &["%L", "/var/log", "/var/log/private"]),
+    ("RuntimeDirectory", &["%t", "/run", "/var/run"]),
+    (CONFIGURATION, &["%E", "/etc"]),
+];
+
+/// The directories of a namespace: the root with a slash at its end, and the name in it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Directories(BTreeSet<(String, String)>);
+
+pub(super) fn is_option(name: &str) -> bool {
+    ROOTS.iter().any(|(option, _)| *option == name)
+}
+
+impl Directories {
+    pub(super) fn add(&mut self, unit: &UnitName, file: &UnitFile) {
+        let mut add = |root: &str, name: &str| {
+            if !name.is_empty() {
+                self.0.insert((format!("{root}/"), name.to_owned()));
+            }
+        };
+        for (option, roots) in ROOTS {
+            let values = file.read_options().iter().filter(|it| it.name == option);
+            for word in values.flat_map(|it| words(&it.value)) {
+                let paths = word.split(':').take(2);
+                for name in paths.filter_map(|path| path.split('/').next()) {
+                    for root in roots {
+                        add(root, name);
+                        if !unit.is_template() || !name.contains("%i") {
+                            add(root, &expand_specifiers(name, unit));
+                        }
+                    }
+                }
+            }
+        }
+        if !files::named_paths(file).is_empty() || QuadletName::of(file).is_some() {
+            add(files::DIRECTORY, unit.stem());
+            add(DATA_DIRECTORY, unit.stem());
+        }
+    }
+
+    /// The root and the name of the directory whose path comes first in a text.
+    pub(super) fn first_in(&self, text: &str) -> Option<(&str, &str)> {
+        let first = self.find(text).into_iter().next();
+        first.map(|(_, root, name)| (root, name))
+    }
+
+    /// Returns the places in a text at which the name of a directory begins, in their order.
+    fn find(&self, text: &str) -> Vec<(usize, &str, &str)> {
+        let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._".contains(c);
+        let mut found = Vec::new();
+        for (root, name) in self.0.iter().filter(|(_, name)| text.contains(name)) {
+            for (start, _) in text.match_indices(root) {
+                let Some(rest) = text[start + root.len()..].strip_prefix(name) else {
+                    continue;
+                };
+                let is_longer = rest.starts_with(|c| is_in_name(c) || "-@%".contains(c));
+                // the directories of all instances begin with the name of their template
+                if !text[..start].ends_with(is_in_name) && (!is_longer || name.ends_with('@')) {
+                    found.push((start + root.len(), root.as_str(), name.as_str()));
+                }
+            }
+        }
+        found.sort_unstable();
+        found.dedup_by_key(|(start, ..)| *start);
+        found
+    }
+}
+
+impl Scope {
+    /// Translates `NAME[:LINK[:FLAGS]]`.
+    pub(super) fn directory(&self, word: &str) -> String {
+        let fields = word.splitn(3, ':').enumerate();
+        Vec::from_iter(fields.map(|(index, field)| self.if_own(index < 2, field))).join(":")
+    }
+
+    /// Translates the paths in a text.
+    pub(super) fn paths(&self, text: &str) -> String {
+        let mut translated = text.to_owned();
+        for (start, _, name) in self.directories.find(text).into_iter().rev() {
+            translated.replace_range(start..start + name.len(), &self.own(name));
+        }
+        translated
+    }
+}
+
+/// The values of `InaccessiblePaths=` for the directories that a service would have in no namespace. A
+/// program with a built-in path then fails, and does not write to the data of another copy.
+pub(super) fn to_hide(file: &UnitFile) -> Vec<String> {
+    if needs_machine_mounts(file) || QuadletName::of(file).is_some() {
+        return Vec::new();
+    }
+    let mut paths = Vec::new();
+    for (option, roots) in ROOTS.into_iter().filter(|(it, _)| *it != CONFIGURATION) {
+        let words = file.values("Service", option).flat_map(words);
+        let names = words.filter_map(|it| Some(it.split(':').next()?.to_owned()));
+        let is_literal = |name: &String| !name.replace("%i", "").contains(['%', ' ', '"', '\\']);
+        paths.extend(
+            names
+                .filter(is_literal)
+                .map(|it| format!("-{}/{it}", roots[0])),
+        );
+    }
+    paths
+}

@@ -11,12 +11,14 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode, header};
 use axum::response::IntoResponse;
+use gateway::{Gateway, Login};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use identity::{CertificateOwner, Subject};
 use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::sleep;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
@@ -68,6 +70,8 @@ const MAX_HEADER_BYTES: u32 = 64 << 10;
 pub struct StoreServices {
     /// etcd's API, without hidden keys: see [`store::Store::public_service`].
     pub etcd: store::Service,
+    /// etcd's API with hidden keys, for the gateway: see [`store::Store::service`].
+    pub all_keys: store::Service,
     /// The service between members: see [`store::Store::peer_service`].
     pub peers: store::Service,
 }
@@ -86,6 +90,7 @@ pub struct ConnectionAddresses {
 pub(super) struct Services {
     pub(super) api: OnceLock<Router>,
     pub(super) store: OnceLock<StoreServices>,
+    pub(super) gateway: OnceLock<Gateway>,
 }
 
 /// A connection after its TLS handshake.
@@ -99,6 +104,8 @@ pub(super) struct Connection {
     pub(super) client: Option<Arc<ClientLimits>>,
     /// Why all requests are refused.
     pub(super) refusal: Option<LimitReached>,
+    /// Set when the client has used a login of the gateway that may keep another connection.
+    pub(super) login: Arc<SetOnce<OwnedSemaphorePermit>>,
 }
 
 impl Connection {
@@ -210,8 +217,11 @@ impl Connection {
             let machine = machine.to_owned();
             return probe::answer(&machine, request.into_body(), &self.connector).await;
         }
+        if gateway::serves(request.uri().path()) {
+            return self.call_gateway(request).await;
+        }
         let Some(api) = self.services.api.get() else {
-            return (StatusCode::SERVICE_UNAVAILABLE, "fleetd is starting\n").into_response();
+            return starting();
         };
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(caller);
@@ -231,6 +241,21 @@ impl Connection {
     fn may_ask_for_the_cluster(&self, path: &str) -> bool {
         let is_machine = |owner: &CertificateOwner| matches!(owner.subject, Subject::Machine(_));
         path == store::DESCRIBE_PATH && self.owner.as_ref().is_some_and(is_machine)
+    }
+
+    async fn call_gateway(&self, request: Request<Incoming>) -> Response<Body> {
+        let Some(gateway) = self.services.gateway.get() else {
+            return starting();
+        };
+        let response = gateway.answer(request.map(Body::new)).await;
+        if !self.login.initialized()
+            && let Some(login) = response.extensions().get::<Arc<Login>>()
+            && let Some(permit) = login.keep_connection()
+        {
+            // fails only if another request of this connection was faster
+            _ = self.login.set(permit);
+        }
+        response
     }
 
     async fn call_grpc(&self, request: Request<Incoming>) -> Response<tonic::body::Body> {
@@ -255,6 +280,10 @@ async fn stays_unused(is_used: &AtomicBool) {
     if is_used.load(Ordering::Relaxed) {
         std::future::pending().await
     }
+}
+
+fn starting() -> Response<Body> {
+    (StatusCode::SERVICE_UNAVAILABLE, "fleetd is starting\n").into_response()
 }
 
 fn is_grpc(request: &Request<Incoming>) -> bool {

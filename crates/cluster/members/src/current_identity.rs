@@ -69,6 +69,24 @@ impl CurrentIdentity {
         self.loaded.borrow().identity.clone()
     }
 
+    /// Keeps the certificates of the CAs that this machine trusts in a file that every user can read.
+    /// Applications verify the cluster's port with it, including while the CA is replaced.
+    pub async fn publish_authority(self: Arc<Self>, path: PathBuf) {
+        let (mut changes, new) = (self.subscribe(), path.with_extension("new"));
+        loop {
+            let authority = changes.borrow_and_update().identity.ca.clone();
+            let written = async {
+                tokio::fs::write(&new, authority).await?;
+                tokio::fs::rename(&new, &path).await
+            };
+            if let Err(error) = written.await {
+                tracing::warn!(path = %path.display(), %error, "cannot write the CA's certificate");
+            }
+            // fails only if the sender is dropped, which `self` owns
+            _ = changes.changed().await;
+        }
+    }
+
     pub(super) fn loaded(&self) -> Arc<Loaded> {
         self.loaded.borrow().clone()
     }

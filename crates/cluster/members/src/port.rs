@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use gateway::{Gateway, Passwords};
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +26,8 @@ use super::{
 /// Maximum time for the TLS handshake, and for the greeting of a member.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum duration of a connection without a certificate. It suffices for a request to join.
+/// Maximum duration of a connection without a certificate or a login. It suffices for a request to
+/// join.
 const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum time for clients to read their last responses when the port closes.
@@ -139,6 +141,15 @@ impl ClusterPort {
         let _ = self.port.services.store.set(store);
     }
 
+    /// Serves etcd's JSON gateway from now on. It refuses all requests unless
+    /// [`serve_store`](Self::serve_store) was called before. Later calls have no effect.
+    pub fn serve_gateway(&self, passwords: Arc<dyn Passwords>) {
+        let services = &self.port.services;
+        let store = services.store.get().map(|it| it.all_keys.clone());
+        // fails only if it is set already
+        let _ = services.gateway.set(Gateway::new(store, passwords));
+    }
+
     /// Closes the port, and each connection after its current response.
     pub async fn stop(&self) {
         self.closing.cancel();
@@ -217,6 +228,7 @@ impl Port {
             Err(reached) => (None, Some(reached)),
         };
         let is_refused = refusal.is_some();
+        let login = Arc::new(SetOnce::new());
         let connection = Connection {
             services: self.services.clone(),
             access_list: self.access_list.clone(),
@@ -228,8 +240,9 @@ impl Port {
             },
             client,
             refusal,
+            login: login.clone(),
         };
-        let serve = Box::pin(connection.serve(stream, closing));
+        let mut serve = Box::pin(connection.serve(stream, closing));
         let slots = match &caller {
             Caller::Machine(_) => &self.member_slots,
             _ => &self.user_slots,
@@ -241,10 +254,12 @@ impl Port {
                 ANONYMOUS_TIMEOUT
             };
             tokio::select! {
-                _ = timeout(max_duration, serve) => {}
-                () = pending.displaced() => {}
+                _ = timeout(max_duration, &mut serve) => return,
+                () = pending.displaced() => return,
+                _ = login.wait() => drop(pending),
             }
-            return;
+            // the connection counts for its login from now on
+            return serve.await;
         };
         drop(pending);
         let Ok(_slot) = slots.try_acquire() else {

@@ -96,6 +96,10 @@ pub const DEFAULT_QUOTA_BYTES: usize = 1 << 30;
 /// The beginning of the keys that etcd's API neither shows nor changes.
 pub const HIDDEN_PREFIX: &str = "\0";
 
+/// The beginning of the hidden keys that [`restore`] leaves out. They describe the present, such as
+/// the leader of a database, so that outdated values are worse than none.
+pub const VOLATILE_PREFIX: &str = "\0volatile/";
+
 /// A running store. Clones refer to the same store. It runs until [`Store::close`] is called or its
 /// disk fails, even if all handles are dropped.
 #[derive(Clone)]

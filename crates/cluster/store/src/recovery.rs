@@ -13,12 +13,15 @@ use raft::eraftpb::{Entry, EntryType};
 use crate::log::{DiskLog, NewFile, run_blocking};
 use crate::node::Node;
 use crate::parts::Server;
-use crate::proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
+use crate::proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
 use crate::proto::storepb::Command;
 use crate::proto::storepb::command::Op;
 use crate::raft_node::InitialState;
 use crate::state::State;
-use crate::{Error, HIDDEN_PREFIX, MemoryLog, Store, client, incarnation, members, new_identity};
+use crate::{
+    Error, HIDDEN_PREFIX, MemoryLog, Store, VOLATILE_PREFIX, client, incarnation, members,
+    new_identity,
+};
 
 /// The number of revisions that a new cluster skips, like etcd's `--bump-revision`.
 pub(crate) const SKIPPED_REVISIONS: i64 = 1_000_000_000;
@@ -113,15 +116,21 @@ pub async fn copy_records(dir: &Path) -> Result<Option<MemoryLog>, Error> {
     .await
 }
 
-/// Starts a new cluster in `dir` with the records of a backup. A store that is there is kept under
-/// another name, which is returned.
+/// Starts a new cluster in `dir` with the records of a backup, apart from those below
+/// [`VOLATILE_PREFIX`]. A store that is there is kept under another name, which is returned.
 ///
 /// # Errors
 /// The backup cannot be read, or the directory cannot be written.
 pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error> {
     let (backup, dir) = (backup.to_owned(), dir.to_owned());
     run_blocking(move || {
-        let state = read_state(&DiskLog::open_backup(&backup)?)?;
+        let mut state = read_state(&DiskLog::open_backup(&backup)?)?;
+        state.replay(&Op::DeleteRange(DeleteRangeRequest {
+            key: VOLATILE_PREFIX.into(),
+            // `0` follows `/`
+            range_end: VOLATILE_PREFIX.replace('/', "0").into(),
+            prev_kv: false,
+        }));
         replace(&dir, state)
     })
     .await

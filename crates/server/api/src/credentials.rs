@@ -198,7 +198,7 @@ impl Credentials {
     }
 
     /// Returns the value of a version. `None` if it does not exist.
-    async fn value(
+    pub(crate) async fn value(
         &self,
         cipher: &CredentialCipher,
         name: &str,
@@ -255,7 +255,7 @@ impl Credentials {
         Ok(self.records.restore_credential(&write).await?)
     }
 
-    async fn cipher(&self) -> Result<CredentialCipher, CredentialError> {
+    pub(crate) async fn cipher(&self) -> Result<CredentialCipher, CredentialError> {
         let authority = self
             .records
             .authority()

@@ -27,6 +27,7 @@ mod rules;
 mod selection;
 mod server;
 mod snapshot;
+mod store_logins;
 mod v1;
 mod v2;
 mod web_page;

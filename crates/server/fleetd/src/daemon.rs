@@ -396,6 +396,7 @@ impl<S: Systemd> Daemon<S> {
         }
         if let Some(parts) = cluster {
             parts.port.serve_api(api.clone().router());
+            parts.port.serve_gateway(Arc::new(api.clone()));
         }
     }
 

@@ -19,6 +19,8 @@ pub struct Paths {
     pub api_socket: PathBuf,
     /// The machine's certificate, from `fleetctl cluster init` or `join`.
     pub identity: PathBuf,
+    /// The certificate of the cluster's CA, for applications.
+    pub authority: PathBuf,
     /// The embedded store's socket, for `etcdctl`.
     pub store_socket: PathBuf,
     /// The units that have been launched since the machine booted.
@@ -52,6 +54,7 @@ impl Paths {
                 lock: "/run/fleet/fleetd.lock".into(),
                 api_socket: crate::sockets::DEFAULT_SOCKET.into(),
                 identity: "/var/lib/fleet/identity".into(),
+                authority: "/run/fleet/ca.pem".into(),
                 store_socket: "/run/fleet/store.sock".into(),
                 launched_units: "/run/fleet/launched".into(),
                 runtime_units: "/run/systemd/system".into(),
@@ -87,6 +90,7 @@ impl Paths {
             lock: runtime_dir.join("fleet/fleetd.lock"),
             api_socket: runtime_dir.join("fleet.sock"),
             identity: state_home.join("fleet/identity"),
+            authority: runtime_dir.join("fleet/ca.pem"),
             store_socket: runtime_dir.join("fleet/store.sock"),
             launched_units: runtime_dir.join("fleet/launched"),
             runtime_units: runtime_dir.join("systemd/user"),

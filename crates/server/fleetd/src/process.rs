@@ -89,6 +89,10 @@ impl Process {
         let _left_out = member.as_ref().map(|member| {
             AbortOnDropHandle::new(tokio::spawn(ready_if_left_out(member.identity.clone())))
         });
+        let _authority = member.as_ref().map(|member| {
+            let (identity, path) = (member.identity.clone(), self.paths.authority.clone());
+            AbortOnDropHandle::new(tokio::spawn(identity.publish_authority(path)))
+        });
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
         // the store of a new member starts when it has found another one
@@ -181,6 +185,7 @@ impl Process {
             let store = embedded_store.store();
             member.port.serve_store(StoreServices {
                 etcd: store.public_service(),
+                all_keys: store.service(),
                 peers: store.peer_service(),
             });
             embedded_store.follow_addresses(member, &machine.id);

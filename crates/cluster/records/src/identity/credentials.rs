@@ -332,10 +332,27 @@ impl IdentityRecords {
     /// Fails if etcd does not answer in time.
     pub async fn delete_credential(&self, name: &str) -> Result<bool, Error> {
         let values = DeleteOptions::new().with_prefix();
-        let txn = Txn::new().and_then([
+        self.delete_any(vec![
             TxnOp::delete(self.credential_key(name), None),
             TxnOp::delete(self.credential_value_key(name, ""), Some(values)),
-        ]);
+        ])
+        .await
+    }
+
+    /// Deletes the keys that an application has written with its login. They begin with `prefix`.
+    /// Returns false if there are none.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn delete_login_keys(&self, prefix: String) -> Result<bool, Error> {
+        let keys = DeleteOptions::new().with_prefix();
+        self.delete_any(vec![TxnOp::delete(prefix, Some(keys))])
+            .await
+    }
+
+    /// Returns whether one of the deletions has found a key.
+    async fn delete_any(&self, deletions: Vec<TxnOp>) -> Result<bool, Error> {
+        let txn = Txn::new().and_then(deletions);
         let response = self.etcd.txn("deleting a credential", txn).await?;
         let has_deleted = |it: &_| matches!(it, TxnOpResponse::Delete(it) if it.deleted() > 0);
         Ok(response.op_responses().iter().any(has_deleted))

@@ -121,8 +121,14 @@ pub(crate) async fn delete(
         let message = format!("it is used by {}", units.join(", "));
         return Err(ApiError::conflict(message));
     }
-    let deleted = credentials.records.delete_credential(&name).await;
-    if deleted.map_err(|error| ApiError::registry("deleting a credential", &error))? {
+    let (records, mut had_keys) = (&credentials.records, false);
+    let failed = |error| ApiError::registry("deleting a credential", &error);
+    // like the data on the machines, the keys of a login outlast the set that had the credential
+    if gateway::is_login(&name) && !api.registry.is_external() {
+        let prefix = gateway::key_prefix(&name);
+        had_keys = records.delete_login_keys(prefix).await.map_err(failed)?;
+    }
+    if records.delete_credential(&name).await.map_err(failed)? || had_keys {
         Ok(StatusCode::NO_CONTENT)
     } else {
         Err(ApiError::not_found("credential does not exist"))
@@ -168,6 +174,10 @@ impl Api {
         let set = parse_set(set)?;
         for (name, value) in values {
             check_credential(name, value.len()).map_err(ApiError::too_large)?;
+            if gateway::is_login(name) {
+                let refuse = |error| ApiError::bad_request(format!("{name}: {error}"));
+                gateway::check_password(value).map_err(refuse)?;
+            }
         }
         self.check_units(values).await?;
         if dry_run {

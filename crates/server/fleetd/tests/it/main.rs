@@ -25,6 +25,7 @@ mod rollouts;
 mod scenario;
 mod simulate;
 mod sticky_units;
+mod store_logins;
 mod test_cluster;
 mod test_member;
 mod timeouts;

@@ -66,6 +66,7 @@ impl TestMember {
         let store = Store::in_memory().await.unwrap();
         member.port.serve_store(StoreServices {
             etcd: store.public_service(),
+            all_keys: store.service(),
             peers: store.peer_service(),
         });
         let port = member.port.number();

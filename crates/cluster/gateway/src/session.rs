@@ -1,0 +1,119 @@
+//! Carries out the requests of a login for keys and leases.
+
+use std::sync::Arc;
+
+use etcd_client::{Client, GetOptions, PutOptions};
+use serde_json::Value;
+
+use crate::Login;
+use crate::error::Error;
+use crate::keyspace::Usage;
+use crate::request::{Call, Op, Range, Transaction};
+use crate::response::{self, header, integer, object};
+
+/// The leases of a deleted login end after this time.
+pub(crate) const MAX_LEASE_SECONDS: i64 = 3600;
+
+/// A login with its connection to the store.
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    pub(crate) login: Arc<Login>,
+}
+
+impl Session {
+    pub(crate) fn new(client: Client, login: Arc<Login>) -> Self {
+        Session { client, login }
+    }
+
+    pub(crate) async fn call(mut self, call: Call) -> Result<Value, Error> {
+        match call {
+            Call::Range(range) => self.range(&range).await,
+            Call::Write(op) => self.write(op).await,
+            Call::Grant(grant) => self.grant(grant.seconds.0).await,
+            Call::KeepAlive(keep_alive) => self.keep_alive(keep_alive.lease.0).await,
+        }
+    }
+
+    async fn range(&mut self, range: &Range) -> Result<Value, Error> {
+        let keyspace = &self.login.keyspace;
+        let (key, end) = keyspace.range(&range.key, &range.range_end)?;
+        let options = GetOptions::new().with_range(end);
+        let found = self.client.get(key, Some(options)).await?;
+        let records = found.kvs().iter().map(|it| response::record(keyspace, it));
+        Ok(object([
+            header(found.header()),
+            ("kvs", records.collect()),
+            ("count", integer(found.count())),
+        ]))
+    }
+
+    async fn write(&mut self, op: Op) -> Result<Value, Error> {
+        let login = self.login.clone();
+        let _turn = login.turn_to_write().await?;
+        let txn = Transaction {
+            success: vec![op],
+            ..Transaction::default()
+        };
+        let txn = login.keyspace.txn(txn, &mut self.usage().await?)?;
+        let written = self.client.txn(txn).await?;
+        let result = written.op_responses().pop().ok_or(Error::Unavailable)?;
+        Ok(response::write(&result, written.header()).1)
+    }
+
+    async fn grant(&mut self, seconds: i64) -> Result<Value, Error> {
+        if !(1..=MAX_LEASE_SECONDS).contains(&seconds) {
+            return Err(Error::LeaseSeconds);
+        }
+        let login = self.login.clone();
+        let _turn = login.turn_to_write().await?;
+        // no ID is longer
+        let key = login.keyspace.lease_key(i64::MIN);
+        self.usage().await?.add(&key, 0)?;
+        let lease = self.client.lease_grant(seconds, None).await?;
+        let key = login.keyspace.lease_key(lease.id());
+        let options = PutOptions::new().with_lease(lease.id());
+        if let Err(error) = self.client.put(key, [], Some(options)).await {
+            // if this fails too, the lease expires
+            _ = self.client.lease_revoke(lease.id()).await;
+            return Err(error.into());
+        }
+        Ok(object([
+            header(lease.header()),
+            ("ID", integer(lease.id())),
+            ("TTL", integer(lease.ttl())),
+        ]))
+    }
+
+    /// Renews a lease. That of another owner looks like an expired one, which has no TTL.
+    async fn keep_alive(&mut self, lease: i64) -> Result<Value, Error> {
+        let key = self.login.keyspace.lease_key(lease);
+        let owned = self.client.get(key, None).await?;
+        let seconds = if owned.kvs().is_empty() {
+            0
+        } else {
+            self.renew(lease).await?
+        };
+        let result = object([
+            header(owned.header()),
+            ("ID", integer(lease)),
+            ("TTL", integer(seconds)),
+        ]);
+        Ok(object([("result", result)]))
+    }
+
+    async fn renew(&mut self, lease: i64) -> Result<i64, Error> {
+        // the client hides the answer to the renewal with which it opens the stream
+        let (mut keeper, mut answers) = match self.client.lease_keep_alive(lease).await {
+            Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(0),
+            opened => opened?,
+        };
+        keeper.keep_alive().await?;
+        Ok(answers.message().await?.ok_or(Error::Unavailable)?.ttl())
+    }
+
+    async fn usage(&mut self) -> Result<Usage, Error> {
+        let (prefix, options) = (&*self.login.keyspace.prefix, GetOptions::new());
+        let found = self.client.get(prefix, Some(options.with_prefix())).await?;
+        Ok(Usage::of(found.kvs()))
+    }
+}

@@ -8,7 +8,7 @@
 //! | 1 | 1.0.0 | |
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
-//! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto` |
+//! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -124,6 +124,9 @@ pub const VOLUMES: u32 = 4;
 /// The protocol that has added [namespaces](crate::namespace) and `Port=NAME:auto`. Earlier releases
 /// would run such a unit with the names of another namespace, or without its port.
 pub const NAMESPACES: u32 = 4;
+
+/// The protocol that has added `MinReady=`. An earlier leader would not place such a unit.
+pub const MIN_READY: u32 = 4;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -99,6 +99,8 @@ pub struct Requirements {
     pub namespace: Option<Namespace>,
     /// `StopDelaySec=`; see [`UnitSpec::stop_delay`](crate::UnitSpec::stop_delay).
     pub stop_delay: Option<u64>,
+    /// `MinReady=`: how many ready instances of the service a planned stop must leave.
+    pub min_ready: Option<u32>,
     /// `HealthCheck=` and its options. They do not affect the placement of the unit.
     pub health_check: Option<Box<HealthCheck>>,
     /// `RescheduleAfter=`: the unit is moved after this many consecutive failures.

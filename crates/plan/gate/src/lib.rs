@@ -5,7 +5,8 @@
 //! as ready for another. The leader writes each plan before it makes the next one.
 //!
 //! The gate never lets the last ready instance of a service stop while another one could become ready.
-//! A machine that shuts down and a unit that an operator stops do not ask it.
+//! `MinReady=` asks for more. A machine that shuts down and a unit that an operator stops do not ask
+//! the gate.
 //!
 //! | file | question |
 //! |---|---|
@@ -28,7 +29,7 @@ use model::{Cluster, MachineId, Readiness, Rollout};
 use unitfile::UnitName;
 
 pub use cause::Cause;
-use instances::{Instances, Planned};
+use instances::{Instance, Instances, Planned};
 pub use wait::Wait;
 
 /// The records on which stops are decided.
@@ -72,7 +73,13 @@ impl<'a> Gate<'a> {
                 if instances.is_lost_by_stop(unit, machine)
                     && services.insert(Rollout::service(unit))
                 {
-                    keep_one_ready(instances, unit, machine, &stopping)?;
+                    let others = instances.beside(unit);
+                    let others = others
+                        .filter(|it| it.machine != Some(machine) || !stopping.contains(&it.unit));
+                    match self.min_ready(unit) {
+                        Some(min) => keep_min_ready(unit, others, min)?,
+                        None => keep_one_ready(unit, others)?,
+                    }
                 }
             }
         }
@@ -82,18 +89,42 @@ impl<'a> Gate<'a> {
             _ => Ok(()),
         }
     }
+
+    fn min_ready(self, unit: &UnitName) -> Option<usize> {
+        let requirements = self.cluster.units.get(unit)?.requirements.as_ref()?;
+        requirements.min_ready?.try_into().ok()
+    }
+}
+
+/// Holds the stop of a ready unit until `min` other instances are ready, whether or not they can be.
+fn keep_min_ready<'a>(
+    unit: &UnitName,
+    others: impl Iterator<Item = Instance<'a>>,
+    min: usize,
+) -> Result<(), Wait> {
+    let (mut ready, mut starting) = (0, 0);
+    for other in others {
+        ready += usize::from(other.readiness == Readiness::Ready);
+        starting += usize::from(other.readiness == Readiness::Starting);
+        if ready >= min {
+            return Ok(());
+        }
+    }
+    Err(Wait::TooFewReady {
+        unit: unit.clone(),
+        min,
+        ready,
+        starting,
+    })
 }
 
 /// Holds the stop of a ready unit if no other instance is ready, and one could become ready.
-fn keep_one_ready(
-    instances: Instances<'_>,
+fn keep_one_ready<'a>(
     unit: &UnitName,
-    machine: &MachineId,
-    stopping: &BTreeSet<&UnitName>,
+    others: impl Iterator<Item = Instance<'a>>,
 ) -> Result<(), Wait> {
     let mut best = None;
-    let others = instances.beside(unit);
-    for other in others.filter(|it| it.machine != Some(machine) || !stopping.contains(&it.unit)) {
+    for other in others {
         if other.readiness == Readiness::Ready {
             return Ok(());
         }

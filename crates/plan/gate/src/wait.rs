@@ -28,6 +28,17 @@ pub enum Wait {
         /// The other one.
         other: UnitName,
     },
+    /// The stop of a unit would leave fewer ready instances than its `MinReady=`.
+    TooFewReady {
+        /// The unit.
+        unit: UnitName,
+        /// Its `MinReady=`.
+        min: usize,
+        /// How many other instances are ready.
+        ready: usize,
+        /// How many are being started, moved or updated.
+        starting: usize,
+    },
     /// A job runs on the machine.
     JobRunning {
         /// The job.
@@ -42,6 +53,7 @@ impl Wait {
     pub fn unit(&self) -> &UnitName {
         match self {
             Wait::InstanceStarting { last, .. } | Wait::InstanceDown { last, .. } => last,
+            Wait::TooFewReady { unit, .. } => unit,
             Wait::JobRunning { job, .. } => job,
         }
     }
@@ -49,15 +61,24 @@ impl Wait {
     /// How long the wait may last.
     pub fn limit(&self) -> Duration {
         match self {
-            Wait::InstanceStarting { .. } => STARTING_LIMIT,
-            Wait::InstanceDown { .. } => DOWN_LIMIT,
             Wait::JobRunning { limit, .. } => *limit,
+            _ if self.is_stalled() => DOWN_LIMIT,
+            _ => STARTING_LIMIT,
         }
     }
 
     /// Whether nothing is under way that ends the wait.
     pub fn is_stalled(&self) -> bool {
-        matches!(self, Wait::InstanceDown { .. })
+        match self {
+            Wait::InstanceDown { .. } => true,
+            Wait::TooFewReady {
+                min,
+                ready,
+                starting,
+                ..
+            } => ready + starting < *min,
+            Wait::InstanceStarting { .. } | Wait::JobRunning { .. } => false,
+        }
     }
 
     /// The name in the API.
@@ -65,6 +86,7 @@ impl Wait {
         match self {
             Wait::InstanceStarting { .. } => "instance-starting",
             Wait::InstanceDown { .. } => "instance-down",
+            Wait::TooFewReady { .. } => "too-few-ready",
             Wait::JobRunning { .. } => "job-running",
         }
     }
@@ -76,6 +98,14 @@ impl fmt::Display for Wait {
         let (last, other, verb) = match self {
             Wait::InstanceStarting { last, other } => (last, other, "be ready"),
             Wait::InstanceDown { last, other } => (last, other, "recover"),
+            Wait::TooFewReady {
+                unit, min, ready, ..
+            } => {
+                return write!(
+                    f,
+                    "more ready instances, because the stop of {unit} would leave {ready} (MinReady={min})"
+                );
+            }
             Wait::JobRunning { job, .. } => {
                 return write!(f, "the job {job} to end (WaitForJobSec=)");
             }

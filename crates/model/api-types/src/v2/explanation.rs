@@ -50,7 +50,7 @@ pub struct Explanation {
 pub struct StopWait {
     /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `drain` or `reboot`.
     pub cause: String,
-    /// `instance-starting`, `instance-down` or `job-running`.
+    /// `instance-starting`, `instance-down`, `too-few-ready` or `job-running`.
     pub kind: String,
     /// The wait in words, which follow "waiting for".
     pub awaited: String,

@@ -35,6 +35,7 @@ pub(super) const FENCE: &str = "Fence";
 pub const ADDRESS: &str = "Address";
 pub(super) const PORT: &str = "Port";
 pub(super) const STOP_DELAY: &str = "StopDelaySec";
+pub(super) const MIN_READY: &str = "MinReady";
 pub(super) const HEALTH_CHECK: &str = "HealthCheck";
 pub(super) const HEALTH_CHECK_INTERVAL: &str = "HealthCheckIntervalSec";
 pub(super) const HEALTH_CHECK_TIMEOUT: &str = "HealthCheckTimeoutSec";
@@ -80,7 +81,7 @@ pub const QUADLET_USES: &str = "QuadletUses";
 pub const IMAGE_VERSION: &str = "ImageVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 54] = [
+pub const ALL: [&str; 55] = [
     NAMESPACE,
     MACHINE_ID,
     MACHINE_OF,
@@ -107,6 +108,7 @@ pub const ALL: [&str; 54] = [
     ADDRESS,
     PORT,
     STOP_DELAY,
+    MIN_READY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,
@@ -154,7 +156,7 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 28] = [
+const WITHOUT_PLACEMENT: [&str; 29] = [
     VOLUME_MODE,
     VOLUME_PATH,
     VOLUME_SIZE,
@@ -164,6 +166,7 @@ const WITHOUT_PLACEMENT: [&str; 28] = [
     NAMESPACE,
     PORT,
     STOP_DELAY,
+    MIN_READY,
     HEALTH_CHECK,
     HEALTH_CHECK_INTERVAL,
     HEALTH_CHECK_TIMEOUT,

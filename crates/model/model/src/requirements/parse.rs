@@ -10,8 +10,9 @@ use unitfile::{UnitFile, UnitName};
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, FENCE, GLOBAL,
     LEGACY_BOOT_ID, LEGACY_CONFLICTS, LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA,
-    MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MOVE_DELAY,
-    MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, STOP_DELAY, WAIT_FOR_JOB,
+    MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MIN_READY,
+    MOVE_DELAY, MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, STOP_DELAY,
+    WAIT_FOR_JOB,
 };
 use super::section::{Section, split_key_value};
 use super::{
@@ -77,6 +78,7 @@ impl Requirements {
             auto_ports: super::port::auto_ports(section),
             namespace: crate::Namespace::of(section.file),
             stop_delay: seconds(section, STOP_DELAY),
+            min_ready: section.last_value(MIN_READY).and_then(|it| it.parse().ok()),
             health_check: HealthCheck::from_section(section).map(Box::new),
             reschedule_after: reschedule_after(section),
             start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),

@@ -6,8 +6,9 @@ use unitfile::{UnitFile, UnitName, UnitType};
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
     FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
-    MEMORY_RESERVATION, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD, STICKY,
-    STOP_DELAY, UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT, WAIT_FOR_JOB,
+    MEMORY_RESERVATION, MIN_READY, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD,
+    STICKY, STOP_DELAY, UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT,
+    WAIT_FOR_JOB,
 };
 use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
@@ -362,6 +363,7 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     let is_port = |value: &str| Port::parse(value).is_some() || port::parse_auto(value).is_some();
     check(PORT, &is_port, port::EXPECTED)?;
     check(MAX_PER_MACHINE, &is_positive, "a positive number")?;
+    check(MIN_READY, &is_positive, "a positive number")?;
     check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
     check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;
     check(STOP_DELAY, &is_time_span, "a time span such as 10 or 1min")?;

@@ -364,6 +364,10 @@ fn invalid_values_are_reported_with_their_option() {
             r#"invalid MaxPerMachine "0": expected a positive number"#,
         ),
         (
+            "MinReady=most",
+            r#"invalid MinReady "most": expected a positive number"#,
+        ),
+        (
             "MemoryReservation=50%",
             r#"invalid MemoryReservation "50%": expected a size such as 512M"#,
         ),

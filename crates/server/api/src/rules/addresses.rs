@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
-use model::protocol::{ADDRESSES, HEALTH_CHECKS, NAMESPACES, UPDATE_OPTIONS};
+use model::protocol::{ADDRESSES, HEALTH_CHECKS, MIN_READY, NAMESPACES, UPDATE_OPTIONS};
 use model::requirements::later_update_option;
 use model::{Cluster, DesiredState, Requirements};
 use unitfile::UnitName;
@@ -64,6 +64,7 @@ impl<'a> ChangedUnit<'a> {
             (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
             (it.namespace.is_some(), "Namespace", NAMESPACES),
             (!it.auto_ports.is_empty(), "Port=auto", NAMESPACES),
+            (it.min_ready.is_some(), "MinReady", MIN_READY),
         ];
         let used = options
             .into_iter()

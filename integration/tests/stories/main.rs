@@ -51,6 +51,7 @@ mod namespaces;
 mod new_addresses;
 mod packages;
 mod placement;
+mod postgres_ha;
 mod power_fencing;
 mod provisioning;
 mod quadlets;

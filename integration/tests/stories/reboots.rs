@@ -34,29 +34,37 @@ pub(crate) fn power_off_instead_of_rebooting(machine: &Machine) -> Result<()> {
     machine.read(["systemctl", "daemon-reload"]).map(drop)
 }
 
+/// Runs `fleetctl reboot --all` on three machines, and switches each one on again.
+pub(crate) fn reboot_all(cluster: &Cluster, options: &str, limit: Duration) -> Result<()> {
+    let machines = cluster.lab.machines();
+    machines
+        .iter()
+        .try_for_each(power_off_instead_of_rebooting)?;
+    cluster.fleetctl(&format!("reboot --all --no-block {options}"))?;
+    wait_for("all machines to reboot", limit, || {
+        let off: Vec<&Machine> = machines.iter().filter(|it| !it.is_running()).collect();
+        assert!(off.len() <= 1, "several machines are off");
+        off.iter()
+            .try_for_each(|it| it.boot())
+            .map_err(|error| format!("{error:#}"))?;
+        match cluster.fleetctl("reboot --status --no-block") {
+            Ok(status) if status.contains("(3 of 3)") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+}
+
 #[test]
 fn machines_reboot_one_at_a_time_and_get_their_units_back() -> Result<()> {
     run_story("reboot-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_units(cluster)?;
-        let machines = cluster.lab.machines();
-        machines
-            .iter()
-            .try_for_each(power_off_instead_of_rebooting)?;
-        cluster
-            .fleetctl("reboot --all --no-block --run 'echo \"$((6 * 7))%\" >>/root/upgrades'")?;
-        wait_for("all machines to reboot", LIMIT, || {
-            let off: Vec<&Machine> = machines.iter().filter(|it| !it.is_running()).collect();
-            assert!(off.len() <= 1, "several machines are off");
-            off.iter()
-                .try_for_each(|it| it.boot())
-                .map_err(|error| format!("{error:#}"))?;
-            match cluster.fleetctl("reboot --status --no-block") {
-                Ok(status) if status.contains("(3 of 3)") => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
+        reboot_all(
+            cluster,
+            "--run 'echo \"$((6 * 7))%\" >>/root/upgrades'",
+            LIMIT,
+        )?;
         ensure!(placements(cluster)? == before, "{:?}", placements(cluster)?);
-        for machine in machines {
+        for machine in cluster.lab.machines() {
             ensure!(machine.read_file("/root/upgrades")? == b"42%\n");
         }
 

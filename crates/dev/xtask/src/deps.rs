@@ -27,7 +27,7 @@ const PACKAGES: [&str; 17] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 13] = [
+const APPLICATIONS: [&str; 17] = [
     "git",
     "bind9-dnsutils",
     "busybox-static",
@@ -40,6 +40,10 @@ const APPLICATIONS: [&str; 13] = [
     "nginx-light",
     "redis-server",
     "postgresql-15",
+    "patroni",
+    "python3-etcd",
+    "caddy",
+    "pebble",
     "rpm",
 ];
 

@@ -65,8 +65,9 @@ fn examples_use_credentials_as_systemd_247_provides_them() {
         let file = UnitFile::parse(&fs::read(&path).unwrap()).unwrap();
         for option in file.options() {
             let is_reader = option.value.contains("CREDENTIALS_DIRECTORY");
-            let is_supported =
-                !option.value.contains("%d") && (!is_reader || option.name == "ExecStart");
+            // the agent replaces the specifier in this option
+            let needs_specifier = option.value.contains("%d") && option.name != "EnvironmentFile";
+            let is_supported = !needs_specifier && (!is_reader || option.name == "ExecStart");
             assert!(is_supported, "{}: {}", path.display(), option.name);
             readers += usize::from(is_reader);
         }

@@ -1,0 +1,209 @@
+//! `unitfiles/examples/postgres-ha` with Debian's Patroni, as `docs/guides/postgres.md` describes.
+//!
+//! With `--nocapture`, the stories print for how long no client could write.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration::{Backing, Cluster, Machine, wait_for};
+
+use crate::eventually::{TIMEOUT, wait_for_text};
+use crate::reboots::reboot_all;
+use crate::support::{
+    copy_unit_files, ensure_failed_with, host_uptime, run_story, wait_until_moved,
+};
+
+const DB: &str = "db.service";
+
+const VARIABLES: &str = "superuser=sesame\nreplication=copy\napi=rest\n\
+    store=0123456789abcdef0123456789abcdef\n";
+
+/// A client on each machine.
+const CLIENT: &str = "[Service]\nExecStart=/usr/bin/python3 /opt/fleet/%N/client.py\n\
+    [X-Fleet]\nGlobal=true\nFiles=client.py\n";
+
+fn deploy(cluster: &Cluster) -> Result<()> {
+    for machine in cluster.lab.machines() {
+        let label = "echo metadata=postgres=yes >>/etc/fleet/fleet.conf && systemctl reload fleet";
+        machine.read(["sh", "-c", label])?;
+    }
+    copy_unit_files(cluster, "examples/postgres-ha")?;
+    cluster.write_unit("secrets.env", VARIABLES)?;
+    cluster.fleetctl("apply --var-file secrets.env examples/postgres-ha")?;
+    query(cluster, "CREATE TABLE orders (id text)")?;
+    cluster.write_unit("client.py", include_str!("postgres_ha/client.py"))?;
+    cluster.start("client.service", CLIENT).map(drop)
+}
+
+/// Runs a statement on the machine of `db.service`.
+fn query(cluster: &Cluster, sql: &str) -> Result<String> {
+    let primary = cluster.wait_active(DB)?;
+    cluster.fleetctl(&format!("exec --machine {primary} pg psql -XtAc \"{sql}\""))
+}
+
+/// Waits until the machine of `db.service` has the primary, with two synchronous standbys.
+fn wait_until_complete(cluster: &Cluster) -> Result<&Machine> {
+    let count = "SELECT count(*) || ' standbys' FROM pg_stat_replication WHERE sync_state = 'sync'";
+    wait_for_text(&["2 standbys"], || query(cluster, count))?;
+    wait_for_text(&["3 of 3 ready"], || cluster.fleetctl("resolve pg"))?;
+    cluster.machine(&cluster.wait_active(DB)?)
+}
+
+/// The orders that were acknowledged since a time, in order, with their times.
+fn acknowledged(cluster: &Cluster, since: f64) -> Result<Vec<(f64, String)>> {
+    let mut orders = Vec::new();
+    for machine in cluster.lab.machines() {
+        let log = machine
+            .shared_storage()
+            .join(format!("orders-{}", machine.name()));
+        let log = fs::read_to_string(log).unwrap_or_default();
+        // a client may be writing the last line
+        for line in log
+            .split_inclusive('\n')
+            .filter_map(|it| it.strip_suffix('\n'))
+        {
+            let (time, order) = line.split_once(' ').context("a line has no order")?;
+            orders.push((time.parse::<f64>()?, order.to_owned()));
+        }
+    }
+    orders.retain(|(time, _)| *time >= since);
+    orders.sort_by(|a, b| a.0.total_cmp(&b.0));
+    Ok(orders)
+}
+
+/// Waits until a client has written another order. Returns its time.
+fn wait_for_order(cluster: &Cluster) -> Result<f64> {
+    // an answer to an earlier request may be on its way
+    let since = host_uptime()? + 1.0;
+    wait_for("an order", TIMEOUT, || {
+        let orders = acknowledged(cluster, since)?;
+        orders.first().map(|it| it.0).context("none")
+    })
+}
+
+/// Does something while the clients write, and checks that the primary then has all their orders.
+fn keeps_orders(
+    cluster: &Cluster,
+    name: &str,
+    action: impl FnOnce(&Machine) -> Result<()>,
+) -> Result<()> {
+    let primary = wait_until_complete(cluster)?;
+    let start = wait_for_order(cluster)?;
+    action(primary).context(name.to_owned())?;
+    wait_until_complete(cluster)?;
+    wait_for_order(cluster)?;
+
+    let orders = acknowledged(cluster, 0.0)?;
+    let stored = query(cluster, "SELECT id FROM orders")?;
+    let stored = BTreeSet::from_iter(stored.lines());
+    let lost = orders.iter().filter(|it| !stored.contains(&*it.1)).count();
+    ensure!(
+        lost == 0,
+        "{name}: {lost} of {} orders are lost",
+        orders.len()
+    );
+    let pairs = orders.windows(2).filter(|it| it[0].0 >= start);
+    let pauses = pairs.map(|it| it[1].0 - it[0].0).filter(|it| *it >= 1.0);
+    println!("{name}: no writes for {:.1?} s", Vec::from_iter(pauses));
+    Ok(())
+}
+
+fn standbys<'a>(cluster: &'a Cluster, primary: &Machine) -> Result<[&'a Machine; 2]> {
+    let machines = cluster.lab.machines().iter();
+    let others = Vec::from_iter(machines.filter(|it| it.name() != primary.name()));
+    others.try_into().ok().context("not two standbys")
+}
+
+fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
+    run_story("patroni-fault-s", 3, Backing::EmbeddedStore, |cluster| {
+        deploy(cluster)?;
+        keeps_orders(cluster, "power cut of the primary", |primary| {
+            primary.kill()?;
+            wait_until_moved(cluster, DB, primary.name())?;
+            wait_for_order(cluster)?;
+            primary.boot()
+        })?;
+        keeps_orders(cluster, "power cut of a standby", |primary| {
+            let [_, standby] = standbys(cluster, primary)?;
+            standby.kill()?;
+            wait_for_order(cluster)?;
+            standby.boot()
+        })?;
+        keeps_orders(cluster, "cut cable of the primary", |primary| {
+            primary.cut()?;
+            wait_for_order(cluster)?;
+            primary.heal()?;
+            wait_until_moved(cluster, DB, primary.name()).map(drop)
+        })?;
+        keeps_orders(cluster, "hanging fleetd of the primary", |primary| {
+            primary.freeze("fleetd")?;
+            // fleetctl on the primary would hang as well
+            let [observer, _] = standbys(cluster, primary)?;
+            wait_for("another primary", TIMEOUT, || {
+                let rows = cluster.units_seen_by(observer)?;
+                let mut active = rows
+                    .iter()
+                    .filter(|it| it.unit == DB && it.active == "active");
+                ensure!(active.any(|it| it.machine != primary.name()), "{rows:?}");
+                Ok(())
+            })?;
+            wait_for_order(cluster)?;
+            primary.thaw("fleetd").map(drop)
+        })?;
+        keeps_orders(cluster, "power cut of all machines", |_| {
+            let machines = cluster.lab.machines();
+            machines.iter().try_for_each(Machine::kill)?;
+            machines.iter().try_for_each(Machine::boot)
+        })
+    })
+}
+
+fn postgres_switches_over_before_maintenance() -> Result<()> {
+    run_story("patroni-plan-s", 3, Backing::EmbeddedStore, |cluster| {
+        deploy(cluster)?;
+        keeps_orders(cluster, "drain", |primary| {
+            cluster.fleetctl(&format!("drain {}", primary.name()))?;
+            let next = cluster.wait_active(DB)?;
+            ensure!(next != primary.name());
+            ensure!(query(cluster, "SELECT pg_is_in_recovery()")?.trim() == "f");
+            cluster
+                .fleetctl(&format!("uncordon {}", primary.name()))
+                .map(drop)
+        })?;
+        keeps_orders(cluster, "restart of fleetd", |primary| {
+            let timeline = "SELECT timeline_id FROM pg_control_checkpoint()";
+            let before = query(cluster, timeline)?;
+            primary.read(["systemctl", "restart", "fleet"])?;
+            wait_for_order(cluster)?;
+            ensure!(query(cluster, timeline)? == before);
+            Ok(())
+        })?;
+        keeps_orders(cluster, "reboot --all", |_| {
+            // the command fails the reboot on a machine that still has the primary
+            let is_standby = "--run '! curl -fs --noproxy localhost http://localhost:8008/primary'";
+            reboot_all(cluster, is_standby, Duration::from_secs(600))
+        })?;
+        keeps_orders(cluster, "restart of all members", |_| {
+            cluster.fleetctl("restart pg").map(drop)
+        })?;
+        keeps_orders(cluster, "reboot of the last standby", |primary| {
+            let [last, broken] = standbys(cluster, primary)?;
+            broken.read(["systemctl", "kill", "--signal=STOP", "pg"])?;
+            wait_for_text(&["2 of 3 ready"], || cluster.fleetctl("resolve pg"))?;
+            let refused = cluster.try_fleetctl(&format!("reboot {}", last.name()))?;
+            ensure_failed_with(&refused, "pg.service would leave 1 (MinReady=2)")?;
+            broken
+                .read(["systemctl", "kill", "--signal=CONT", "pg"])
+                .map(drop)
+        })
+    })
+}
+
+mod long {
+    crate::support::tests! {
+        postgres_loses_no_commit_with_a_machine,
+        postgres_switches_over_before_maintenance,
+    }
+}

@@ -1,0 +1,67 @@
+# pg.service adds the name and the addresses of the member, and credentials/pg.env the passwords.
+scope: pg
+
+# The cluster's store: through this machine's fleetd, or through any other while that is down.
+etcd3:
+  hosts: localhost:7443,member.fleet.internal:7443
+  use_proxies: true
+  protocol: https
+  username: pg.store-login
+
+restapi:
+  listen: "*:8008"
+  authentication:
+    username: patroni
+
+postgresql:
+  listen: "*:5432"
+  bin_dir: /usr/lib/postgresql/15/bin
+  data_dir: /var/lib/pg/data
+  pgpass: /run/pg/pgpass
+  use_unix_socket: true
+  basebackup:
+    checkpoint: fast
+  authentication:
+    superuser:
+      username: postgres
+    replication:
+      username: replicator
+  parameters:
+    unix_socket_directories: /run/pg
+    # Commits wait for a standby that has failed until the primary disconnects it.
+    wal_sender_timeout: 5s
+    wal_receiver_timeout: 10s
+    wal_retrieve_retry_interval: 1s
+    # A standby that stays away must not fill the disks of the others.
+    max_slot_wal_keep_size: 10GB
+  pg_hba:
+    - local all all peer
+    - local replication all peer
+    - host all all all scram-sha-256
+    - host replication replicator all scram-sha-256
+
+# Only the first start reads this section. Later, "patronictl edit-config" changes the part "dcs".
+bootstrap:
+  initdb:
+    - data-checksums
+    - encoding: UTF8
+    - locale: C.UTF-8
+  dcs:
+    # A failed primary is replaced after this many seconds. Patroni accepts no fewer.
+    ttl: 20
+    loop_wait: 2
+    retry_timeout: 8
+    # A commit is acknowledged when all connected standbys have it, and at least one.
+    synchronous_mode: true
+    synchronous_mode_strict: true
+    synchronous_node_count: 2
+    # With failsafe_mode, a primary whose fleetd hangs would keep its role, but lose its DNS name.
+    failsafe_mode: false
+    postgresql:
+      use_pg_rewind: true
+
+watchdog:
+  mode: "off"
+
+log:
+  format: "%(levelname)s: %(message)s"

@@ -32,6 +32,7 @@ mod guides;
 mod half_dead;
 mod handover;
 mod health;
+mod https;
 mod isolated_machines;
 mod jobs;
 mod journal;

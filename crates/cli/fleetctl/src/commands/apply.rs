@@ -48,7 +48,7 @@ pub(crate) struct Options {
     /// Accept paths and names that a copy in another namespace uses, too
     #[arg(long)]
     allow_shared: bool,
-    /// Withdraw all changes if one service fails
+    /// Roll back all changes if one service fails
     #[arg(long)]
     atomic: bool,
     /// Pause when one instance of each changed template runs the new version

@@ -15,7 +15,7 @@ use crate::format::MachineAddresses;
 use crate::machine_selection::{MachineArguments, select};
 use crate::{machines, output};
 
-/// Reboot machines one at a time, without an outage
+/// Reboot machines one at a time, and move their units away and back
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 #[command(group = ArgGroup::new("subject").required(true).args(["machines", "all", "status", "cancel"]))]

@@ -1,8 +1,8 @@
-//! What units do: their runs, their usage and their endpoints.
+//! What units do: their runs, their usage, their load and their endpoints.
 //!
 //! `units` are names, templates or patterns; none select all units.
 
-use api_types::v2::{Endpoint, Overrides, Resolution, Timers, UnitRun, Usage};
+use api_types::v2::{Endpoint, Load, Overrides, Resolution, Timers, UnitRun, Usage};
 
 use crate::client::{encode_query, percent_encode};
 use crate::{Client, ClientError};
@@ -27,6 +27,37 @@ impl Client {
         machine: Option<&str>,
     ) -> Result<Usage, ClientError> {
         self.get(&path("usage", units, "machine", machine)).await
+    }
+
+    /// Returns the load of units and their machines since the previous request, on all machines or on
+    /// the one with this ID.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn load(&self, units: &[String], machine: Option<&str>) -> Result<Load, ClientError> {
+        self.get(&path("load", units, "machine", machine)).await
+    }
+
+    /// As [`load`](Self::load), with the history of the units. Without `units`, with that of the
+    /// machine.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn load_history(
+        &self,
+        units: &[String],
+        machine: Option<&str>,
+    ) -> Result<Load, ClientError> {
+        let path = path("load", units, "machine", machine);
+        self.get(&format!("{path}&view=history")).await
+    }
+
+    /// Returns the recent load of all machines, with the units that are at their memory limit.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn load_summary(&self) -> Result<Load, ClientError> {
+        self.get("/fleet/v2/load?view=summary").await
     }
 
     /// Returns the machines' own drop-ins that override the files of these units, or of all.

@@ -14,8 +14,10 @@ use crate::Bus;
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 
 /// What the processes of a unit use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceUsage {
+    /// The directory of the unit's control group.
+    pub group: PathBuf,
     /// The memory, as `systemctl status` shows it. Without the kernel's memory controller, the sum
     /// of the processes' resident memory.
     pub memory_bytes: u64,
@@ -72,6 +74,7 @@ fn read(group: &Path) -> Option<ResourceUsage> {
     }
     let memory = number(&group.join("memory.current"), "");
     Some(ResourceUsage {
+        group: group.to_owned(),
         memory_bytes: memory.unwrap_or_else(|| resident_memory(group)),
         cpu_microseconds: number(&group.join("cpu.stat"), "usage_usec ")?,
     })
@@ -118,14 +121,13 @@ mod tests {
             write("memory.current", "4096\n");
             write("cpu.stat", "usage_usec 30\nuser_usec 20\n");
         }
+        let found = usage(root.path(), |name| name != "ssh.service");
+        assert!(found.keys().eq(["cpu.service", "web@1.service"]));
         let expected = ResourceUsage {
+            group: root.path().join("system.slice/_cpu.service"),
             memory_bytes: 4096,
             cpu_microseconds: 30,
         };
-        let expected = ["cpu.service", "web@1.service"].map(|name| (name.to_owned(), expected));
-        assert_eq!(
-            usage(root.path(), |name| name != "ssh.service"),
-            expected.into()
-        );
+        assert_eq!(found["cpu.service"], expected);
     }
 }

@@ -30,7 +30,7 @@ pub struct Tools {
     runtime_directory: PathBuf,
     /// The control group that has those of all units.
     control_groups: Option<PathBuf>,
-    /// The directory that has `etc` and `run`.
+    /// The directory that has `etc`, `proc` and `run`.
     root: PathBuf,
 }
 
@@ -104,6 +104,11 @@ impl Tools {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
+    }
+
+    /// The directory that has the machine's `proc`.
+    pub fn root(&self) -> &Path {
+        &self.root
     }
 
     /// Lists the directories in which the machine's administrator may have drop-ins. Blocks.

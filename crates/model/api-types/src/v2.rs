@@ -15,6 +15,7 @@ mod explanation;
 mod extensible;
 mod fault_tolerance;
 mod journal;
+mod load;
 mod machine;
 mod member_report;
 mod naming;
@@ -51,6 +52,7 @@ pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal, StopWait};
 pub use extensible::Extensible;
 pub use journal::{JournalLine, JournalRequest, UnitReport};
+pub use load::{Disk, Figures, Load, MachineLoad, MemoryLimit, Pressure, Sample, Space, UnitLoad};
 pub use machine::{
     Cordon, FenceOutcome, FenceTest, Instability, LostMachine, MachineStatus, MachineSummary,
     PoweredOff,

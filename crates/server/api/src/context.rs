@@ -26,6 +26,7 @@ use super::v1::RestartCompat;
 use super::v2::check::flawless::FlawlessUnits;
 use crate::metrics::{Page, RequestMetrics};
 use crate::v2::cluster::reports::Reports;
+use crate::v2::load::LoadState;
 
 /// What is wrong with an external etcd, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -61,6 +62,7 @@ pub struct Api {
     /// What the members have last reported.
     pub(super) reports: Reports,
     pub(super) flawless_units: FlawlessUnits,
+    pub(super) load: Arc<LoadState>,
     /// `None` without `fence_command`.
     pub(super) fence_agent: Option<Arc<FenceAgent>>,
     /// This machine's ID and systemd's programs. `None` if the API only serves the records.
@@ -107,6 +109,7 @@ impl Api {
             contents: None,
             reports: Reports::default(),
             flawless_units: FlawlessUnits::default(),
+            load: Arc::default(),
             fence_agent: None,
             this_machine: None,
             containers: None,

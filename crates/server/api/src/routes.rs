@@ -127,6 +127,8 @@ fn v2() -> Vec<Route> {
         GET "/timers" Viewer => v2::timers::get;
         /// memory and processor time of the units that have processes
         GET "/usage" Viewer => v2::usage::get;
+        /// processor, memory, disks and pressure of machines and their units; see [Load](#load)
+        GET "/load" Viewer => v2::load::get;
         /// the machines' own drop-ins that override options of unit files
         GET "/overrides" Viewer => v2::overrides::get;
         /// where running units listen; `port=` selects a name or a number

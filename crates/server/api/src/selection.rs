@@ -51,10 +51,12 @@ impl Selection {
         Ok(selection)
     }
 
+    pub(crate) fn has_all_units(&self) -> bool {
+        self.names.is_empty() && self.patterns.is_empty()
+    }
+
     pub(crate) fn has_unit(&self, unit: &UnitName) -> bool {
-        (self.names.is_empty()
-            && self.patterns.is_empty()
-            && is_in(self.namespace.as_ref(), unit.as_str()))
+        (self.has_all_units() && is_in(self.namespace.as_ref(), unit.as_str()))
             || self.names.contains(unit)
             || unit.template().is_some_and(|it| self.names.contains(&it))
             || self.patterns.iter().any(|it| it.matches(unit.as_str()))

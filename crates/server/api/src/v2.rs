@@ -11,6 +11,7 @@ pub(super) mod events;
 pub(super) mod exec;
 pub(super) mod fencing;
 pub(super) mod journal;
+pub(super) mod load;
 pub(super) mod lost_machines;
 pub(super) mod machines;
 pub(super) mod names;

@@ -389,6 +389,12 @@ impl<S: Systemd> Daemon<S> {
     }
 
     fn serve_api(&self, api: &Api, listeners: Vec<Listener>, cluster: Option<&ClusterParts>) {
+        // a simulated machine has no sockets, and no load of its own
+        if !listeners.is_empty() {
+            let api = api.clone();
+            let record = move || api.clone().record_load();
+            self.components.api.spawn_supervised("load history", record);
+        }
         for listener in listeners {
             self.components
                 .api

@@ -1,0 +1,83 @@
+//! The local file systems of the machine, and their space.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::path::Path;
+
+use api_types::v2::{Disk, Space};
+use nix::sys::statvfs::statvfs;
+
+/// Other types have no disk, or may block for ever when their server is down.
+const LOCAL_TYPES: [&str; 12] = [
+    "bcachefs", "btrfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "ubifs", "vfat", "xfs",
+    "zfs",
+];
+
+/// ZFS may have a file system for each layer of each container.
+const MAX_DISKS: usize = 32;
+
+/// Reads the disks of the machine whose `/` is `root`, by mount point.
+pub(crate) fn read(root: &Path) -> Vec<Disk> {
+    let mounts = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
+    let paths = mount_points(&String::from_utf8_lossy(&mounts));
+    let disks = paths.into_iter().filter_map(|path| {
+        let disk = statvfs(&root.join(path.trim_start_matches('/'))).ok()?;
+        // the types are narrower on 32-bit machines
+        #[allow(clippy::useless_conversion)]
+        let bytes = |blocks| u64::from(blocks).saturating_mul(disk.fragment_size().into());
+        let current = Space {
+            used_bytes: bytes(disk.blocks().saturating_sub(disk.blocks_free())),
+            free_bytes: bytes(disk.blocks_available()),
+        };
+        Some(Disk {
+            path,
+            current,
+            history: Vec::new(),
+        })
+    });
+    disks.collect()
+}
+
+/// Returns the shortest mount point of each writable local file system (proc_pid_mountinfo(5)).
+fn mount_points(mountinfo: &str) -> Vec<String> {
+    // a later mount hides an earlier one at the same path
+    let mounts = BTreeMap::from_iter(mountinfo.lines().filter_map(|line| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
+        let (device, path) = (mount.nth(2)?, mount.nth(1)?);
+        // the options of the mount itself are those of fleetd's sandbox
+        let (kind, options) = (file_system.next()?, file_system.nth(1)?);
+        let is_local = LOCAL_TYPES.contains(&kind) || (kind, path) == ("overlay", "/");
+        let is_disk = is_local && options.starts_with("rw");
+        Some(((path.len(), path), is_disk.then_some(device)))
+    }));
+    let mut devices = HashSet::new();
+    let disks = mounts
+        .into_iter()
+        .filter(|(_, device)| device.is_some_and(|it| devices.insert(it)));
+    let paths = disks.map(|((_, path), _)| path.replace(r"\040", " ").replace(r"\134", r"\"));
+    let mut paths = Vec::from_iter(paths.take(MAX_DISKS));
+    paths.sort();
+    paths
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_writable_local_file_system_counts_once() {
+        let mountinfo = r"
+30 1 8:1 /usr /usr ro,relatime shared:2 - ext4 /dev/sda1 rw
+31 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw,errors=remount-ro
+32 31 8:2 / /boot ro - vfat /dev/sda2 rw
+33 31 8:3 / /srv/my\040data rw - xfs /dev/sda3 rw
+34 31 0:40 / /mnt/share rw - nfs4 server:/ rw
+35 31 7:0 / /mnt/image ro - ext4 /dev/loop0 ro
+36 31 8:4 / /home rw - ext4 /dev/sda4 rw
+37 36 0:25 /inaccessible /home ro - tmpfs tmpfs rw
+38 31 0:50 / /var/lib/containers/merged rw - overlay overlay rw
+malformed";
+        assert_eq!(mount_points(mountinfo), ["/", "/boot", "/srv/my data"]);
+    }
+}

@@ -1,0 +1,167 @@
+//! `GET /fleet/v2/load`: how busy machines and units are, and have been. Each machine measures itself,
+//! and keeps its history in memory; nothing is stored.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use api_types::v2::{Load, MachineLoad, UnitLoad};
+use axum::extract::State;
+use axum::http::Uri;
+use axum::response::Response;
+use meter::{Meter, RECORD_INTERVAL};
+use model::MachineId;
+use tokio::time::{Instant, sleep};
+use unitfile::UnitName;
+
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
+use crate::error::ApiError;
+use crate::request::QueryParameters;
+use crate::selection::Selection;
+use crate::{Api, clock, json, worker};
+
+/// How long a summary is used again. Each open web page asks for it at every change of the cluster.
+const SUMMARY_LIFETIME: Duration = Duration::from_secs(10);
+/// How many machines are asked for their history.
+const HISTORY_MACHINES: usize = 8;
+/// For how many units each of them sends it.
+const HISTORY_UNITS: usize = 10;
+
+/// What the API keeps between requests.
+#[derive(Default)]
+pub(crate) struct LoadState {
+    meter: Mutex<Meter>,
+    /// The latest summary of the whole cluster.
+    summary: tokio::sync::Mutex<Option<(Instant, Load)>>,
+}
+
+/// How much a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum View {
+    /// The machines, and only the units that are at their memory limit.
+    Summary,
+    Current,
+    /// Also the history of the selected units, or of the machines if no unit is selected.
+    History,
+}
+
+impl View {
+    fn parse(query: &QueryParameters) -> Result<Self, ApiError> {
+        match query.first("view") {
+            Some("summary") => Ok(View::Summary),
+            Some("current") | None => Ok(View::Current),
+            Some("history") => Ok(View::History),
+            Some(other) => Err(ApiError::bad_request(format!(
+                "invalid view {other:?}: expected summary, current or history"
+            ))),
+        }
+    }
+}
+
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    let (selection, view) = (Selection::parse(&query)?, View::parse(&query)?);
+    let ask = async {
+        let machines = machines(&api, &selection, view).await?;
+        let own = measure_here(&api, selection.clone(), view);
+        ask_machines::<Load>(&api, machines, &uri, own).await
+    };
+    if view != View::Summary || selection.machine.is_some() || !selection.has_all_units() {
+        return Ok(json::response(&ask.await?));
+    }
+    let mut summary = api.load.summary.lock().await;
+    let (_, load) = match &mut *summary {
+        Some(recent) if recent.0.elapsed() < SUMMARY_LIFETIME => recent,
+        outdated => {
+            let load = ask.await?;
+            outdated.insert((Instant::now(), load))
+        }
+    };
+    Ok(json::response(load))
+}
+
+impl Answer for Load {
+    const ROUTE: &str = "load";
+    type Item = MachineLoad;
+
+    fn new(machines: Vec<MachineLoad>, errors: Errors) -> Self {
+        Load { machines, errors }
+    }
+
+    fn into_parts(self) -> (Vec<MachineLoad>, Errors) {
+        (self.machines, self.errors)
+    }
+
+    fn machine_of(item: &MachineLoad) -> &str {
+        &item.machine_id
+    }
+}
+
+/// Returns the machines to ask. Without a selection, these include the machines that have no units.
+async fn machines(
+    api: &Api,
+    selection: &Selection,
+    view: View,
+) -> Result<BTreeSet<MachineId>, ApiError> {
+    let machines = if selection.machine.is_none() && selection.has_all_units() {
+        api.query(|it| it.cluster().machines.keys().cloned().collect())
+            .await?
+    } else {
+        selected_machines(api, selection, |unit| !unit.is_template()).await?
+    };
+    if view == View::History {
+        return Ok(machines.into_iter().take(HISTORY_MACHINES).collect());
+    }
+    Ok(machines)
+}
+
+async fn measure_here(api: &Api, selection: Selection, view: View) -> io::Result<Vec<MachineLoad>> {
+    api.measure(move |meter, mut load| {
+        let is_selected =
+            |name: &str| UnitName::parse(name).is_ok_and(|it| selection.has_unit(&it));
+        load.units.retain(|it| is_selected(&it.unit));
+        match view {
+            View::Summary => load.units.retain(UnitLoad::is_at_memory_limit),
+            View::Current => {}
+            View::History if selection.has_all_units() => meter.add_machine_history(&mut load),
+            View::History => meter.add_unit_history(&mut load, HISTORY_UNITS),
+        }
+        vec![load]
+    })
+    .await
+}
+
+impl Api {
+    /// Keeps the history of this machine's load.
+    pub async fn record_load(self) -> Result<(), Infallible> {
+        loop {
+            let record = self.measure(|meter, _| meter.record(clock::unix_time().as_secs()));
+            if let Err(error) = record.await {
+                tracing::debug!(%error, "measuring the load failed");
+            }
+            sleep(RECORD_INTERVAL).await;
+        }
+    }
+
+    /// Measures this machine and the cluster's units on it, and passes the result to `then`.
+    async fn measure<T: Send + 'static>(
+        &self,
+        then: impl FnOnce(&mut Meter, MachineLoad) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let failed = |error: ApiError| io::Error::other(error.message);
+        let (machine, tools) = self.this_machine().map_err(failed)?.clone();
+        let (state, units) = (self.load.clone(), self.unit_history.clone());
+        let result = worker::measure(move || {
+            let mut meter = state.meter.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut load = meter.measure(&tools, |name| units.has_file(name))?;
+            load.machine_id = machine.to_string();
+            Ok(then(&mut meter, load))
+        });
+        result.await.map_err(failed)?
+    }
+}

@@ -38,6 +38,7 @@ mod jobs;
 mod journal;
 mod lab;
 mod leader_changes;
+mod load;
 mod lost_machines;
 mod lost_records;
 mod lost_state;

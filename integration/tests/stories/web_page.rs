@@ -182,7 +182,7 @@ fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
         ("/", ".map", "backup"),
         ("/jobs", "td", HOSTILE_AS_TEXT),
         ("/units/backup", "#runs", "succeeded"),
-        (unit_path, "#state", "of memory"),
+        (unit_path, "#load", "Memory"),
         ("/events?kind=cordoned", "main", HOSTILE_AS_TEXT),
         ("/machines?q=name%3Dm1", ".map", "m1 cordoned"),
         ("/machines/m1", "dl", HOSTILE_AS_TEXT),

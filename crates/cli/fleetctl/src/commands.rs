@@ -41,6 +41,7 @@ mod ssh;
 mod status;
 mod stop_unload;
 mod submit;
+mod top;
 mod ui;
 mod uncordon;
 mod undo;
@@ -90,6 +91,7 @@ pub(crate) enum Command {
     Ssh(ssh::Options),
     Ui(ui::Options),
     Why(why::Options),
+    Top(top::Options),
     Events(events::Options),
     Runs(runs::Options),
     // fleet 1.0 accepts these one-letter aliases
@@ -215,6 +217,7 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Ssh(options) => ssh::run(&cluster().await?, options).await,
         Command::Ui(options) => ui::run(client().await?, options).await,
         Command::Why(options) => why::run(&client().await?, options).await,
+        Command::Top(options) => top::run(&client().await?, options).await,
         Command::Events(options) => events::run(&client().await?, options).await,
         Command::Cat(options) => cat::run(&client().await?, options).await,
         Command::ListUnits(options) => list_units::run(&client().await?, options).await,

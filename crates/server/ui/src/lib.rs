@@ -8,12 +8,13 @@
 //! | `pages/` | one file for each view |
 //! | `actions/` | what an operator can do: first the consequences, then the request |
 //! | `unit_row`, `unit_view`, `machine_index` | the answers of the API, arranged for the views |
-//! | `layout`, `widgets`, `paging`, `links`, `diff`, `simulation` | what the views share |
+//! | `layout`, `widgets`, `paging`, `links`, `diff`, `graph`, `simulation` | what the views share |
 //! | `live`, `assets/live.js` | updates without a reload |
 
 mod actions;
 mod diff;
 mod error;
+mod graph;
 mod layout;
 mod links;
 mod live;

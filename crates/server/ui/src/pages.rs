@@ -4,6 +4,7 @@ pub(crate) mod events;
 pub(crate) mod home;
 pub(crate) mod jobs;
 pub(crate) mod journal;
+pub(crate) mod load;
 pub(crate) mod machine;
 pub(crate) mod machines;
 pub(crate) mod rollouts;

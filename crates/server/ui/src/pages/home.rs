@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use api_types::v1;
-use api_types::v2::{ClusterStatus, Deployment, Orphan, Rollout, UnitRun};
+use api_types::v2::{ClusterStatus, Deployment, Load, Orphan, Rollout, UnitRun};
 use axum::Extension;
 use maud::{Markup, html};
 use model::text::{names, unit_count};
@@ -78,7 +78,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         client.events(&latest),
     )?;
     let (orphans, duplicates) = tokio::try_join!(client.orphans(), client.duplicate_machines())?;
-    let runs = client.runs(&[], 1).await?;
+    let (runs, load) = tokio::try_join!(client.runs(&[], 1), client.load_summary())?;
     // machines without certificates are no members of anything
     let status = client.recent_diagnosis().await.ok();
     let sets = client.sets().await.unwrap_or_default();
@@ -95,6 +95,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
     let mut problems = overview.problems();
     add_cluster_problems(&mut problems, status.as_ref(), &machines, &orphans);
     add_duplicates(&mut problems, &duplicates, &machines);
+    add_shortages(&mut problems, &load, &machines);
     let (health, title) = match problems.count {
         0 => (Health::Good, "No problems".to_owned()),
         number => (Health::Bad, count(number, "problem")),
@@ -117,7 +118,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
             }
         }
         div.heading { h2 { "Machines" } a href="/machines" { "All machines" } }
-        (machines::map(&tiles[..tiles.len().min(MAPPED)]))
+        (machines::map(&tiles[..tiles.len().min(MAPPED)], &load))
         (more(tiles.len(), MAPPED, Some("/machines")))
     };
     Ok(Page::new(Section::Overview, title, body))
@@ -253,6 +254,23 @@ fn add_cluster_problems(
     });
 }
 
+/// Adds the disks that are nearly full, and the units at their memory limit.
+fn add_shortages(problems: &mut Findings, load: &Load, machines: &MachineIndex) {
+    problems.add(load.nearly_full_disks(), None, |(machine, disk)| {
+        html! {
+            (Health::Warning.badge("disk nearly full")) " " b { (machines.link(machine)) }
+            p.reason { code { (disk.path) } " has " (disk.current.free_text()) " free." }
+        }
+    });
+    let units = load.units().filter(|(_, unit)| unit.is_at_memory_limit());
+    problems.add(units, None, |(machine, unit)| {
+        html! {
+            (Health::Warning.badge("memory limit")) " " b { (unit_link(&unit.unit)) } " on " (machines.link(machine))
+            p.reason { "It uses " (unit.memory_text()) ". At the limit, the kernel slows it down or kills it." }
+        }
+    });
+}
+
 /// Adds the machines that are kept out because they have the ID of another one.
 fn add_duplicates(problems: &mut Findings, duplicates: &[v1::Machine], machines: &MachineIndex) {
     problems.add(duplicates.iter(), None, |machine| {
@@ -261,4 +279,42 @@ fn add_duplicates(problems: &mut Findings, duplicates: &[v1::Machine], machines:
             p.reason { "Machine " (machines.link(&machine.id)) " has the same ID, " (machine.id) ". Give this one a new /etc/machine-id." }
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::v2::{Disk, MachineLoad, MemoryLimit, Space, UnitLoad};
+
+    use super::*;
+
+    #[test]
+    fn a_nearly_full_disk_and_a_reached_limit_are_problems() {
+        let disk = |path: &str, free_bytes| Disk {
+            path: path.to_owned(),
+            current: Space {
+                used_bytes: 95,
+                free_bytes,
+            },
+            ..Disk::default()
+        };
+        let unit = |name: &str, reached| UnitLoad {
+            unit: name.to_owned(),
+            memory_limit: Some(MemoryLimit { bytes: 9, reached }),
+            ..UnitLoad::default()
+        };
+        let machine = MachineLoad {
+            disks: vec![disk("/", 50), disk("/srv/<b>", 5)],
+            units: vec![unit("db.service", true), unit("web.service", false)],
+            ..MachineLoad::default()
+        };
+        let load = Load {
+            machines: vec![machine],
+            ..Load::default()
+        };
+        let mut problems = Findings::default();
+        add_shortages(&mut problems, &load, &MachineIndex::new(vec![], vec![]));
+        let list = problems.list("").0;
+        assert_eq!(problems.count, 2, "{list}");
+        assert!(list.contains("/srv/&lt;b&gt;") && list.contains("db.service"));
+    }
 }

@@ -1,26 +1,25 @@
 //! `/machines/NAME`: a machine with its units, its load and its cordon.
 
-use std::cmp::Reverse;
-
-use api_types::v2::{Cordon, MachineStatus, SimulationRequest, UnitUsage};
+use api_types::v2::{Cordon, Load, MachineStatus, SimulationRequest};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, html};
+use model::event::EventKind;
 use model::format_time_span;
-use model::resources::format_size;
 use model::text::unit_count;
 
-use super::{events, machines};
+use super::{events, load, machines};
 use crate::error::Result;
-use crate::links::{unit_link, with_query};
+use crate::graph::Mark;
+use crate::links::with_query;
 use crate::machine_index::{MachineIndex, MachineRow};
 use crate::page::{Page, Section};
 use crate::widgets::{command, fact};
 use crate::{Visit, actions, paging, simulation, unit_row};
 
 const PAGE_SIZE: usize = 100;
-/// How many of the units with the most memory are named.
-const LARGEST: usize = 3;
+/// How many of the latest deployments the graphs mark.
+const MARKS: usize = 50;
 const EVENTS: usize = 15;
 
 pub(crate) async fn get(
@@ -38,10 +37,11 @@ pub(crate) async fn get(
     let (units, events) = tokio::try_join!(client.unit_statuses(), client.events(&query))?;
     // a lost machine has no status
     let status = client.machine(machine.id()).await.unwrap_or_default();
-    let usage = if status.live {
-        client.usage(&[], Some(machine.id())).await?.units
+    let load = if status.live {
+        let (load, marks) = load_and_deployments(&visit, machine.id()).await?;
+        load::of_machine(&load, &marks, &machines, visit.now)
     } else {
-        Vec::new()
+        html! {}
     };
     let mut units = unit_row::rows(&units, visit.now);
     units.retain(|unit| unit.machine == machine.id());
@@ -58,14 +58,15 @@ pub(crate) async fn get(
         @else if machine.summary.unstable.is_some() { section { (machine.badge()) (machines::instability(machine)) } }
         div.columns {
             section { h2 { "Machine" } (facts(machine)) }
-            section #load {
+            section #capacity {
                 div.heading {
-                    h2 { "Load" }
+                    h2 { "Placement" }
                     @if machine.summary.live { a href={ (machine.path()) "/what-if" } { "What if it is lost?" } }
                 }
-                (load(&status, units.len(), usage))
+                (capacity(&status, units.len()))
             }
         }
+        (load)
         @if status.cordon.as_ref().is_some_and(|cordon| cordon.drain.is_some()) && !status.drain_blocked.is_empty() {
             section { (simulation::reasons("The drain cannot move", status.drain_blocked.iter())) }
         }
@@ -100,23 +101,26 @@ fn describe_cordon(cordon: &Cordon) -> Markup {
     }
 }
 
-fn load(status: &MachineStatus, units: usize, mut usage: Vec<UnitUsage>) -> Markup {
-    usage.sort_by_key(|unit| Reverse(unit.memory_bytes));
-    let memory = usage
-        .iter()
-        .map(|unit| unit.memory_bytes)
-        .fold(0, u64::saturating_add);
+async fn load_and_deployments(visit: &Visit, machine: &str) -> Result<(Load, Vec<Mark>)> {
+    let query = [
+        ("kind", EventKind::DeploymentStarted.as_str().to_owned()),
+        ("lines", MARKS.to_string()),
+    ];
+    let (load, deployments) = tokio::try_join!(
+        visit.client.load_history(&[], Some(machine)),
+        visit.client.events(&query)
+    )?;
+    let marks = deployments.into_iter().map(|event| Mark {
+        time: event.time / 1000,
+        text: event.reason,
+    });
+    Ok((load, marks.collect()))
+}
+
+fn capacity(status: &MachineStatus, units: usize) -> Markup {
     html! {
         dl {
             (fact("Assigned", unit_count(units)))
-            @if !usage.is_empty() {
-                (fact("In use", html! {
-                    (format_size(memory)) " of memory"
-                    @for unit in usage.iter().take(LARGEST) {
-                        div.muted { (unit_link(&unit.unit)) " " (format_size(unit.memory_bytes)) }
-                    }
-                }))
-            }
             @if !status.capacity.is_zero() {
                 (fact("Capacity", status.capacity.to_string()))
                 (fact("Reserved", html! {

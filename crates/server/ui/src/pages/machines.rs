@@ -2,12 +2,14 @@
 
 use std::collections::HashMap;
 
+use api_types::v2::Load;
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::text::unit_count;
 use serde::Deserialize;
 
+use super::load;
 use crate::Visit;
 use crate::error::Result;
 use crate::links::{unit_path, with_query};
@@ -39,9 +41,10 @@ pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
     Query(filter): Query<Filter>,
 ) -> Result<Page> {
-    let (units, machines) = tokio::try_join!(
+    let (units, machines, load) = tokio::try_join!(
         visit.client.unit_statuses(),
-        MachineIndex::read(&visit.client)
+        MachineIndex::read(&visit.client),
+        visit.client.load_summary()
     )?;
     let units = unit_row::rows(&units, visit.now);
     let mut tiles = tiles(&machines, &units);
@@ -58,7 +61,7 @@ pub(crate) async fn get(
         }
         @if tiles.is_empty() { section { p.muted { "No machine matches" } } }
         @if tiles.len() > PAGE_SIZE { (squares(&tiles)) }
-        (map(shown))
+        (map(shown, &load))
         (pages)
     };
     Ok(Page::new(Section::Machines, "Machines", body))
@@ -120,14 +123,16 @@ impl Tile<'_> {
     }
 }
 
-/// Shows machines with their units, colored by state.
-pub(crate) fn map(tiles: &[Tile<'_>]) -> Markup {
+/// Shows machines with their load, and their units colored by state.
+pub(crate) fn map(tiles: &[Tile<'_>], load: &Load) -> Markup {
+    let load_of = |id: &str| load.machines.iter().find(|it| it.machine_id == id);
     html! {
         div.map {
             @for Tile { machine, units } in tiles {
                 article {
                     div.heading { h2 { (machine.link()) } (machine.badge()) }
                     p.muted { (machine.summary.primary_ip) " · " (unit_count(units.len())) }
+                    p.muted { @if let Some(it) = load_of(machine.id()).filter(|_| machine.summary.live) { (load::summary(it)) } }
                     div.chips { @for unit in units.iter().take(UNITS_PER_TILE) { (chip(unit)) } }
                     (more(units.len(), UNITS_PER_TILE, Some(&machine.path())))
                 }

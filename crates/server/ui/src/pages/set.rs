@@ -1,17 +1,20 @@
 //! `/sets/NAME`: an application with its units, one deployment in detail, and its history.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
-use api_types::v2::{Deployment, DeploymentUnit};
+use api_types::v2::{Deployment, DeploymentUnit, Load};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, Render, html};
+use model::Rollout;
 use model::deployment::{Phase, Progress};
 use serde::Deserialize;
+use unitfile::UnitName;
 
-use super::{jobs, sets};
+use super::{jobs, load, sets};
 use crate::actions::{self, Action};
 use crate::error::{Error, Result};
+use crate::graph::Mark;
 use crate::links::{set_path, unit_link, unit_path};
 use crate::machine_index::MachineIndex;
 use crate::page::{Page, Section};
@@ -66,6 +69,11 @@ pub(crate) async fn get(
     let is_paused = set.deployment.as_ref().is_some_and(Deployment::is_paused);
     let promote = is_paused.then_some(Action::Promote).into_iter();
     let offered = Vec::from_iter(promote.chain((history.len() > 1).then_some(Action::Undo)));
+    let marks = Vec::from_iter(history.iter().map(|it| Mark {
+        time: it.time,
+        text: format!("Deployment {}. {}", it.number, it.description()),
+    }));
+    let load = load_of(&visit, &own).await;
     let body = html! {
         div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), &offered)) }
         (shown)
@@ -79,10 +87,23 @@ pub(crate) async fn get(
             (unit_row::table(&rows[..rows.len().min(LISTED)], &machines, *now, "No units"))
             (more(rows.len(), LISTED, None))
         }
+        (load::of_units(&load, &marks, &machines, *now))
         (jobs::next_runs(&timers, &machines))
         section #history { h2 { "History" } (history_table(&visit, &history)) }
     };
     Ok(Page::new(Section::Applications, name.clone(), body))
+}
+
+/// The load of the first services of a set, as far as it can be read.
+async fn load_of(visit: &Visit, units: &HashSet<&str>) -> Load {
+    let units = units.iter().filter_map(|name| UnitName::parse(name).ok());
+    let services = BTreeSet::from_iter(units.map(|unit| Rollout::service(&unit).to_string()));
+    let services = Vec::from_iter(services.into_iter().take(LISTED));
+    if services.is_empty() {
+        return Load::default();
+    }
+    let load = visit.client.load_history(&services, None).await;
+    load.unwrap_or_default()
 }
 
 /// Shows how far a deployment is, and how it differs from the one before.

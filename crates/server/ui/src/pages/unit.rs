@@ -10,12 +10,12 @@ use axum::extract::{Path, Query};
 use client::Client;
 use maud::{Markup, html};
 use model::DesiredState;
-use model::resources::format_size;
 use model::run::{MAX_RUNS, RunResult};
-use model::text::{duration, shell_word};
+use model::text::shell_word;
 
-use super::{events, jobs, journal, rollouts, volumes};
+use super::{events, jobs, journal, load, rollouts, volumes};
 use crate::error::Result;
+use crate::graph::Mark;
 use crate::links::{unit_link, unit_path, with_query};
 use crate::live::Update;
 use crate::page::{Page, Section};
@@ -46,12 +46,17 @@ pub(crate) async fn get(
     let selected = [unit.name().to_owned()];
     let runs = client.runs(&selected, MAX_RUNS).await?;
     let its_timer = [format!("{}.timer", unit.unit.stem())];
-    let (timers, journal, resources, volumes) = tokio::join!(
+    let (timers, journal, endpoints, volumes, load) = tokio::join!(
         client.timers(&its_timer),
         journal::latest(&visit, &unit, JOURNAL_LINES, &update),
-        resources(client, unit.status()),
-        volumes::of_unit(&visit, unit.name(), &unit.machines)
+        endpoints(client, unit.status()),
+        volumes::of_unit(&visit, unit.name(), &unit.machines),
+        client.load_history(&selected, None)
     );
+    let marks = Vec::from_iter(versions.iter().map(|it| Mark {
+        time: it.time,
+        text: format!("Version {:.7}", it.hash),
+    }));
     let (rows, path) = (unit.rows(*now), unit_path(unit.name()));
     let rollout = rollouts
         .iter()
@@ -83,7 +88,7 @@ pub(crate) async fn get(
             @if let Some(rollout) = rollout { section #rollout { (rollouts::summary(rollout, &unit.machines, *now)) } }
             @if !unit.unit.is_template() {
                 div.columns {
-                    section #state { h2 { "State" } dl { (state(&unit, versions.first(), *now)) (resources) } }
+                    section #state { h2 { "State" } dl { (state(&unit, versions.first(), *now)) (endpoints) } }
                     section #placement { h2 { "Placement" } (placement::explain(&unit)) }
                 }
             }
@@ -95,6 +100,7 @@ pub(crate) async fn get(
                 }
             }
             (volumes)
+            (load::of_units(&load.unwrap_or_default(), &marks, &unit.machines, *now))
             (jobs::next_runs(&timers.unwrap_or_default().timers, &unit.machines))
             @if !runs.is_empty() {
                 section #runs {
@@ -169,17 +175,15 @@ fn state(unit: &UnitView, current: Option<&UnitVersion>, now: u64) -> Markup {
     }
 }
 
-/// The name, ports, memory and processor time of a unit that runs on one machine, as far as they can be
-/// read.
-async fn resources(client: &Client, unit: &UnitStatus) -> Markup {
+/// The name and the ports of a unit that runs on one machine, as far as they can be read.
+async fn endpoints(client: &Client, unit: &UnitStatus) -> Markup {
     if unit.machine_id.is_empty() {
         return html! {};
     }
     let selected = std::slice::from_ref(&unit.name);
-    let (resolution, endpoints, usage) = tokio::join!(
+    let (resolution, endpoints) = tokio::join!(
         client.resolve(&unit.name, None),
-        client.unit_endpoints(selected, None),
-        client.usage(selected, None)
+        client.unit_endpoints(selected, None)
     );
     html! {
         @if let Some(resolution) = resolution.ok().filter(|it| !it.name.is_empty()) {
@@ -187,12 +191,6 @@ async fn resources(client: &Client, unit: &UnitStatus) -> Markup {
         }
         @for endpoint in endpoints.unwrap_or_default() {
             (fact("Port", html! { code { (endpoint.host_and_port()) } " " (endpoint.port_name) }))
-        }
-        @for usage in usage.unwrap_or_default().units {
-            (fact("Usage", html! {
-                (format_size(usage.memory_bytes)) " of memory, "
-                (duration(usage.cpu_microseconds / 1000)) " of processor time"
-            }))
         }
     }
 }

@@ -1,0 +1,199 @@
+//! The load of machines and units, as a part of their views.
+
+use std::cmp::Reverse;
+
+use api_types::v2::{Figures, Load, MachineLoad, Pressure, Sample, UnitLoad};
+use maud::{Markup, Render, html};
+use model::resources::format_size;
+
+use crate::graph::{self, Graph, Line, Mark};
+use crate::links::unit_link;
+use crate::machine_index::MachineIndex;
+use crate::paging::more;
+use crate::widgets::{Health, excerpt, table};
+
+/// How many of the busiest units are listed.
+const LISTED: usize = 10;
+/// The pressure that a tile names.
+const NOTABLE_PRESSURE: u8 = 10;
+
+/// The graphs of a machine, and its busiest units.
+pub(crate) fn of_machine(load: &Load, marks: &[Mark], machines: &MachineIndex, now: u64) -> Markup {
+    let graphs = Vec::from_iter(load.machines.iter().flat_map(machine_graphs));
+    let units = load.units().map(|(_, unit)| ("", unit));
+    section(load, &graph::draw(&graphs, marks, now), units, machines)
+}
+
+/// Graphs with a line for each unit, and the busiest of these units.
+pub(crate) fn of_units(load: &Load, marks: &[Mark], machines: &MachineIndex, now: u64) -> Markup {
+    if load.units().next().is_none() && load.errors.is_empty() {
+        return html! {};
+    }
+    let graphs = graph::draw(&unit_graphs(load, machines), marks, now);
+    let has_several = load.units().nth(1).is_some();
+    section(
+        load,
+        &graphs,
+        load.units().filter(|_| has_several),
+        machines,
+    )
+}
+
+fn section<'a>(
+    load: &Load,
+    graphs: &Markup,
+    units: impl Iterator<Item = (&'a str, &'a UnitLoad)>,
+    machines: &MachineIndex,
+) -> Markup {
+    let mut units = Vec::from_iter(units);
+    units.sort_by_key(|(_, it)| Reverse((it.current.cpu_millicores / 10, it.current.memory_bytes)));
+    let rows = units.iter().take(LISTED).map(|(machine, unit)| {
+        let pressure = unit.current.pressure.filter(|it| it.highest() > 0);
+        [
+            unit_link(&unit.unit),
+            machines.link(machine),
+            unit.cpu_text().render(),
+            html! { (unit.memory_text()) @if unit.is_at_memory_limit() { " " (Health::Warning.badge("at its limit")) } },
+            html! { @if let Some(pressure) = pressure { "waits: " (pressure) } },
+        ]
+    });
+    html! {
+        section #load {
+            h2 { "Load" }
+            @for (machine, error) in &load.errors { p.muted { "No figures from " (machines.link(machine)) ": " (excerpt(error)) } }
+            (graphs)
+            (table(["Unit", "Machine", "Processor", "Memory", "Pressure"], rows, ""))
+            (more(units.len(), LISTED, None))
+        }
+    }
+}
+
+/// The figures of a machine in one line.
+pub(crate) fn summary(machine: &MachineLoad) -> Markup {
+    let pressure = machine.current.pressure;
+    html! {
+        "processor " (machine.cpu_percent()) "% · memory " (machine.memory_percent()) "%"
+        @if let Some(disk) = machine.fullest_disk() { " · disk " (disk.current.used_percent()) "%" }
+        @if let Some(it) = pressure.filter(|it| it.highest() >= NOTABLE_PRESSURE) { br; "pressure: " (it) }
+    }
+}
+
+fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
+    let sources = [Source {
+        name: String::new(),
+        current: machine.current,
+        history: &machine.history,
+    }];
+    let processors = u64::from(machine.processors.max(1));
+    let cpu = |it: Figures| Some(u64::from(it.cpu_millicores) / 10 / processors);
+    let mut graphs = vec![
+        Graph {
+            current: machine.cpu_text(),
+            ..percentages("Processor", &sources, cpu)
+        },
+        memory(&sources, machine.memory_text(), machine.memory_total_bytes),
+    ];
+    graphs.extend(machine.disks.iter().map(|disk| Graph {
+        title: format!("Disk {}", disk.path),
+        current: format!("{} free", disk.current.free_text()),
+        lines: vec![line("", &disk.history, disk.current, |it| {
+            Some(it.used_percent())
+        })],
+        top: 100,
+        format: |percent| format!("{percent}% full"),
+    }));
+    graphs.extend(pressure_graphs(&sources));
+    graphs
+}
+
+fn unit_graphs(load: &Load, machines: &MachineIndex) -> Vec<Graph> {
+    let units = || load.units().map(|(_, unit)| unit);
+    let Some(largest) = units().max_by_key(|unit| unit.current.memory_bytes) else {
+        return Vec::new();
+    };
+    let sources = Vec::from_iter(load.units().map(|(machine, unit)| Source {
+        name: format!("{} on {}", unit.unit, machines.name(machine)),
+        current: unit.current,
+        history: &unit.history,
+    }));
+    let cpu = |it: Figures| Some((u64::from(it.cpu_millicores) + 5) / 10);
+    let limit = largest.memory_limit.map(|limit| limit.bytes);
+    let top = limit.unwrap_or(largest.current.memory_bytes.saturating_mul(3) / 2);
+    let mut graphs = vec![
+        percentages("Processor", &sources, cpu),
+        memory(&sources, largest.memory_text(), top),
+    ];
+    graphs.extend(pressure_graphs(&sources));
+    if sources.len() > 1 {
+        for graph in &mut graphs {
+            graph.current.insert_str(0, "highest ");
+        }
+    }
+    graphs
+}
+
+/// A machine or a unit.
+struct Source<'a> {
+    name: String,
+    current: Figures,
+    history: &'a [Sample<Figures>],
+}
+
+fn pressure_graphs(sources: &[Source<'_>]) -> [Graph; 3] {
+    let graph = |title, wait: fn(Pressure) -> u8| {
+        percentages(title, sources, |it| Some(wait(it.pressure?).into()))
+    };
+    [
+        graph("Waiting for a processor", |it| it.cpu),
+        graph("Waiting for memory", |it| it.memory),
+        graph("Waiting for disks", |it| it.io),
+    ]
+}
+
+fn percentages(
+    title: &str,
+    sources: &[Source<'_>],
+    figure: impl Fn(Figures) -> Option<u64>,
+) -> Graph {
+    let format = |percent| format!("{percent}%");
+    let highest = sources.iter().filter_map(|it| figure(it.current)).max();
+    Graph {
+        title: title.to_owned(),
+        current: format(highest.unwrap_or(0)),
+        lines: lines(sources, figure),
+        top: 100,
+        format,
+    }
+}
+
+fn memory(sources: &[Source<'_>], current: String, top: u64) -> Graph {
+    Graph {
+        title: "Memory".to_owned(),
+        current,
+        lines: lines(sources, |it| Some(it.memory_bytes)),
+        top,
+        format: format_size,
+    }
+}
+
+fn lines(sources: &[Source<'_>], figure: impl Fn(Figures) -> Option<u64>) -> Vec<Line> {
+    let line = |it: &Source<'_>| line(&it.name, it.history, it.current, &figure);
+    sources.iter().map(line).collect()
+}
+
+fn line<T: Copy>(
+    name: &str,
+    history: &[Sample<T>],
+    current: T,
+    figure: impl Fn(T) -> Option<u64>,
+) -> Line {
+    let sample = |it: &Sample<T>| {
+        let (time, value) = (it.time, figure(it.value)?);
+        Some(Sample { time, value })
+    };
+    Line {
+        name: name.to_owned(),
+        samples: history.iter().filter_map(sample).collect(),
+        current: figure(current),
+    }
+}

@@ -4,13 +4,16 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// How often to check whether much was released.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The allocator is asked to return memory when this much was released.
 const MIN_RELEASED: usize = 4 << 20;
+
+/// It is also asked this often: the store and the leader release memory without a note.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// The memory that was released since the allocator was last asked, roughly.
 static RELEASED: AtomicUsize = AtomicUsize::new(0);
@@ -22,9 +25,11 @@ pub fn released(bytes: usize) {
 
 /// Returns memory whenever much was released. Never returns itself.
 pub async fn return_released() {
+    let mut returned_at = Instant::now();
     loop {
         sleep(CHECK_INTERVAL).await;
-        if RELEASED.load(Ordering::Relaxed) >= MIN_RELEASED {
+        if RELEASED.load(Ordering::Relaxed) >= MIN_RELEASED || returned_at.elapsed() >= MAX_PAUSE {
+            returned_at = Instant::now();
             RELEASED.store(0, Ordering::Relaxed);
             // fails only if the runtime stops
             let _ = tokio::task::spawn_blocking(trim).await;

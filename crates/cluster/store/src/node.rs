@@ -114,6 +114,8 @@ pub(crate) struct Retention {
     /// The number of log entries between two checkpoints. A start replays at most this many and one
     /// batch.
     pub(crate) checkpoint_entries: u64,
+    /// After one to two of these periods, all but a tenth of `revisions` and `log_entries` expire.
+    pub(crate) period: Duration,
 }
 
 impl Default for Retention {
@@ -122,6 +124,7 @@ impl Default for Retention {
             revisions: 10_000,
             log_entries: 10_000,
             checkpoint_entries: 1_000,
+            period: Duration::from_secs(300),
         }
     }
 }

@@ -7,6 +7,7 @@
 
 mod apply;
 mod clock;
+mod expiry;
 mod link_tests;
 mod outbox;
 mod read_index;
@@ -38,6 +39,7 @@ use crate::state::State;
 use crate::{Error, members, roles};
 use apply::Unsaved;
 use clock::Clock;
+use expiry::{Expiry, Position};
 use outbox::Outbox;
 use read_index::ReadIndex;
 use responses::Responses;
@@ -71,6 +73,7 @@ pub(crate) struct RaftLoop {
     applied: u64,
     unsaved: Unsaved,
     compacting: bool,
+    expiry: Expiry,
     clock: Clock,
     upkeep: Upkeep,
     links: Links,
@@ -114,6 +117,7 @@ impl RaftLoop {
             applied,
             unsaved: Unsaved::default(),
             compacting: false,
+            expiry: Expiry::new(node.member.retention, Instant::now()),
             clock: Clock::new(Instant::now()),
             upkeep: Upkeep::new(),
             links: Links::default(),
@@ -214,6 +218,13 @@ impl RaftLoop {
             }
             Event::Saved(result) => self.saved(result)?,
             Event::Time => self.run_due_ticks()?,
+        }
+        let position = || Position {
+            revision: self.node.state().revision(),
+            index: self.applied,
+        };
+        if let Some(index) = self.expiry.advance(Instant::now(), position) {
+            self.raft_node.drop_entries(index);
         }
         if self.raft_node.leads() {
             let mut proposals = self.expired();
@@ -410,16 +421,20 @@ impl RaftLoop {
             .collect()
     }
 
-    /// A command that compacts the history, if it has become too long.
+    /// A command that compacts the history, if it has become too long or too old.
     fn compaction(&mut self) -> Option<Proposal> {
         if self.compacting {
             return None;
         }
-        let revision = revision_to_compact_at(
-            &self.node.state(),
-            self.node.member.retention.revisions,
-            self.node.quota.history_bytes(),
-        )?;
+        let revision = {
+            let state = self.node.state();
+            let kept = self.node.member.retention.revisions;
+            let by_size = revision_to_compact_at(&state, kept, self.node.quota.history_bytes());
+            let by_age = self
+                .expiry
+                .revision_to_compact_at(state.revision(), state.compacted());
+            by_size.max(by_age)?
+        };
         self.compacting = true;
         Some(self.internal_proposal(Op::Compact(CompactionRequest {
             revision,

@@ -78,9 +78,14 @@ impl LogCache {
     /// Records the last applied entry, and removes entries that are no longer needed.
     pub(super) fn set_applied(&mut self, applied: u64) {
         self.applied = applied;
+        self.drop_up_to(applied.saturating_sub(self.kept_entries));
+    }
+
+    /// Removes the entries up to an index, and those beyond [`KEEP_BYTES`], but not the last applied one.
+    pub(super) fn drop_up_to(&mut self, index: u64) {
         while let Some(first) = self.entries.front() {
-            let is_old = first.index + self.kept_entries <= applied || self.bytes > KEEP_BYTES;
-            if !is_old || first.index >= applied {
+            let is_old = first.index <= index || self.bytes > KEEP_BYTES;
+            if !is_old || first.index >= self.applied {
                 return;
             }
             self.bytes -= size(first);

@@ -278,6 +278,11 @@ impl RaftNode {
         Some(self.node.raft.leader_id).filter(|leader| *leader != raft::INVALID_ID)
     }
 
+    /// Drops the applied entries up to an index. A member that needs them gets a snapshot.
+    pub(crate) fn drop_entries(&mut self, index: u64) {
+        self.node.mut_store().drop_up_to(index);
+    }
+
     /// Whether the node is the leader and has committed all earlier entries.
     pub(crate) fn leads(&self) -> bool {
         self.node.raft.state == StateRole::Leader && self.node.raft.commit_to_current_term()

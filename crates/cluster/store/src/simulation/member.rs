@@ -1,6 +1,7 @@
 //! A member of a simulated cluster: its disk, and its process while it runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use testkit::Rng;
 use tokio::sync::watch;
@@ -61,6 +62,7 @@ impl Member {
                     revisions: 300,
                     log_entries: 50,
                     checkpoint_entries: 20,
+                    period: Duration::from_secs(10),
                 },
             },
             disk: SimulatedDisk::new(MemoryLog::create(identity, log), rng),

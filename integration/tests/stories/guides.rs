@@ -27,6 +27,7 @@ mod long {
         files: "guides/files.md",
         health: "guides/health-checks.md",
         jobs: "guides/jobs.md",
+        load: "guides/load.md",
         drain: "guides/maintenance.md",
         placement: "guides/placement.md",
     }

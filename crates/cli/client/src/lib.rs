@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `endpoint`, `connector`, `tls`, `servers`, `http` | from a URL to an HTTP response |
 //! | `client`, `response`, `error` | [`Client`] and what all requests share |
-//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `operations`, `undo`, `page` | requests |
+//! | `v1`, `put_units`, `v2`, `cluster`, `credentials`, `sets`, `operations`, `page` | requests |
 //! | `events`, `exec`, `journal`, `watch`, `unit_watch`, `reconnect` | streams |
 //! | `contents` | uploads and downloads of the files of units |
 //! | `v1_status` | the status of units, assembled from API v1 |
@@ -41,7 +41,6 @@ mod rollouts;
 mod servers;
 mod sets;
 mod tls;
-mod undo;
 mod unit_file;
 mod unit_watch;
 mod v1;
@@ -65,8 +64,7 @@ pub use orders::OrdersUnsupported;
 pub use put_units::{BATCH_SIZE, put_error};
 pub use servers::HandshakeTimeout;
 pub use tls::{Credentials, TlsError, TlsOptions};
-pub use undo::{Undo, UndoError};
-pub use unit_file::{is_global, unit_file, unit_options, version_file};
+pub use unit_file::{from_options, is_global, unit_file, unit_options, version_file};
 pub use unit_watch::UnitWatch;
 pub use volumes::VolumeReplies;
 pub use watch::Watch;

@@ -1,6 +1,6 @@
-//! Operations that the leader carries out unit by unit.
+//! Operations that the cluster plans and carries out: `scale`, `rebalance`, and the undo of a unit.
 
-use api_types::v2::{Operation, Rebalancing, ScaleRequest, Scaled};
+use api_types::v2::{Operation, Rebalancing, ScaleRequest, Scaled, UnitUndo, UnitUndoRequest};
 use hyper::Method;
 
 use crate::client::percent_encode;
@@ -17,6 +17,20 @@ impl Client {
         request: &ScaleRequest,
     ) -> Result<Option<Scaled>, ClientError> {
         let path = format!("/fleet/v2/units/{}/scale", percent_encode(template));
+        if_supported(self.exchange(Method::POST, &path, request).await)
+    }
+
+    /// Returns a unit, or a template with its instances, to an earlier version. `None` if the server does
+    /// not plan that.
+    ///
+    /// # Errors
+    /// If the request fails, or the version is not kept.
+    pub async fn undo_unit(
+        &self,
+        unit: &str,
+        request: &UnitUndoRequest,
+    ) -> Result<Option<UnitUndo>, ClientError> {
+        let path = format!("/fleet/v2/units/{}/undo", percent_encode(unit));
         if_supported(self.exchange(Method::POST, &path, request).await)
     }
 

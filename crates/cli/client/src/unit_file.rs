@@ -20,7 +20,11 @@ pub fn version_file(version: &v2::UnitVersion) -> Result<UnitFile, ParseError> {
     from_options(&version.options)
 }
 
-fn from_options(options: &[v1::UnitOption]) -> Result<UnitFile, ParseError> {
+/// The unit file with these options.
+///
+/// # Errors
+/// If they do not form one.
+pub fn from_options(options: &[v1::UnitOption]) -> Result<UnitFile, ParseError> {
     let options = options.iter().map(|option| UnitOption {
         section: option.section.clone(),
         name: option.name.clone(),

@@ -8,6 +8,7 @@
 //! | `apply` | deployments | 1.2.0 |
 //! | `restart` | orders | 1.2.0 |
 //! | `operations` | `scale`, `rebalance`, and deadlines of drains | 1.3.0 |
+//! | `undo` | undo of a unit | 1.3.0 |
 //!
 //! `planned_changes` and `followers` create, change and remove the units of `apply` and `scale`.
 
@@ -16,3 +17,4 @@ mod followers;
 pub(crate) mod operations;
 mod planned_changes;
 pub(crate) mod restart;
+pub(crate) mod undo;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use api_types::v1;
-use api_types::v2::{PutResult, PutUnits, UnitStatus};
+use api_types::v2::{PutResult, PutUnits, UndoneUnit, UnitStatus};
 use client::{BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, unit_options};
 use futures_util::{StreamExt, stream};
 use model::requirements::UpdatePolicy;
@@ -150,6 +150,47 @@ pub(crate) async fn replace_files(
     Ok(is_complete)
 }
 
+/// Prints and waits as [`replace_files`] does, for units whose files the server has replaced.
+pub(crate) async fn follow_replacements(
+    client: &Client,
+    units: Vec<UndoneUnit>,
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    let (mut files, mut statuses, mut results) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for UndoneUnit {
+        before,
+        options,
+        result,
+    } in units
+    {
+        files.push((before.name.clone(), client::from_options(&options)?));
+        results.extend(result.map(|result| (before.name.clone(), result)));
+        statuses.push(before);
+    }
+    let mut is_complete = true;
+    for (desired, changes) in replacements(files, statuses) {
+        let (goal, mut sent) = (Goal::from(desired), Sent::default());
+        for change in &changes {
+            sent.add(
+                client,
+                goal,
+                change,
+                results.remove(change.name()).unwrap_or_default(),
+            );
+        }
+        let failed = if goal == Goal::Started || changes.iter().any(UnitChange::is_update) {
+            let names = changes.iter().map(|it| it.name().to_owned()).collect();
+            let watch = UnitWatch::open(client.clone(), names).await?;
+            let watch = (!blocking.no_block).then_some(watch);
+            wait_for_changes(client, goal, &changes, sent, blocking, watch).await?
+        } else {
+            sent.refused
+        };
+        is_complete &= failed.is_empty();
+    }
+    Ok(is_complete)
+}
+
 /// The changes for the units that have another file, or are about to get one, by desired state.
 fn replacements(
     files: Vec<(String, UnitFile)>,
@@ -165,8 +206,7 @@ fn replacements(
     };
     let mut by_state: BTreeMap<DesiredState, Vec<UnitChange>> = BTreeMap::new();
     for ((_, file), status) in files.into_iter().zip(statuses) {
-        let is_current = status.hash == file.hash().to_string() && status.next_hash.is_empty();
-        if status.exists && !is_current {
+        if status.differs_from(&file) {
             let desired = if is_template(&status.name) {
                 // it is updated together with its instances
                 of_instances

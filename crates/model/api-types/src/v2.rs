@@ -29,6 +29,7 @@ mod run;
 mod simulation;
 mod sticky;
 mod timers;
+mod undo;
 mod unit;
 mod usage;
 mod volume;
@@ -70,6 +71,7 @@ pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
 pub use timers::{Timer, Timers};
+pub use undo::{UndoneUnit, UnitUndo, UnitUndoRequest};
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,
     UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,

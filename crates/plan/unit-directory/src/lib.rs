@@ -19,6 +19,7 @@
 //! | `diff` | the differences between two deployments |
 //! | `unused_files` | files without effect, and files that were meant to become units |
 //! | `scale` | changes their number without a deployment |
+//! | `undo` | returns one service to an earlier version, without a deployment |
 //! | `misspelt` | typing errors in the order of units, and in DNS names |
 //! | `dependents` | units that need one which a deployment removes |
 //! | `other_directory` | another application whose directory has the same name |
@@ -51,6 +52,7 @@ mod scale;
 mod separated;
 mod shared;
 mod source_file;
+mod undo;
 mod unit_directory;
 mod unmanaged;
 mod unused_files;
@@ -71,6 +73,7 @@ pub use quadlets::{
 pub use refusal::Refusal;
 pub use scale::{ScaleError, Scaling, scale};
 pub use source_file::{CREDENTIALS, FileKind, SourceFile, is_optional_credential};
+pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;
 pub use variables::{
     AssignmentError, Placeholder, Substituted, Variables, environment_warnings, placeholders,

@@ -93,6 +93,8 @@ fn v2() -> Vec<Route> {
         PUT "/units" Operator => v2::units::put;
         /// the present unit file and the earlier ones, with time and author
         GET "/units/{name}/versions" Viewer => versions::get;
+        /// [returns](#undo-of-a-unit) a unit, or a template with its instances, to an earlier version
+        POST "/units/{name}/undo" Operator => v2::undo::post;
         /// where the unit is, or what keeps it from each machine; `stickyUnits` are those whose data a move would leave behind
         GET "/units/{name}/why" Viewer => why::get;
         /// what `systemctl status` prints on the machine `machine=ID`; `color=1` with colors

@@ -32,6 +32,7 @@ mod stop_wait;
 mod stream;
 mod target_groups;
 pub(super) mod timers;
+pub(super) mod undo;
 pub(super) mod unit_report;
 mod unit_status;
 pub(super) mod units;

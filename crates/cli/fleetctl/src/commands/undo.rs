@@ -2,20 +2,21 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow};
-use api_types::v2::UndoRequest;
+use anyhow::Context;
+use api_types::v2::{UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
-use client::{Client, Undo};
+use client::{Client, ClientError};
 use model::text::shell_word;
-use unitfile::{UnitFile, UnitName};
+use unit_directory::UndoError;
+use unitfile::UnitName;
 
 use super::exit_code;
 use super::history::{Subject, submitted};
 use crate::args::Blocking;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::unit_changes::replace_files;
-use crate::{credentials, deployment, output};
+use crate::unit_changes::{follow_replacements, replace_files};
+use crate::{deployment, earlier_release, output};
 
 /// Return a set to an earlier deployment, or units to an earlier version
 #[derive(Debug, Args)]
@@ -95,41 +96,43 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
     let argument = find_argument(client, unit).await.name;
     let name = UnitName::parse(&argument)
         .with_context(|| format!("{argument:?} is not a valid unit name"))?;
-    let failed = || format!("Error retrieving {name}");
-    let undo = match &options.to {
-        Some(to) => client.plan_undo_to(&name, to).await?,
-        None => match client.plan_undo(&name).await.with_context(failed)? {
-            Some(undo) => undo,
-            None if client
-                .unit(name.as_str())
-                .await
-                .with_context(failed)?
-                .is_some() =>
-            {
-                return Err(anyhow!("{name} has no earlier version"));
-            }
-            None => return Err(unit_not_found(client, name.as_str()).await),
-        },
+    let request = UnitUndoRequest {
+        to: options.to.clone().unwrap_or_default(),
+        keep_credentials: options.keep_credentials,
+        ..UnitUndoRequest::default()
     };
-    let Undo {
-        present,
-        previous,
-        files,
-    } = undo;
-    if options.to.is_none()
-        && client
-            .was_change_withdrawn(&name, &present)
-            .await
-            .with_context(failed)?
-    {
-        output::eprint(&format!(
+    let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
+        Ok(Some(undo)) => (undo, None),
+        Ok(None) => match earlier_release::undo::plan(client, &name, &request).await? {
+            Err(UndoError::NoSuchUnit) => return Err(unit_not_found(client, &argument).await),
+            planned => planned.map(|it| (it.described, Some(it.files)))?,
+        },
+        Err(ClientError::Api { code: 404, .. }) => {
+            return Err(unit_not_found(client, &argument).await);
+        }
+        // the message names the unit
+        Err(error @ ClientError::Api { code: 409, .. }) => return Err(error.into()),
+        Err(error) => return Err(error).context(format!("Unable to undo {name}")),
+    };
+    announce(&name, &undo);
+    let is_complete = match files {
+        _ if undo.withdrawn => true,
+        Some(files) => replace_files(client, files, &options.blocking).await?,
+        None => follow_replacements(client, undo.units, &options.blocking).await?,
+    };
+    Ok(exit_code(is_complete))
+}
+
+fn announce(name: &UnitName, undo: &UnitUndo) {
+    let previous = &undo.previous;
+    if undo.withdrawn {
+        return output::eprint(&format!(
             "Nothing to undo: the last change of {name} has failed, and it keeps version {:.7}; \
              \"fleetctl undo {} --to {:.7}\" goes back further",
-            present.hash,
+            undo.present.hash,
             shell_word(name.as_str()),
             previous.hash
         ));
-        return Ok(ExitCode::SUCCESS);
     }
     let author = match previous.author.as_str() {
         "" => String::new(),
@@ -138,15 +141,7 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
     output::eprint(&format!(
         "Returning {name} to version {:.7} ({}{author})",
         previous.hash,
-        submitted(&previous)
+        submitted(previous)
     ));
-    let files = credentials::for_undo(client, files, options.keep_credentials).await?;
-    let is_present = |(unit, file): &(String, UnitFile)| {
-        unit == name.as_str() && file.hash().to_string() == present.hash
-    };
-    if options.keep_credentials && files.iter().any(is_present) {
-        output::eprint("That version differs only in its credentials; --to names an earlier one");
-    }
-    let is_complete = replace_files(client, files, &options.blocking).await?;
-    Ok(exit_code(is_complete))
+    output::eprint(&undo.warnings.join("\n"));
 }

@@ -184,6 +184,11 @@ pub struct FailedAttempt {
 }
 
 impl UnitStatus {
+    /// Whether the unit exists, and has another file or is about to get one.
+    pub fn differs_from(&self, file: &unitfile::UnitFile) -> bool {
+        self.exists && (self.hash != file.hash().to_string() || !self.next_hash.is_empty())
+    }
+
     /// Whether the unit is launched and has no machine, for another reason than its conditions.
     pub fn waits_for_machine(&self) -> bool {
         self.desired_state == DesiredState::Launched

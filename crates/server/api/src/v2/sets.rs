@@ -218,7 +218,7 @@ impl Api {
     }
 
     /// Returns the records that deployments are planned with.
-    async fn deployment_records(&self) -> Result<Cluster, ApiError> {
+    pub(super) async fn deployment_records(&self) -> Result<Cluster, ApiError> {
         let copy = self.list(DEPLOYMENT_KINDS, |cluster| vec![cluster.clone()]);
         Ok(copy.await?.pop().unwrap_or_default())
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api_types::v2::UnitVersion;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use model::UnitRecord;
-use unitfile::{Hash, UnitName};
+use model::{Unit, UnitRecord};
+use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::Api;
 use crate::error::ApiError;
@@ -20,23 +20,35 @@ pub(crate) async fn get(
     let name = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let snapshot = api.read_units(std::slice::from_ref(&name)).await?;
     let unit = snapshot.cluster.units.get(&name);
-    let record = UnitRecord::from(unit.ok_or_else(ApiError::no_such_unit)?);
-    let hashes: Vec<Hash> = record.unit_files().collect();
+    let unit = unit.ok_or_else(ApiError::no_such_unit)?;
+    let hashes: Vec<Hash> = UnitRecord::from(unit).unit_files().collect();
     let files = api
         .registry
         .files(&hashes)
         .await
         .map_err(|error| ApiError::registry("reading unit files", &error))?;
-    let known = record.versions.as_deref();
-    let version = |hash: &Hash| {
-        let version = known.and_then(|versions| versions.iter().find(|known| known.hash == *hash));
-        Some(UnitVersion {
+    let versions = versions(unit, |hash| files.get(hash).map(|file| &**file)).into_iter();
+    Ok(json::response(&Vec::from_iter(
+        versions.map(|(version, _)| version),
+    )))
+}
+
+/// The versions of a unit whose files exist, latest first.
+pub(super) fn versions<'a>(
+    unit: &Unit,
+    file: impl Fn(&Hash) -> Option<&'a UnitFile>,
+) -> Vec<(UnitVersion, &'a UnitFile)> {
+    let (record, known) = (UnitRecord::from(unit), unit.versions.as_deref());
+    let version = |hash: Hash| {
+        let file = file(&hash)?;
+        let version = known.and_then(|versions| versions.iter().find(|known| known.hash == hash));
+        let version = UnitVersion {
             hash: hash.to_string(),
             time: version.map_or(0, |version| version.time),
             author: version.map_or_else(String::new, |version| version.author.to_string()),
-            options: convert::options(files.get(hash)?),
-        })
+            options: convert::options(file),
+        };
+        Some((version, file))
     };
-    let versions: Vec<UnitVersion> = hashes.iter().filter_map(version).collect();
-    Ok(json::response(&versions))
+    record.unit_files().filter_map(version).collect()
 }

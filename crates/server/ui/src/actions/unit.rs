@@ -1,13 +1,13 @@
 //! `/units/NAME/ACTION`: start, stop, restart, move and undo.
 
-use std::collections::HashMap;
-
 use api_types::v1;
-use api_types::v2::{MachineFit, PutUnits, SimulationRequest, StickyUnit};
+use api_types::v2::{
+    MachineFit, PutUnits, SimulationRequest, StickyUnit, UnitUndo, UnitUndoRequest,
+};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
-use client::{Client, OrdersUnsupported, Undo, put_error, unit_options};
+use client::{Client, OrdersUnsupported, put_error};
 use maud::{Markup, Render, html};
 use model::text::names;
 use model::{DesiredState, Verb};
@@ -118,7 +118,7 @@ pub(crate) async fn propose(
                 input type="hidden" name="to" value=(machine.id());
             }
         }
-        Action::Undo => describe_undo(&unit, &plan_undo(&visit.client, &unit).await?, visit.now),
+        Action::Undo => describe_undo(&unit, &undo(&visit.client, &unit, None).await?, visit.now),
         _ => return Err(Error::no_such_page()),
     };
     Ok(confirmation(
@@ -179,16 +179,11 @@ fn destinations(unit: &UnitView) -> Page {
     Page::new(Section::Units, title, body).without_updates()
 }
 
-async fn plan_undo(client: &Client, unit: &UnitView) -> Result<Undo> {
-    let undo = client.plan_undo(&unit.unit).await?;
-    undo.ok_or_else(|| Error::conflict(format!("{} has no earlier version.", unit.name())))
-}
-
-fn describe_undo(unit: &UnitView, undo: &Undo, now: u64) -> Markup {
+fn describe_undo(unit: &UnitView, undo: &UnitUndo, now: u64) -> Markup {
     let units: Vec<&str> = undo
-        .files
+        .units
         .iter()
-        .map(|(name, _)| name.as_str())
+        .map(|unit| unit.before.name.as_str())
         .filter(|name| !is_template(name))
         .collect();
     let service = unit.service();
@@ -236,7 +231,7 @@ pub(crate) async fn perform(
             }
             _ => client.move_unit(&name, &fields.to, false).await?,
         },
-        Action::Undo => undo(client, &unit, &fields.to).await?,
+        Action::Undo => drop(undo(client, &unit, Some(&fields.to)).await?),
         _ => return Err(Error::no_such_page()),
     }
     Ok(action.requested(&path))
@@ -275,36 +270,25 @@ pub(super) async fn set_state(client: &Client, name: &str, desired: DesiredState
     .await
 }
 
-/// Returns to the version that the operator has seen. A form that is sent twice does not undo the undo.
-async fn undo(client: &Client, unit: &UnitView, confirmed: &str) -> Result<()> {
-    let undo = plan_undo(client, unit).await?;
-    if undo.previous.hash != confirmed {
-        let name = unit.name();
-        return Err(Error::conflict(format!(
-            "{name} has got another version in the meantime. Nothing was changed."
-        )));
+/// Returns to the version that the operator has `confirmed`, or only plans that. A form that is sent twice
+/// does not undo the undo.
+async fn undo(client: &Client, unit: &UnitView, confirmed: Option<&str>) -> Result<UnitUndo> {
+    if confirmed == Some("") {
+        return Err(Error::conflict("The form names no version."));
     }
-    let summaries = client.unit_summaries().await?.into_iter();
-    let mut states: HashMap<String, String> = summaries
-        .map(|unit| (unit.name, unit.desired_state.to_string()))
-        .collect();
-    let units = undo.files.into_iter().filter_map(|(name, file)| {
-        Some(v1::Unit {
-            desired_state: states.remove(&name)?,
-            name,
-            options: unit_options(&file),
-            ..v1::Unit::default()
-        })
-    });
-    put(
-        client,
-        &PutUnits {
-            units: units.collect(),
-            rollout: true,
-            ..PutUnits::default()
-        },
-    )
-    .await
+    let request = UnitUndoRequest {
+        confirmed: confirmed.unwrap_or_default().to_owned(),
+        dry_run: confirmed.is_none(),
+        ..UnitUndoRequest::default()
+    };
+    let undo = client.undo_unit(unit.name(), &request).await?;
+    let undo = undo.ok_or_else(Error::no_such_page)?;
+    let refusal = undo
+        .units
+        .iter()
+        .flat_map(|it| &it.result)
+        .find_map(put_error);
+    refusal.map_or(Ok(undo), |error| Err(error.into()))
 }
 
 async fn put(client: &Client, request: &PutUnits) -> Result<()> {

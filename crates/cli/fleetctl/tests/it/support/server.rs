@@ -114,6 +114,9 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     let behavior = state.behavior.lock().unwrap().clone();
     match &behavior {
         Behavior::NoDeployments if uri.starts_with("/fleet/v2/sets") => return error(404, ""),
+        Behavior::NoOperations if uri.contains("/units/") && uri.ends_with("/undo") => {
+            return error(404, "");
+        }
         Behavior::NoOperations if uri.ends_with("/scale") || uri.contains("/operations") => {
             return error(404, "");
         }

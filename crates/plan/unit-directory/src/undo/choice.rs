@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 
 use api_types::v2::UnitVersion;
 use model::requirements::{instance_file, instances, with_instances};
-use unitfile::{ParseError, UnitFile};
+use unitfile::UnitFile;
 
 use super::{Undo, UndoError};
-use crate::version_file;
 
 /// The versions of a unit.
 pub(super) struct History {
@@ -45,18 +44,13 @@ impl Version {
 
 impl History {
     /// `None` if the unit has no version.
-    pub(super) fn new(name: String, all: Vec<UnitVersion>) -> Result<Option<Self>, ParseError> {
-        let mut versions = Vec::new();
-        for version in all {
-            let file = version_file(&version)?;
-            let plain = instance_file(&file);
-            versions.push(Version {
-                version,
-                file,
-                plain,
-            });
-        }
-        Ok((!versions.is_empty()).then_some(History { name, versions }))
+    pub(super) fn new(name: String, all: Vec<(UnitVersion, UnitFile)>) -> Option<Self> {
+        let versions = Vec::from_iter(all.into_iter().map(|(version, file)| Version {
+            plain: instance_file(&file),
+            version,
+            file,
+        }));
+        (!versions.is_empty()).then_some(History { name, versions })
     }
 
     fn present(&self) -> &Version {
@@ -109,11 +103,11 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
             _ => unit.present(),
         })
     });
-    Some(Undo {
-        present: model.present().version.clone(),
-        previous: model_change.previous.version.clone(),
-        files: files.collect(),
-    })
+    Some(Undo::new(
+        &model.present().version,
+        &model_change.previous.version,
+        files.collect(),
+    ))
 }
 
 /// Returns a service to the time of the version whose hash begins so. `None` if there is none.
@@ -137,9 +131,9 @@ pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, 
         let chosen = chosen.ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
         Ok(unit.returning_to(chosen))
     });
-    Some(files.collect::<Result<_, _>>().map(|files| Undo {
-        present: model.present().version.clone(),
-        previous: target.version.clone(),
-        files,
-    }))
+    Some(
+        files
+            .collect::<Result<_, _>>()
+            .map(|files| Undo::new(&model.present().version, &target.version, files)),
+    )
 }

@@ -1,0 +1,140 @@
+//! `POST /fleet/v2/units/NAME/undo`: returns a unit, or a template with its instances, to an earlier
+//! version. Running units get it in a rollout, which records the progress and the outcome.
+
+use std::sync::Arc;
+
+use api_types::v1;
+use api_types::v2::{self, UndoneUnit, UnitUndo, UnitUndoRequest};
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use deployment_plan::UndoError::NotKept;
+use model::{Cluster, Rollout, Unit};
+use unit_directory::{ServiceHistory, Undo, UndoError, is_undone_with};
+use unitfile::{UnitFile, UnitName};
+
+use super::unit_status::unit_status;
+use super::units::put_result;
+use super::versions::versions;
+use crate::author::Author;
+use crate::error::ApiError;
+use crate::request::read_json;
+use crate::rules::{UnitRequest, WriteMode};
+use crate::snapshot::Snapshot;
+use crate::v1::convert;
+use crate::{Api, json, worker};
+
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    author: Author,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let request: UnitUndoRequest = read_json(body).await?;
+    let name = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
+    let (cluster, credentials) = (
+        api.deployment_records().await?,
+        api.latest_credentials().await?,
+    );
+    let asked = request.clone();
+    let undo = worker::decode(move || {
+        let history = history(&cluster, &name, asked.to.parse().ok());
+        ServiceHistory {
+            credentials,
+            ..history
+        }
+        .undo(&name, &asked)
+    });
+    let Undo { described, files } = undo.await?.map_err(|error| match error {
+        UndoError::NoSuchUnit => ApiError::no_such_unit(),
+        error => ApiError::conflict(error),
+    })?;
+    let mut units = api.query(|snapshot| changing(snapshot, files)).await?;
+    if !described.withdrawn && !request.dry_run {
+        // a client that leaves must not end the request between two instances
+        let written =
+            tokio::spawn(async move { write(&api, &mut units, author).await.map(|()| units) });
+        units = written.await.map_err(|_| ApiError::internal())??;
+    }
+    Ok(json::response(&UnitUndo { units, ..described }))
+}
+
+/// `number` is that of the deployment which the request may name.
+fn history(cluster: &Cluster, name: &UnitName, number: Option<u64>) -> ServiceHistory {
+    let file = |hash: &_| cluster.files.get(hash).map(|record| &*record.file);
+    let units = cluster.units.values();
+    let units = units.filter(|unit| is_undone_with(name, unit.name.as_str()));
+    let with_files = |unit: &Unit| {
+        let versions = versions(unit, file).into_iter();
+        (
+            unit.name.to_string(),
+            versions
+                .map(|(version, file)| (version, file.clone()))
+                .collect(),
+        )
+    };
+    let service = Rollout::service(name);
+    let rollout = cluster.rollouts.get(&service);
+    let mut history = ServiceHistory {
+        units: units.map(with_files).collect(),
+        rollout: rollout.map(|it| v2::Rollout::new(service.as_str(), it, |_| None)),
+        ..ServiceHistory::default()
+    };
+    let set = cluster.units.get(name).and_then(|unit| unit.set.as_ref());
+    if let Some((set, record)) = set.and_then(|set| cluster.sets.get_key_value(set)) {
+        let describe = |deployment| unit_directory::describe(cluster, set, deployment);
+        history.refused = record.refused.as_ref().map_or(0, |refused| refused.time);
+        history.latest = record.latest().and_then(describe);
+        history.numbered = number.map(|number| {
+            let deployment = record.get(number).and_then(describe);
+            deployment.ok_or_else(|| NotKept(number).to_string())
+        });
+    }
+    history
+}
+
+/// The units that have another file, or are about to get one.
+fn changing(snapshot: &mut Snapshot, files: Vec<(String, UnitFile)>) -> Vec<UndoneUnit> {
+    let units = files.into_iter().filter_map(|(name, file)| {
+        let before = unit_status(snapshot, &name);
+        before.differs_from(&file).then(|| UndoneUnit {
+            before,
+            options: convert::options(&file),
+            result: None,
+        })
+    });
+    units.collect()
+}
+
+async fn write(
+    api: &Api,
+    units: &mut [UndoneUnit],
+    Author(author): Author,
+) -> Result<(), ApiError> {
+    let requests = units.iter().map(
+        |UndoneUnit {
+             before, options, ..
+         }| {
+            let unit = v1::Unit {
+                name: before.name.clone(),
+                desired_state: before.desired_state.to_string(),
+                options: options.clone(),
+                ..v1::Unit::default()
+            };
+            UnitRequest::new_v2(unit, None)
+        },
+    );
+    let requests = requests.collect::<Result<_, _>>()?;
+    let mode = WriteMode {
+        author,
+        rollout: true,
+        start: false,
+    };
+    for (unit, result) in units
+        .iter_mut()
+        .zip(api.write_units(requests, &mode).await?)
+    {
+        unit.result = Some(put_result(unit.before.name.clone(), result));
+    }
+    Ok(())
+}

@@ -95,7 +95,7 @@ pub(super) fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
 
 impl Api {
     /// Reads the latest operation on a subject.
-    async fn operation(&self, subject: &str) -> Result<Option<Operation>, ApiError> {
+    pub(super) async fn operation(&self, subject: &str) -> Result<Option<Operation>, ApiError> {
         let mut cluster = self.read_records(&[RecordKind::Operations]).await?;
         Ok(cluster.operations.remove(subject))
     }

@@ -58,14 +58,26 @@ async fn scale(
     author: &Author,
 ) -> Result<Scaled, ApiError> {
     let subject = template.as_str();
-    // the leader must not remove an instance that this request counts on
-    let reason = "a later request has replaced it";
-    while api.cancel_operation(subject, reason).await?.is_some() {}
+    // The leader must not remove an instance that this request counts on, so the plan follows the
+    // cancellation. A request that will be refused cancels nothing.
+    while api
+        .operation(subject)
+        .await?
+        .is_some_and(|it| it.is_running())
+    {
+        plan(
+            api,
+            &api.read_records(&KINDS).await?,
+            template,
+            request.count,
+        )
+        .await?;
+        api.cancel_operation(subject, "a later request has replaced it")
+            .await?;
+    }
     let cluster = api.read_records(&KINDS).await?;
     operations::check_releases(&cluster)?;
-    let scaling = unit_directory::scale(template, request.count, &summaries(&cluster));
-    let scaling = scaling.map_err(ApiError::conflict)?;
-    let file = template_file(api, &cluster, template).await?;
+    let (scaling, file) = plan(api, &cluster, template, request.count).await?;
     let mut steps = launch(api, &scaling, &file, author).await?;
     if request.no_wait {
         let started = steps
@@ -93,16 +105,20 @@ async fn scale(
     })
 }
 
-async fn template_file(
+/// Returns the changes, and the file of the template.
+async fn plan(
     api: &Api,
     cluster: &Cluster,
     template: &UnitName,
-) -> Result<Arc<UnitFile>, ApiError> {
+    count: u32,
+) -> Result<(Scaling, Arc<UnitFile>), ApiError> {
+    let scaling = unit_directory::scale(template, count, &summaries(cluster));
+    let scaling = scaling.map_err(ApiError::conflict)?;
     let hashes = Vec::from_iter(cluster.units.get(template).map(|unit| unit.hash));
     let files = api.registry.files(&hashes).await;
     let files = files.map_err(|error| ApiError::registry("reading unit files", &error))?;
     let missing = || ApiError::conflict(format!("the cluster has no unit file for {template}"));
-    files.into_values().next().ok_or_else(missing)
+    Ok((scaling, files.into_values().next().ok_or_else(missing)?))
 }
 
 /// Launches instances under the rules of all requests for units. Returns a step for each.

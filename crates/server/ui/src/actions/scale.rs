@@ -1,15 +1,14 @@
 //! `/units/TEMPLATE/scale`: sets the number of instances.
 
-use api_types::v1;
-use api_types::v2::PutUnits;
+use api_types::v2::ScaleRequest;
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use client::{Client, put_error, unit_file, unit_options};
+use client::Client;
 use maud::html;
-use model::DesiredState;
-use model::requirements::{MAX_INSTANCES, instance_file};
+use model::operation::Progress;
+use model::requirements::MAX_INSTANCES;
 use model::text::names;
 use unit_directory::Scaling;
 use unitfile::UnitName;
@@ -32,7 +31,7 @@ pub(crate) async fn propose(
     if fields.to.is_empty() {
         return Ok(ask_for_count(&template, &back).into_response());
     }
-    let Scaling { start, remove, .. } = plan(&visit.client, &template.unit, &fields.to).await?;
+    let Scaling { start, remove, .. } = preview(&visit.client, &template.unit, &fields.to).await?;
     let start = Vec::from_iter(start.iter().map(|(name, _)| name.as_str()));
     let remove = Vec::from_iter(remove.iter().map(UnitName::as_str));
     let consequences = html! {
@@ -75,46 +74,38 @@ pub(crate) async fn perform(
     Path(name): Path<String>,
     body: String,
 ) -> Result<Redirect> {
-    let client = &visit.client;
-    let template = UnitView::read(client, &name).await?.unit;
-    let Scaling { set, start, remove } = plan(client, &template, &Fields::parse(&body)?.to).await?;
-    let stored = client.unit(template.as_str()).await?;
-    let file = stored.and_then(|unit| unit_file(&unit).ok());
-    let file = file.ok_or_else(|| Error::not_found("unit file for", template.as_str()))?;
-    let options = unit_options(&instance_file(&file));
-    let units = start.into_iter().map(|(name, is_new)| v1::Unit {
-        name: name.to_string(),
-        desired_state: DesiredState::Launched.to_string(),
-        options: if is_new { options.clone() } else { Vec::new() },
-        ..v1::Unit::default()
-    });
-    let request = PutUnits {
-        units: units.collect(),
-        set,
-        ..PutUnits::default()
+    let template = UnitView::read(&visit.client, &name).await?;
+    let request = ScaleRequest {
+        count: parse_count(&Fields::parse(&body)?.to)?,
+        no_wait: false,
+        pending_seconds: 0,
     };
-    if let Some(error) = client
-        .put_units_with(&request)
-        .await?
-        .iter()
-        .find_map(put_error)
-    {
-        return Err(error.into());
+    let Some(scaled) = visit.client.scale(template.name(), &request).await? else {
+        return Err(Error::conflict(
+            "This page scales once all machines run fleetd 1.3.0. Until then, use \"fleetctl scale\".",
+        ));
+    };
+    let mut steps = scaled.operation.steps.into_iter();
+    match steps.find(|step| step.progress == Progress::Refused) {
+        Some(step) => Err(Error::conflict(format!("{}: {}", step.unit, step.reason))),
+        None => Ok(Action::Scale.requested(&unit_path(template.name()))),
     }
-    for unit in &remove {
-        client.delete_unit(unit.as_str()).await?;
-    }
-    Ok(Action::Scale.requested(&unit_path(template.as_str())))
 }
 
-async fn plan(client: &Client, template: &UnitName, count: &str) -> Result<Scaling> {
+/// What the cluster would do now.
+async fn preview(client: &Client, template: &UnitName, count: &str) -> Result<Scaling> {
     if !template.is_template() {
         return Err(Error::conflict(format!("{template} is not a template.")));
     }
-    let Some(count) = count.parse().ok().filter(|count| *count <= MAX_INSTANCES) else {
-        let message = format!("The number of instances must be from 0 to {MAX_INSTANCES}.");
-        return Err(Error::new(StatusCode::BAD_REQUEST, message));
-    };
+    let count = parse_count(count)?;
     let scaling = unit_directory::scale(template, count, &client.unit_summaries().await?);
     scaling.map_err(|error| Error::conflict(error.to_string()))
+}
+
+fn parse_count(text: &str) -> Result<u32> {
+    let count = text.parse().ok().filter(|count| *count <= MAX_INSTANCES);
+    count.ok_or_else(|| {
+        let message = format!("The number of instances must be from 0 to {MAX_INSTANCES}.");
+        Error::new(StatusCode::BAD_REQUEST, message)
+    })
 }

@@ -367,6 +367,15 @@ impl Activity {
 }
 
 impl Ending {
+    /// Returns how a start ends on a machine that does not meet a `Condition...=` or an `Assert...=`.
+    pub fn unmet(condition: &str) -> Ending {
+        if condition.starts_with("Assert") {
+            Ending::AssertionFailed(condition.to_owned())
+        } else {
+            Ending::Skipped(condition.to_owned())
+        }
+    }
+
     /// Returns what a unit is doing after its run has ended in this way.
     pub fn activity(&self) -> Activity {
         match self {

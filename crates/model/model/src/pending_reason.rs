@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::{MachineId, Refusal};
+use crate::{Ending, MachineId, Refusal};
 
 /// How many different refusals one line lists.
 const MAX_REFUSALS: usize = 4;
@@ -29,8 +29,9 @@ pub fn pending_reason(refusals: &[(MachineId, Refusal)], machines: usize) -> Str
 /// arguments are those of [`pending_reason`].
 pub fn is_skipped(refusals: &[(MachineId, Refusal)], machines: usize) -> bool {
     let has_skipped = |(_, refusal): &(MachineId, Refusal)| match refusal {
-        // an assertion that is not met is a failure
-        Refusal::ConditionUnmet(condition) => !condition.starts_with("Assert"),
+        Refusal::ConditionUnmet(condition) => {
+            matches!(Ending::unmet(condition), Ending::Skipped(_))
+        }
         _ => false,
     };
     let mut others = refusals.iter().filter(|refusal| !has_skipped(refusal));

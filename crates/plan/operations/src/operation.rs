@@ -228,10 +228,11 @@ fn attempt_since<'a>(
 }
 
 fn outcome_of(attempt: &FailedAttempt) -> Outcome {
-    let unmet = Ending::Skipped(attempt.condition.clone()).explanation();
-    match attempt.condition.as_str() {
-        "" => (Progress::Failed, "the leader has rescheduled it".to_owned()),
-        assertion if assertion.starts_with("Assert") => (Progress::Failed, unmet),
-        _ => (Progress::Skipped, unmet),
+    match Ending::unmet(&attempt.condition) {
+        _ if attempt.condition.is_empty() => {
+            (Progress::Failed, "the leader has rescheduled it".to_owned())
+        }
+        skip @ Ending::Skipped(_) => (Progress::Skipped, skip.explanation()),
+        failure => (Progress::Failed, failure.explanation()),
     }
 }

@@ -69,11 +69,10 @@ fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a Failed
 
 fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
     let machine = Machine::new(&attempt.machine_id, &attempt.primary_ip);
-    let unmet = Ending::Skipped(attempt.condition.clone()).explanation();
-    match attempt.condition.as_str() {
-        "" => Err(Reason::Rescheduled(unit.to_owned(), machine)),
-        assertion if assertion.starts_with("Assert") => Err(Reason::OnMachine(machine, unmet)),
-        _ => Ok(Success::Skipped(unmet, Some(machine))),
+    match Ending::unmet(&attempt.condition) {
+        _ if attempt.condition.is_empty() => Err(Reason::Rescheduled(unit.to_owned(), machine)),
+        skip @ Ending::Skipped(_) => Ok(Success::Skipped(skip.explanation(), Some(machine))),
+        failure => Err(Reason::OnMachine(machine, failure.explanation())),
     }
 }
 

@@ -18,3 +18,25 @@ pub(crate) mod operations;
 mod planned_changes;
 pub(crate) mod restart;
 pub(crate) mod undo;
+
+use api_types::v2::MachineSummary;
+use client::{Client, ClientError};
+
+/// Returns a machine whose major and minor version are lower than `release`.
+pub(crate) async fn machine_before(
+    client: &Client,
+    release: (u32, u32),
+) -> Result<Option<MachineSummary>, ClientError> {
+    let is_earlier = |machine: &MachineSummary| {
+        let mut numbers = machine.version.split('.').map_while(|it| it.parse().ok());
+        numbers
+            .next()
+            .zip(numbers.next())
+            .is_some_and(|it| it < release)
+    };
+    Ok(client
+        .machine_summaries()
+        .await?
+        .into_iter()
+        .find(is_earlier))
+}

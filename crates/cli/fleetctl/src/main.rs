@@ -14,6 +14,7 @@ mod earlier_release;
 mod files;
 mod format;
 mod handover;
+mod interruption;
 mod journal_format;
 mod known_members;
 mod local_file;

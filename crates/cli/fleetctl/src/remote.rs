@@ -7,8 +7,8 @@ use anyhow::{Context, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
 
+use crate::interruption::Interruption;
 use crate::machines::MachineRef;
 use crate::output;
 use crate::ssh::{Destination, Ssh, quote};
@@ -88,8 +88,7 @@ async fn run_locally(command_line: &[&str]) -> anyhow::Result<u8> {
 /// # Errors
 /// If the command cannot be started.
 pub(crate) async fn wait_for_exit(mut command: Command) -> anyhow::Result<u8> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interruption = Interruption::catch()?;
     let program = command.as_std().get_program().to_owned();
     let mut child = command
         .spawn()
@@ -97,8 +96,7 @@ pub(crate) async fn wait_for_exit(mut command: Command) -> anyhow::Result<u8> {
     loop {
         tokio::select! {
             status = child.wait() => return Ok(exit_code(status?)),
-            _ = interrupt.recv() => send_signal(&child, Signal::SIGINT),
-            _ = terminate.recv() => send_signal(&child, Signal::SIGTERM),
+            signal = interruption.next() => send_signal(&child, signal),
         }
     }
 }

@@ -16,10 +16,10 @@ use model::{DesiredState, Rollout};
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
-use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
 use crate::wait::{Goal, Wait, request_refused, success_message};
+use crate::{earlier_release, output};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {
@@ -394,9 +394,7 @@ async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow:
     let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
         return Ok(());
     };
-    let machines = client.machine_summaries().await?;
-    let is_earlier = |version: &str| version.starts_with("1.0.") || version.starts_with("1.1.");
-    match machines.iter().find(|it| is_earlier(&it.version)) {
+    match earlier_release::machine_before(client, (1, 2)).await? {
         Some(machine) => bail!(
             "{service} has {size} instances to update, and a rollout takes fewer than \
              {MAX_LISTED_TARGETS} before all machines are upgraded: machine {:.8} runs fleetd {}",

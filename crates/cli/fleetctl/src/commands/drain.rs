@@ -14,12 +14,13 @@ use tokio::time::{Instant, interval};
 use super::cordon::Reason;
 use super::exit_code;
 use crate::args::values;
+use crate::earlier_release::machine_before;
 use crate::earlier_release::operations::cordon_for_deadline;
 use crate::handover::still_running_note;
 use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::machines::{self, MachineRef};
-use crate::output;
 use crate::wait::name;
+use crate::{USAGE_ERROR, output};
 
 /// Cordon machines and move their units to other machines
 #[derive(Debug, Args)]
@@ -66,6 +67,16 @@ const TICK: Duration = Duration::from_millis(500);
 const NOTABLE_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    if options.no_block && options.deadline.is_some() {
+        let earlier = machine_before(client, (1, 3)).await;
+        if earlier.context("Unable to drain")?.is_some() {
+            output::eprint(
+                "Error: --deadline needs the command to keep running until all machines run fleetd \
+                 1.3.0; drop --no-block",
+            );
+            return Ok(ExitCode::from(USAGE_ERROR));
+        }
+    }
     let selection = select(client, &options.machines, "drain", machines::find_live).await?;
     let mut succeeded = selection.complete;
     let mut drains = Vec::new();
@@ -81,15 +92,6 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if options.no_block {
         for Drain { machine, .. } in &drains {
             output::print(&format!("Triggered machine {machine} drain"));
-            if options.deadline.is_some()
-                && cordon_for_deadline(client, &machine.id).await?.is_some()
-            {
-                output::eprint(&format!(
-                    "Machine {machine} drains without its deadline: before all machines run fleetd \
-                     1.3.0, --deadline needs the command to keep running; drop --no-block"
-                ));
-                succeeded = false;
-            }
         }
         return Ok(exit_code(succeeded));
     }

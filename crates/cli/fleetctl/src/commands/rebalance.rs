@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use anyhow::Context;
-use api_types::v2::Rebalance;
+use anyhow::{Context, ensure};
+use api_types::v2::{Rebalance, Rebalancing};
 use clap::Args;
 use client::Client;
 use model::operation::REBALANCE;
@@ -11,6 +11,7 @@ use model::operation::REBALANCE;
 use super::exit_code;
 use crate::args::OutputFormat;
 use crate::format::MachineAddresses;
+use crate::interruption::{self, Interruption};
 use crate::wait::until_operation_ends;
 use crate::{earlier_release, output, table};
 
@@ -21,6 +22,9 @@ pub(crate) struct Options {
     /// Make the moves, one at a time
     #[arg(long)]
     apply: bool,
+    /// With --apply, return immediately; the leader makes the moves
+    #[arg(long, requires = "apply")]
+    no_block: bool,
     /// Make no further moves of the rebalance in progress
     #[arg(long, conflicts_with_all = ["apply", "max_moves"])]
     cancel: bool,
@@ -38,8 +42,8 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Also moves units to machines that they prefer (Prefer=, Spread=). Units with Sticky=yes stay.
 
-The leader makes the moves, and stops at the first failure. It continues if the command is
-interrupted; --apply then waits for it again.
+The leader makes the moves, and stops at the first failure. Ctrl-C or SIGTERM cancels the remaining
+moves. After --no-block or a lost connection, the leader continues; --apply waits for it again.
 
 Examples:
   fleetctl rebalance
@@ -47,42 +51,77 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     if options.cancel {
-        let cancelled = client.cancel_operation(REBALANCE).await;
-        let cancelled = cancelled.context("Unable to cancel the rebalance")?;
-        cancelled.context("Unable to cancel the rebalance: the server needs fleetd 1.3.0")?;
-        output::print("Rebalance cancelled");
+        cancel(client, output::print).await?;
         return Ok(ExitCode::SUCCESS);
     }
+    if options.apply {
+        // a signal that arrives during the request must cancel it, too
+        let mut interruption = Interruption::catch()?;
+        let begun = client.begin_rebalance(options.max_moves).await;
+        let is_own = matches!(&begun, Ok(Some(begun)) if !begun.joined);
+        let begun = begun.context("Unable to rebalance")?;
+        return tokio::select! {
+            succeeded = apply(client, begun, options) => Ok(exit_code(succeeded?)),
+            signal = interruption.next() => {
+                if is_own {
+                    cancel(client, output::eprint).await?;
+                }
+                Ok(ExitCode::from(interruption::exit_code(signal)))
+            }
+        };
+    }
+    plan(client, options).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn cancel(client: &Client, print: fn(&str)) -> anyhow::Result<()> {
+    let cancelled = client.cancel_operation(REBALANCE).await;
+    let cancelled = cancelled.context("Unable to cancel the rebalance")?;
+    cancelled.context("Unable to cancel the rebalance: the server needs fleetd 1.3.0")?;
+    print("Rebalance cancelled");
+    Ok(())
+}
+
+/// Waits for the moves. If the cluster has not `begun` them, makes them. Returns whether all succeeded.
+async fn apply(
+    client: &Client,
+    begun: Option<Rebalancing>,
+    options: &Options,
+) -> anyhow::Result<bool> {
     let print: fn(&str) = match options.output {
         OutputFormat::Json => output::eprint,
         OutputFormat::Text => output::print,
     };
-    if options.apply
-        && let Some(begun) = client
-            .begin_rebalance(options.max_moves)
-            .await
-            .context("Unable to rebalance")?
-    {
-        let continues = "The rebalance continues; \"fleetctl rebalance --cancel\" ends it";
-        print_plan(client, &begun.plan, options)
-            .await
-            .context(continues)?;
-        if begun.joined {
-            let author = &begun.operation.author;
-            output::eprint(&format!(
-                "A rebalance by {author} is in progress; waiting for it"
-            ));
-        }
-        let outcome = until_operation_ends(client, begun.operation, None, print).await;
-        return Ok(exit_code(outcome.context(continues)? == Some(true)));
+    let Some(begun) = begun else {
+        ensure!(
+            !options.no_block,
+            "Unable to rebalance: --no-block needs fleetd 1.3.0 on all machines"
+        );
+        let moves = plan(client, options).await?.moves;
+        earlier_release::operations::rebalance(client, &moves, print).await?;
+        return Ok(true);
+    };
+    let continues = "The rebalance continues; \"fleetctl rebalance --cancel\" ends it";
+    print_plan(client, &begun.plan, options)
+        .await
+        .context(continues)?;
+    if begun.joined {
+        let author = &begun.operation.author;
+        output::eprint(&format!("A rebalance by {author} is in progress"));
     }
+    if options.no_block {
+        return Ok(true);
+    }
+    let outcome = until_operation_ends(client, begun.operation, None, print).await;
+    Ok(outcome.context(continues)? == Some(true))
+}
+
+/// Requests a plan, and prints it.
+async fn plan(client: &Client, options: &Options) -> anyhow::Result<Rebalance> {
     let plan = client.rebalance(options.max_moves).await;
     let plan = plan.context("Unable to plan a rebalance")?;
     print_plan(client, &plan, options).await?;
-    if options.apply {
-        earlier_release::operations::rebalance(client, &plan.moves, print).await?;
-    }
-    Ok(ExitCode::SUCCESS)
+    Ok(plan)
 }
 
 async fn print_plan(client: &Client, plan: &Rebalance, options: &Options) -> anyhow::Result<()> {

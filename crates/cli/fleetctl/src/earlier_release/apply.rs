@@ -35,7 +35,7 @@ pub(crate) async fn preview(
     request: &ApplyRequest,
     cause: &ClientError,
 ) -> anyhow::Result<v2::Plan> {
-    let mut comparison = Comparison::new(client, set, request, cause).await?;
+    let mut comparison = Comparison::new(client, set, request).await?;
     let plan = comparison.plan()?;
     Ok(comparison.describe(&plan, cause))
 }
@@ -48,7 +48,7 @@ pub(crate) async fn apply(
     blocking: &Blocking,
     cause: &ClientError,
 ) -> anyhow::Result<bool> {
-    let mut comparison = Comparison::new(client, set, request, cause).await?;
+    let mut comparison = Comparison::new(client, set, request).await?;
     let mut plan = comparison.plan()?;
     let described = comparison.describe(&plan, cause);
     print_plan(client, &described).await?;
@@ -76,18 +76,7 @@ pub(crate) async fn apply(
 }
 
 impl<'a> Comparison<'a> {
-    async fn new(
-        client: &Client,
-        set: &'a str,
-        request: &'a ApplyRequest,
-        cause: &ClientError,
-    ) -> anyhow::Result<Self> {
-        if request.atomic {
-            let reason = format!(
-                "--atomic needs a deployment, but {cause}; without --atomic, fleetctl makes the changes itself"
-            );
-            return Err(Refusal(vec![reason]).into());
-        }
+    async fn new(client: &Client, set: &'a str, request: &'a ApplyRequest) -> anyhow::Result<Self> {
         let directory = UnitDirectory::from_request(&request.files)?;
         let cluster = read_cluster(client).await;
         let cluster = cluster.context("Error retrieving list of units")?;

@@ -276,8 +276,8 @@ impl Plan {
     /// Says that the changes are made without a deployment, and why.
     pub fn without_deployment(&mut self, cause: &str) {
         self.warnings.push(format!(
-            "WARNING: {cause}; fleetctl makes the changes itself: it must not be interrupted, and \
-             keeps no order and no history"
+            "WARNING: {cause}; fleetctl makes the changes itself: it must not be interrupted, keeps \
+             no order and no history, and ignores --atomic"
         ));
         for unit in &mut self.deployment.units {
             unit.stage = 0;

@@ -63,11 +63,6 @@ pub(crate) async fn plan(
     let submission = Submission::new(&set, read_directory(body).await?, caller)?;
     let cluster = api.deployment_records().await?;
     let unsupported = check_releases(&cluster).err();
-    if let (Some(error), Source::Directory(request)) = (&unsupported, &submission.source)
-        && request.atomic
-    {
-        return Err(error.clone());
-    }
     let mut described = submission.plan(&api, cluster).await?.described;
     if let Some(error) = unsupported {
         described.without_deployment(&error.message);

@@ -70,6 +70,11 @@ fn entries_of_all_machines_are_ordered_by_time() -> Result<()> {
             .collect::<Result<_>>()?;
         ensure!(times.is_sorted(), "{text}");
 
+        // the matches are older than the last lines, and a machine without any is no failure
+        ensure!(cluster.fleetctl("journal -o cat -n 2 --grep '^1-[123]$' count@")? == "1-2\n1-3\n");
+        let none = cluster.try_fleetctl("journal -o cat -p warning --grep '^1-' count@")?;
+        ensure!(none.status.code() == Some(1) && none.stdout.is_empty() && none.stderr.is_empty());
+
         // one unit: the output of journalctl on its machine
         cluster.fleetctl("stop count@1.service")?;
         let machine = cluster.wait_where("count@1.service", "has stopped", |rows| match rows {

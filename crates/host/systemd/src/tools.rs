@@ -48,6 +48,11 @@ pub struct JournalQuery {
     /// Only the last entries, this many. `since` does not count then: up to systemd 253, journalctl
     /// would print the first entries since that time.
     pub lines: Option<u64>,
+    /// Only entries whose message matches this pattern. It must not be combined with `lines`: up to
+    /// systemd 253 journalctl searches only those lines, and later it reverses the order.
+    pub grep: String,
+    /// Only entries with these priorities, as journalctl takes them.
+    pub priority: String,
     /// The fields to print, at any length. Without them, all fields are printed, and those of more
     /// than 4,096 bytes as `null`.
     pub fields: Vec<String>,
@@ -198,6 +203,9 @@ fn journal_arguments(bus: Bus, query: &JournalQuery) -> Vec<String> {
     if !query.fields.is_empty() {
         let fields = query.fields.join(",");
         arguments.extend(["--all".to_owned(), format!("--output-fields={fields}")]);
+    }
+    for (option, value) in [("--grep", &query.grep), ("--priority", &query.priority)] {
+        arguments.extend((!value.is_empty()).then(|| format!("{option}={value}")));
     }
     // journalctl accepts only one of these
     match (&query.after, query.since) {

@@ -111,6 +111,10 @@ pub const REBOOTS: u32 = 3;
 /// The protocol that has added the replacement of the CA. Earlier releases would keep the old one.
 pub const CA_REPLACEMENT: u32 = 3;
 
+/// The protocol that has added patterns and priorities to requests for journals. Earlier releases would
+/// send all entries.
+pub const JOURNAL_FILTERS: u32 = 4;
+
 /// The protocol that has added [operations](crate::operation) and the deadline of a drain. An earlier
 /// leader would ignore both.
 pub const OPERATIONS: u32 = 4;

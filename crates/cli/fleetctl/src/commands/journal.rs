@@ -13,6 +13,7 @@ use unitfile::UnitName;
 
 use crate::args::{PointInTime, SshPort, values};
 use crate::connect::Connection;
+use crate::earlier_release::machine_before;
 use crate::journal_format::JournalMode;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::{UnitArgument, find_arguments};
@@ -25,7 +26,7 @@ use printer::Printer;
 pub(crate) struct Options {
     /// Unit names or patterns, such as 'web@*'
     units: Vec<String>,
-    /// Number of past entries to show, or "all" [default: 10, with --since and --until all]
+    /// Number of past entries to show, or "all" [default: 10; all with --since, --until or --grep]
     #[arg(short = 'n', long, value_name = "N", value_parser = values::line_count)]
     lines: Option<String>,
     /// Continue to print new entries
@@ -37,6 +38,12 @@ pub(crate) struct Options {
     /// Show only entries until a time or date
     #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
     until: Option<PointInTime>,
+    /// Show only entries whose message matches this regular expression
+    #[arg(short = 'g', long, value_name = "PATTERN")]
+    grep: Option<String>,
+    /// Show only entries of this priority or a higher one, e.g. err, or in a range, e.g. 3..5
+    #[arg(short = 'p', long, value_name = "PRIORITY", value_parser = JournalRequest::parse_priority)]
+    priority: Option<String>,
     /// Show only the journal of this machine; can be repeated
     #[arg(short = 'm', long, value_name = "MACHINE")]
     machine: Vec<String>,
@@ -58,14 +65,16 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Shows the entries of all machines, ordered by time. Dates are in local time.
+Shows the entries of all machines, ordered by time. Dates are in local time. A pattern in lower case
+also matches upper case; if no entry matches it, the exit code is 1.
 
 Examples:
   fleetctl journal hello.service
   fleetctl journal --follow 'web@*' db         follow several units
+  fleetctl journal -p err -g timeout web@      errors of all instances that mention a timeout
   fleetctl journal --since 1h -o json web@1    the last hour as JSON";
 
-/// Number of past entries without `--lines`, `--since` and `--until`.
+/// Number of past entries without `--lines`, `--since`, `--until` and `--grep`.
 const DEFAULT_LINES: u64 = 10;
 
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
@@ -81,7 +90,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
     }
     let stopped_unit = check_units(client, &names).await?;
     let request = request(client, options, names.clone()).await?;
-    let machine_ids = request.machines.clone();
+    let (machine_ids, has_filter) = (request.machines.clone(), request.has_filter());
     let mut stream = match client.journal(request).await {
         Ok(stream) => stream,
         Err(ClientError::NoApiV2 | ClientError::Api { code: 501, .. }) => {
@@ -89,9 +98,19 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         }
         Err(error) => return Err(error).context("Unable to read the journal"),
     };
+    // a server of an earlier release has ignored the filter
+    if has_filter && let Some(machine) = machine_before(client, (1, 3)).await? {
+        bail!(
+            "Unable to read the journal: --grep and --priority need fleetd 1.3.0, and machine {} runs {}",
+            format::machine_id(&machine.machine_id, false),
+            machine.version
+        );
+    }
+    let stopped_unit = stopped_unit.filter(|_| !has_filter);
     let mut printer = Printer::new(options, last_lines(options), several_units);
     let is_complete = print(&mut stream, &mut printer, stopped_unit.as_deref()).await?;
-    Ok(super::exit_code(is_complete || printer.has_entries()))
+    let may_be_empty = is_complete && options.grep.is_none();
+    Ok(super::exit_code(may_be_empty || printer.has_entries()))
 }
 
 /// Checks that all units exist. Patterns are not checked. If the only unit is not scheduled,
@@ -128,10 +147,12 @@ async fn request(
         machines,
         since: options.since.map(|time| time.to_millis()),
         until: options.until.map(|time| time.to_millis()),
-        // the API cannot combine the two, and needs at least one line
+        // the API cannot combine lines with these, and needs at least one line
         lines: last_lines(options)
-            .filter(|_| options.until.is_none())
+            .filter(|_| options.until.is_none() && options.grep.is_none())
             .map(|lines| lines.max(1)),
+        grep: options.grep.clone().unwrap_or_default(),
+        priority: options.priority.clone().unwrap_or_default(),
         follow: options.follow,
         fields: options.output.fields(),
         ..JournalRequest::default()
@@ -143,6 +164,7 @@ fn last_lines(options: &Options) -> Option<u64> {
     match options.lines.as_deref() {
         Some(lines) => lines.parse().ok(),
         None if options.since.is_some() || options.until.is_some() => None,
+        None if options.grep.is_some() && !options.follow => None,
         None => Some(DEFAULT_LINES),
     }
 }

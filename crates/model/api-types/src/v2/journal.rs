@@ -25,6 +25,12 @@ pub struct JournalRequest {
     /// one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lines: Option<u64>,
+    /// Only entries whose message matches this pattern, as `journalctl --grep` takes it. Excludes `lines`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub grep: String,
+    /// Only entries with this priority or a more important one, or in a range such as `err..notice`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub priority: String,
     /// Whether the response continues with new entries.
     #[serde(skip_serializing_if = "Not::not")]
     pub follow: bool,
@@ -36,6 +42,31 @@ pub struct JournalRequest {
     /// after it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub after: BTreeMap<String, String>,
+}
+
+impl JournalRequest {
+    /// Whether entries are selected by their content. Releases before 1.3.0 ignore that.
+    pub fn has_filter(&self) -> bool {
+        !self.grep.is_empty() || !self.priority.is_empty()
+    }
+
+    /// Checks a value for [`priority`](Self::priority).
+    ///
+    /// # Errors
+    /// Says what is expected.
+    pub fn parse_priority(text: &str) -> Result<String, String> {
+        const NAMES: [&str; 8] = [
+            "emerg", "alert", "crit", "err", "warning", "notice", "info", "debug",
+        ];
+        let is_level = |it: &str| NAMES.contains(&it) || matches!(it.as_bytes(), [b'0'..=b'7']);
+        if text.splitn(2, "..").all(is_level) {
+            return Ok(text.to_owned());
+        }
+        Err(format!(
+            "expected {}, 0 to 7, or a range such as err..notice",
+            NAMES.join(", ")
+        ))
+    }
 }
 
 /// What a line of a journal response says besides the fields of the journal.

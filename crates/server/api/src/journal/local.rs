@@ -120,7 +120,7 @@ impl LocalJournal {
 
     /// Continues after the end of journalctl. Returns `None` at the end of the journal.
     async fn end_process(&mut self) -> io::Result<Option<Item>> {
-        self.process.finish().await?;
+        self.process.finish(&self.query).await?;
         if self.is_following {
             return Err(io::Error::other("journalctl ended"));
         }
@@ -156,7 +156,7 @@ impl Process {
     }
 
     /// Waits for the end of the process. Returns its messages if it failed.
-    async fn finish(&mut self) -> io::Result<()> {
+    async fn finish(&mut self, query: &JournalQuery) -> io::Result<()> {
         let mut messages = String::new();
         if let Some(stderr) = self.child.stderr.take() {
             // messages that are not UTF-8 are omitted
@@ -166,7 +166,9 @@ impl Process {
                 .await;
         }
         let status = self.child.wait().await?;
-        if status.success() {
+        let has_no_match =
+            !query.grep.is_empty() && status.code() == Some(1) && messages.is_empty();
+        if status.success() || has_no_match {
             Ok(())
         } else {
             Err(io::Error::other(format!(

@@ -224,6 +224,8 @@ fn to_request(machine: &MachineId, query: &JournalQuery) -> JournalRequest {
         since: query.since.map(millis),
         until: query.until.map(millis),
         lines: query.lines,
+        grep: query.grep.clone(),
+        priority: query.priority.clone(),
         follow: query.follow,
         fields: query.fields.clone(),
         after: BTreeMap::from_iter(cursor.map(|cursor| (machine.to_string(), cursor))),

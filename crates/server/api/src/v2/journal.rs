@@ -13,6 +13,7 @@ use axum::response::Response;
 use futures_util::FutureExt;
 use members::{Caller, ClientLimits};
 use model::limits::JOURNAL_UNITS;
+use model::protocol::JOURNAL_FILTERS;
 use model::requirements::TemplateReference;
 use model::{Cluster, MachineId, glob};
 use systemd::JournalQuery;
@@ -42,6 +43,13 @@ pub(crate) async fn post(
     if request.lines == Some(0) {
         // new entries are those after the last one
         return Err(ApiError::bad_request("lines: expected at least 1"));
+    }
+    if !request.grep.is_empty() && request.lines.is_some() {
+        return Err(ApiError::bad_request("grep cannot be combined with lines"));
+    }
+    if !request.priority.is_empty() {
+        let parsed = JournalRequest::parse_priority(&request.priority);
+        parsed.map_err(|expected| ApiError::bad_request(format!("priority: {expected}")))?;
     }
     let sources = match caller {
         // another member merges the journals, and has checked the request
@@ -131,6 +139,8 @@ fn query(units: Vec<UnitName>, request: &JournalRequest, machine: &MachineId) ->
         since: request.since.map(Duration::from_millis),
         until: request.until.map(Duration::from_millis),
         lines: request.lines,
+        grep: request.grep.clone(),
+        priority: request.priority.clone(),
         fields: request.fields.clone(),
         follow: request.follow,
     }
@@ -166,6 +176,16 @@ impl Selection {
         members: Vec<MachineId>,
         request: &JournalRequest,
     ) -> Result<Self, ApiError> {
+        if let Some(machine) = cluster
+            .machine_without(JOURNAL_FILTERS)
+            .filter(|_| request.has_filter())
+        {
+            return Err(ApiError::conflict(format!(
+                "machine {} runs fleetd {}, which cannot filter its journal; upgrade it first",
+                machine.id.short(),
+                machine.version
+            )));
+        }
         let mut units = BTreeSet::new();
         for pattern in &request.units {
             let matching = matching_units(cluster, pattern);

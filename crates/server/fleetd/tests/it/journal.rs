@@ -178,6 +178,27 @@ async fn journals_of_all_members_are_merged_by_time() {
 }
 
 #[tokio::test]
+async fn each_member_filters_its_journal() {
+    let (first, second) = two_members().await;
+    // journalctl fails without a message if nothing matches
+    let script = format!("{}exit 1\n", JOURNALCTL.replace("exec ", ""));
+    std::fs::write(second.dir.path().join("journalctl"), script).unwrap();
+    let mut request = JournalRequest {
+        grep: "-x y".to_owned(),
+        priority: "err..5".to_owned(),
+        ..request(&["web.service"])
+    };
+    assert_eq!(summaries(&read(&first, &request).await), [""; 0]);
+    let arguments = std::fs::read_to_string(second.dir.path().join("arguments")).unwrap();
+    assert!(
+        arguments.contains("--grep=-x y --priority=err..5"),
+        "{arguments}"
+    );
+    request.priority = "error".to_owned();
+    assert_eq!(read(&first, &request).await.status, 400);
+}
+
+#[tokio::test]
 async fn followed_journal_continues_after_a_member_restarts() {
     let (first, mut second) = two_members().await;
     log(&first.machine, &[1]);

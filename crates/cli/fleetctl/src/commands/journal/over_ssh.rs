@@ -102,6 +102,8 @@ fn journalctl_with(
         lines.to_owned(),
         format!("--output={}", options.output.name()),
     ]);
+    command_line.extend(options.grep.iter().map(|it| format!("--grep={it}")));
+    command_line.extend(options.priority.iter().map(|it| format!("--priority={it}")));
     command_line.extend(since.map(|time| format!("--since={time}")));
     let until = options.until.map(|time| time.to_millis() / 1000);
     command_line.extend(until.map(|seconds| format!("--until=@{seconds}")));

@@ -91,7 +91,7 @@ fn v2() -> Vec<Route> {
         GET "/units" Viewer => v2::units::list;
         /// creates or changes many units; a status for each
         PUT "/units" Operator => v2::units::put;
-        /// the present unit file and the earlier ones, with time and author
+        /// the present unit file and the earlier ones, with time, author and the `message` of their deployment
         GET "/units/{name}/versions" Viewer => versions::get;
         /// [returns](#undo-of-a-unit) a unit, or a template with its instances, to an earlier version
         POST "/units/{name}/undo" Operator => v2::undo::post;

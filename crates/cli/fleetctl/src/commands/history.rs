@@ -139,7 +139,7 @@ fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Opt
         hash: target.to.clone(),
         time: rollout.time,
         author: rollout.author.clone(),
-        options: Vec::new(),
+        ..UnitVersion::default()
     });
     let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);
     (rollout.time >= present.time).then_some([hash, time, author, outcome])

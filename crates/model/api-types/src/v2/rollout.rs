@@ -78,6 +78,9 @@ pub struct UnitVersion {
     /// Who submitted it; empty if that is unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub author: String,
+    /// The message of the deployment that has submitted it, as long as its set keeps that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
     /// The unit file.
     pub options: Vec<v1::UnitOption>,
 }

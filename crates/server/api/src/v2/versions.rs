@@ -5,7 +5,8 @@ use std::sync::Arc;
 use api_types::v2::UnitVersion;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use model::{Unit, UnitRecord};
+use model::deployment::Action;
+use model::{Cluster, Unit, UnitRecord};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::Api;
@@ -28,9 +29,33 @@ pub(crate) async fn get(
         .await
         .map_err(|error| ApiError::registry("reading unit files", &error))?;
     let versions = versions(unit, |hash| files.get(hash).map(|file| &**file)).into_iter();
-    Ok(json::response(&Vec::from_iter(
-        versions.map(|(version, _)| version),
-    )))
+    let mut versions = Vec::from_iter(versions.map(|(version, _)| version));
+    if let Some(set) = unit.set.clone() {
+        let described = api.query(move |snapshot| {
+            for version in &mut versions {
+                version.message =
+                    message(snapshot.cluster(), &set, &name, version).unwrap_or_default();
+            }
+            versions
+        });
+        versions = described.await?;
+    }
+    Ok(json::response(&versions))
+}
+
+/// The message of the latest deployment that has given a unit this version.
+fn message(cluster: &Cluster, set: &str, unit: &UnitName, version: &UnitVersion) -> Option<String> {
+    let earlier = cluster.sets.get(set)?.deployments.iter();
+    let earlier = earlier.filter(|it| it.time <= version.time && !it.message.is_empty());
+    let with_version = earlier.filter(|deployment| {
+        cluster
+            .deployment_content(deployment)
+            .is_some_and(|content| {
+                let mut own = content.units.iter().filter(|it| it.name == *unit);
+                own.any(|it| it.action != Action::Unchanged && it.hash.to_string() == version.hash)
+            })
+    });
+    Some(with_version.max_by_key(|it| it.number)?.message.clone())
 }
 
 /// The versions of a unit whose files exist, latest first.
@@ -46,6 +71,7 @@ pub(super) fn versions<'a>(
             hash: hash.to_string(),
             time: version.map_or(0, |version| version.time),
             author: version.map_or_else(String::new, |version| version.author.to_string()),
+            message: String::new(),
             options: convert::options(file),
         };
         Some((version, file))

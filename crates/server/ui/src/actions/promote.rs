@@ -31,7 +31,7 @@ pub(crate) async fn propose(
     let consequences = html! {
         p { "The other instances get the version of their canary, and the remaining services change:" }
         (sets::summary(&paused, visit.now))
-        @if let Some(changes) = &changes { (diff::of_set(changes)) }
+        @if let Some(changes) = &changes { (diff::of_set(&visit.client, changes).await) }
         input type="hidden" name="to" value=(paused.number);
     };
     let back = set_path(&set);

@@ -45,7 +45,7 @@ pub(crate) async fn propose(
     let consequences = html! {
         p { "Unit files, credentials and numbers of instances return to this deployment:" }
         (sets::summary(&earlier, visit.now))
-        (diff::of_set(&changes))
+        (diff::of_set(&visit.client, &changes).await)
         @for warning in &plan.warnings { p { (warning) } }
         @if !changes.credentials.is_empty() || !plan.warnings.is_empty() {
             label.check { input type="checkbox" name="keep_credentials" value="true"; "Keep the present credentials" }

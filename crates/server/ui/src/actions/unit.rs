@@ -14,7 +14,7 @@ use model::{DesiredState, Verb};
 
 use super::{Action, Fields, check_role, confirmation, restart};
 use crate::Visit;
-use crate::diff::{difference, submission};
+use crate::diff::{Change, submission};
 use crate::error::{Error, Result};
 use crate::links::{unit_path, with_query};
 use crate::page::{Page, Section};
@@ -118,7 +118,7 @@ pub(crate) async fn propose(
                 input type="hidden" name="to" value=(machine.id());
             }
         }
-        Action::Undo => describe_undo(&unit, &undo(&visit.client, &unit, None).await?, visit.now),
+        Action::Undo => describe_undo(&visit, &unit).await?,
         _ => return Err(Error::no_such_page()),
     };
     Ok(confirmation(
@@ -179,7 +179,9 @@ fn destinations(unit: &UnitView) -> Page {
     Page::new(Section::Units, title, body).without_updates()
 }
 
-fn describe_undo(unit: &UnitView, undo: &UnitUndo, now: u64) -> Markup {
+async fn describe_undo(visit: &Visit, unit: &UnitView) -> Result<Markup> {
+    let undo = undo(&visit.client, unit, None).await?;
+    let change = Change::read(&visit.client, &undo.present, &undo.previous).await;
     let units: Vec<&str> = undo
         .units
         .iter()
@@ -187,13 +189,13 @@ fn describe_undo(unit: &UnitView, undo: &UnitUndo, now: u64) -> Markup {
         .filter(|name| !is_template(name))
         .collect();
     let service = unit.service();
-    html! {
+    Ok(html! {
         p {
             "Returns " @if units.is_empty() { (unit.name()) } @else { (names(&units)) }
-            " to version " (submission(&undo.previous, now)) "."
+            " to version " (submission(&undo.previous, visit.now)) "."
             @if units.len() > 1 { " Running units restart one after the other." }
         }
-        (difference(&undo.present, &undo.previous))
+        (change)
         @if service != unit.unit {
             p.notice.warning {
                 "Other instances keep their version. "
@@ -201,7 +203,7 @@ fn describe_undo(unit: &UnitView, undo: &UnitUndo, now: u64) -> Markup {
             }
         }
         input type="hidden" name="to" value=(undo.previous.hash);
-    }
+    })
 }
 
 pub(crate) async fn perform(

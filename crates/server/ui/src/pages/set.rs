@@ -1,5 +1,7 @@
 //! `/sets/NAME`: an application with its units, one deployment in detail, and its history.
 
+mod addresses;
+
 use std::collections::{BTreeSet, HashSet};
 
 use api_types::v2::{Deployment, DeploymentUnit, Load};
@@ -52,7 +54,9 @@ pub(crate) async fn get(
         .map(|unit| &*unit.name)
         .partition(|unit| is_template(unit));
     let own: HashSet<&str> = own.into_iter().collect();
-    let rows = unit_row::rows(statuses.iter().filter(|it| own.contains(&*it.name)), *now);
+    let statuses = Vec::from_iter(statuses.iter().filter(|it| own.contains(&*it.name)));
+    let addresses = addresses::list(client, &statuses).await;
+    let rows = unit_row::rows(statuses, *now);
     let mut timers = client.timers(&[]).await.unwrap_or_default().timers;
     timers.retain(|timer| own.contains(&*timer.unit));
     // an earlier release has created the units of a set without deployments
@@ -76,6 +80,7 @@ pub(crate) async fn get(
     let load = load_of(&visit, &own).await;
     let body = html! {
         div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), &offered)) }
+        (addresses)
         (shown)
         section #units {
             div.heading {
@@ -142,7 +147,7 @@ async fn details(visit: &Visit, set: &str, number: u64, machines: &MachineIndex)
             (more(units.len(), LISTED, None))
             @if let Some(changes) = changes.filter(|it| it.from > 0) {
                 h2 { "Differences from deployment " (changes.from) }
-                (diff::of_set(&changes))
+                (diff::of_set(&visit.client, &changes).await)
             }
         }
     })

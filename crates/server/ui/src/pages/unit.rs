@@ -46,10 +46,11 @@ pub(crate) async fn get(
     let selected = [unit.name().to_owned()];
     let runs = client.runs(&selected, MAX_RUNS).await?;
     let its_timer = [format!("{}.timer", unit.unit.stem())];
-    let (timers, journal, endpoints, volumes, load) = tokio::join!(
+    let (timers, journal, endpoints, changes, volumes, load) = tokio::join!(
         client.timers(&its_timer),
         journal::latest(&visit, &unit, JOURNAL_LINES, &update),
         endpoints(client, unit.status()),
+        versions::list(client, &versions, *now),
         volumes::of_unit(&visit, unit.name(), &unit.machines),
         client.load_history(&selected, None)
     );
@@ -120,7 +121,7 @@ pub(crate) async fn get(
             (journal)
         }
         div.columns {
-            section #versions { h2 { "Versions" } (versions::list(&versions, *now)) }
+            section #versions { h2 { "Versions" } (changes) }
             section #events {
                 div.heading { h2 { "History" } a href=(with_query("/events", &[("unit", &pattern(&unit.unit))])) { "All events" } }
                 (events::list(&unit.events, &unit.machines))

@@ -3,6 +3,7 @@
 mod access;
 mod browser;
 mod large_cluster;
+mod permanent_address;
 
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use api_types::v2::{
     BackupSummary, ClusterStatus, JoinRequest, JoinResponse, RecoverStatus, ReplaceCaRequest,
-    ReplaceCaResponse, Token, TokenRequest, User, UserRequest, UserResponse,
+    ReplaceCaResponse, SignInLink, SignInRequest, Token, TokenRequest, User, UserRequest,
+    UserResponse,
 };
 use hyper::Method;
 use hyper::body::Bytes;
@@ -131,6 +132,20 @@ impl Client {
         request: &ReplaceCaRequest,
     ) -> Result<ReplaceCaResponse, ClientError> {
         self.exchange(Method::POST, "/fleet/v2/cluster/ca", request)
+            .await
+    }
+
+    /// Creates a link with which a browser signs in to the web page as a user.
+    ///
+    /// # Errors
+    /// If the request fails, the user does not exist, or the page has no permanent address.
+    pub async fn sign_in_link(
+        &self,
+        name: &str,
+        valid_seconds: u64,
+    ) -> Result<SignInLink, ClientError> {
+        let path = format!("{}/sign-in", user_path(name));
+        self.exchange(Method::POST, &path, &SignInRequest { valid_seconds })
             .await
     }
 

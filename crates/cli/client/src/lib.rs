@@ -61,6 +61,7 @@ pub use journal::{JournalItem, JournalStream};
 pub use journal_entry::JournalEntry;
 pub use machine_names::MachineNames;
 pub use orders::OrdersUnsupported;
+pub use page::PAGE_HEADERS;
 pub use put_units::{BATCH_SIZE, put_error};
 pub use servers::HandshakeTimeout;
 pub use tls::{Credentials, TlsError, TlsOptions};

@@ -11,6 +11,20 @@ use crate::{Client, ClientError};
 /// How much longer than other requests a view may take: it consists of several, and some wait for changes.
 const EXTRA_TIME: Duration = Duration::from_secs(30);
 
+/// The headers of every response that a browser gets.
+pub const PAGE_HEADERS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         worker-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("cache-control", "no-store"),
+];
+
 impl Client {
     /// Requests a view, or posts a form to it. `address` is percent-encoded and begins with a slash.
     ///

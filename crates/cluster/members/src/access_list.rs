@@ -333,6 +333,8 @@ mod tests {
             expires: None,
             ca_generation: 0,
             previous_fingerprint: None,
+            sign_ins: Vec::new(),
+            unknown_fields: model::UnknownFields::default(),
         };
         let members = members.iter();
         AccessList {

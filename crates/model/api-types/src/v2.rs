@@ -40,8 +40,8 @@ pub use ca_replacement::{
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     BackupSummary, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound,
-    Member, RecoverStatus, Role, StoreRole, Token, TokenRequest, User, UserRequest, UserResponse,
-    missed_new_members,
+    Member, RecoverStatus, Role, SignInLink, SignInRequest, StoreRole, Token, TokenRequest, User,
+    UserRequest, UserResponse, missed_new_members,
 };
 pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};

@@ -10,9 +10,7 @@ use crate::unfinished::unfinished_units;
 use crate::{PlanError, Request};
 use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};
 use model::requirements::{instance_file, instances};
-use model::{
-    Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction,
-};
+use model::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
 /// those of the requested units; `files` has their files, and gets those of further instances.
@@ -288,7 +286,9 @@ impl Comparison<'_> {
             hash: target.map_or(unit.hash, |(_, update)| update.from),
             state: unit.desired,
             set: unit.set.as_deref().unwrap_or_default().to_owned(),
-            down: target.is_none() && is_down && !states(self.cluster, unit).any(UnitState::is_ready),
+            down: target.is_none()
+                && is_down
+                && !states(self.cluster, unit).any(UnitState::is_ready),
         })
     }
 

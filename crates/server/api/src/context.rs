@@ -57,6 +57,8 @@ pub struct Api {
     pub(super) closing: CancellationToken,
     /// `None` if this machine has no identity.
     pub(super) cluster: Option<ClusterHandle>,
+    /// The permanent address of the web page, without a slash at its end.
+    pub(super) web_url: Option<String>,
     /// The files of units. `None` if the API only serves the records.
     pub(super) contents: Option<Contents>,
     /// What the members have last reported.
@@ -106,6 +108,7 @@ impl Api {
             is_connected: Arc::new(is_connected),
             closing,
             cluster: None,
+            web_url: None,
             contents: None,
             reports: Reports::default(),
             flawless_units: FlawlessUnits::default(),
@@ -137,6 +140,12 @@ impl Api {
     /// Sets the cluster that `/fleet/v2/cluster` manages.
     pub fn with_cluster(mut self, cluster: Option<ClusterHandle>) -> Self {
         self.cluster = cluster;
+        self
+    }
+
+    /// Sets the permanent address of the web page, as browsers write it in `Origin`.
+    pub fn with_web_url(mut self, url: Option<String>) -> Self {
+        self.web_url = url;
         self
     }
 

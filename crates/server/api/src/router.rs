@@ -47,7 +47,7 @@ async fn remove_allow_header(mut response: Response) -> Response {
     response
 }
 
-fn routes(api: Arc<Api>) -> Router {
+pub(super) fn routes(api: Arc<Api>) -> Router {
     let mut access = AccessRules::default();
     let all = routes::all().into_iter();
     let router = all.fold(Router::new(), |router, (prefix, routes)| {

@@ -250,6 +250,8 @@ fn v2() -> Vec<Route> {
         PUT "/cluster/users/{name}" Admin => cluster::users::put;
         /// removes a user and revokes the certificate
         DELETE "/cluster/users/{name}" Admin => cluster::users::delete;
+        /// a link with which one browser [signs in](../guides/web-page.md#give-the-page-a-permanent-address): `{"validSeconds":900}`; for another user it needs the role `admin`
+        POST "/cluster/users/{name}/sign-in" Viewer => cluster::users::sign_in;
         /// begins to replace the CA; a user keeps access with `{"certificateRequest":"..."}` (PEM)
         POST "/cluster/ca" Admin => cluster::ca::post;
         /// all records, including the private key of the cluster

@@ -1,6 +1,7 @@
 //! Accepts the connections of clients.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use members::{Caller, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use super::Api;
-use super::router;
+use super::{router, web_page};
 
 /// Maximum time for the head of a request to arrive. Idle connections are closed after it as well.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,12 +75,35 @@ impl Api {
             }
             Listener::Tcp(socket) => {
                 warn_about_access(&socket);
-                let identify = |_: &_, address: &std::net::SocketAddr| {
-                    Client::Address(address.ip().to_canonical())
-                };
-                accept_connections(socket, router, Caller::Unencrypted, identify, closing).await;
+                accept_connections(socket, router, Caller::Unencrypted, by_address, closing).await;
             }
         }
+        Ok(())
+    }
+
+    /// Serves the web page to browsers until the API closes. Returns at once if the page has no permanent
+    /// address.
+    ///
+    /// # Errors
+    /// The address cannot be used.
+    pub async fn serve_web_page(self, address: SocketAddr) -> io::Result<()> {
+        let Some(url) = self.web_url.clone() else {
+            return Ok(());
+        };
+        let Some(cluster) = self.cluster.clone() else {
+            tracing::warn!("web_url has no effect before \"fleetctl cluster init\" or \"join\"");
+            return Ok(());
+        };
+        let socket = TcpListener::bind(address).await.map_err(|error| {
+            io::Error::new(
+                error.kind(),
+                format!("listening on web_listen={address}: {error}"),
+            )
+        })?;
+        let closing = self.closing.clone();
+        let page = web_page::router(router::routes(Arc::new(self)), closing.clone());
+        let router = web_page::site::router(page, cluster, url);
+        accept_connections(socket, router, Caller::Anonymous, by_address, closing).await;
         Ok(())
     }
 
@@ -88,6 +112,10 @@ impl Api {
     pub fn router(self) -> Router {
         router::router(Arc::new(self))
     }
+}
+
+fn by_address(_: &TcpStream, address: &SocketAddr) -> Client {
+    Client::Address(address.ip().to_canonical())
 }
 
 /// Warns at every start that a TCP socket gives access to everything.

@@ -1,4 +1,12 @@
 //! `/fleet/ui`: serves the crate `ui`, and connects it to the API of this process as the caller.
+//!
+//! | file | content |
+//! |---|---|
+//! | `site` | the permanent address, at which browsers get the page without `fleetctl ui` |
+//! | `sign_ins` | their links and sessions |
+
+pub(crate) mod sign_ins;
+pub(crate) mod site;
 
 use std::io;
 use std::sync::Arc;
@@ -67,7 +75,9 @@ async fn visit(
     .client()
     .ok_or_else(ApiError::internal)?;
     let now = clock::unix_time().as_secs();
+    let is_signed_in = request.extensions().get::<site::SignedIn>().is_some();
     request.extensions_mut().insert(Visit {
+        is_signed_in,
         client,
         user,
         is_operator,
@@ -76,18 +86,15 @@ async fn visit(
     Ok(next
         .run(request)
         .await
-        .map(|body| until_closed(body, closing)))
+        .map(|body| until(body, closing.cancelled_owned())))
 }
 
-/// Ends a stream when fleetd stops.
-fn until_closed(body: Body, closing: CancellationToken) -> Body {
+/// Cuts off a stream at `end`.
+fn until(body: Body, end: impl Future<Output = ()> + Send + 'static) -> Body {
     if body.size_hint().exact().is_some() {
         return body;
     }
-    Body::from_stream(
-        body.into_data_stream()
-            .take_until(closing.cancelled_owned()),
-    )
+    Body::from_stream(body.into_data_stream().take_until(end))
 }
 
 /// Opens connections to the API without a socket.

@@ -220,6 +220,7 @@ impl<S: Systemd> Daemon<S> {
             .with_fence_agent(fence_agent)
             .with_etcd_problems(etcd_problems);
         daemon.serve_api(&api, listeners, cluster.as_ref());
+        daemon.serve_web_page(api, &config);
         let handle = cluster.as_ref().map(|parts| parts.cluster.clone());
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());
@@ -379,6 +380,7 @@ impl<S: Systemd> Daemon<S> {
             self.components.api.closing(),
         )
         .with_brake_percent(config.brake_percent)
+        .with_web_url(config.web_url.clone())
         .with_cluster(cluster.map(|parts| parts.cluster.clone()))
         .with_tools(machine_id, tools, self.agent.unit_history())
         .with_containers(self.agent.containers().clone())
@@ -403,6 +405,14 @@ impl<S: Systemd> Daemon<S> {
         if let Some(parts) = cluster {
             parts.port.serve_api(api.clone().router());
             parts.port.serve_gateway(Arc::new(api.clone()));
+        }
+    }
+
+    /// Tries again while the address is in use, or the machine does not have it yet.
+    fn serve_web_page(&self, api: Api, config: &Config) {
+        if let Some(address) = config.web_listen {
+            let serve = move || api.clone().serve_web_page(address);
+            self.components.api.spawn_supervised("web page", serve);
         }
     }
 

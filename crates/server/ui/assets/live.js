@@ -75,6 +75,7 @@ function followJournal() {
 
 async function load(address, type) {
   const response = await fetch(address).catch(() => {
+    if (document.querySelector("#sign-out")) throw new Error(`${location.host} does not answer`);
     throw new Error('"fleetctl ui" does not answer; start it again');
   });
   const text = await response.text();

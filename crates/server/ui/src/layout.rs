@@ -69,17 +69,23 @@ async fn error_page(error: &Error, visit: &Visit) -> Page {
     Page::new(Section::Overview, title, body)
 }
 
+pub(crate) fn head(title: &str) -> Markup {
+    html! {
+        meta charset="utf-8";
+        meta name="viewport" content="width=device-width, initial-scale=1";
+        meta name="color-scheme" content="light dark";
+        title { (title) " · Flotilla" }
+        link rel="icon" href="/icon.svg";
+        link rel="stylesheet" href="/style.css";
+    }
+}
+
 fn document(visit: &Visit, page: &Page, requested: Option<Action>) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
             head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                title { (page.title) " · Flotilla" }
-                link rel="icon" href="/icon.svg";
-                link rel="stylesheet" href="/style.css";
+                (head(&page.title))
                 script type="module" src="/live.js" {}
             }
             body {
@@ -92,6 +98,7 @@ fn document(visit: &Visit, page: &Page, requested: Option<Action>) -> Markup {
                         }
                     }
                     span.user { (visit.user) @if !visit.is_operator { " (viewer)" } }
+                    @if visit.is_signed_in { form #sign-out method="post" action="/sign-out" { button { "Sign out" } } }
                 }
                 p #connection .notice.bad role="alert" {}
                 p #requested .notice.busy role="status" {

@@ -1,4 +1,4 @@
-//! The web page of the cluster, which `fleetctl ui` passes on to a browser.
+//! The web page of the cluster, for `fleetctl ui` and for its permanent address.
 //!
 //! The page is a client of the HTTP API. It sends its requests as the user who looks at it, so it can
 //! show and change only what that user's `fleetctl` can. `maud` escapes every text.
@@ -9,10 +9,12 @@
 //! | `actions/` | what an operator can do: first the consequences, then the request |
 //! | `unit_row`, `unit_view`, `machine_index` | the answers of the API, arranged for the views |
 //! | `layout`, `widgets`, `paging`, `links`, `diff`, `graph`, `simulation` | what the views share |
+//! | `entrance` | what a browser sees before it has signed in |
 //! | `live`, `assets/live.js` | updates without a reload |
 
 mod actions;
 mod diff;
+mod entrance;
 mod error;
 mod graph;
 mod layout;
@@ -33,6 +35,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, get};
 use axum::{Router, middleware};
 
+pub use entrance::Entrance;
 pub use visit::Visit;
 
 /// Returns the routes of the page. Each request must have a [`Visit`] as an extension.
@@ -40,9 +43,6 @@ pub fn router() -> Router {
     use pages::{events, home, jobs, journal, machine, machines, rollouts, set, sets, unit, units};
     let unit_action = get(actions::unit::propose).post(actions::unit::perform);
     let machine_action = get(actions::machine::propose).post(actions::machine::perform);
-    let style = asset("text/css", include_str!("../assets/style.css"));
-    let script = asset("text/javascript", include_str!("../assets/live.js"));
-    let icon = asset("image/svg+xml", include_str!("../assets/icon.svg"));
     Router::new()
         .route("/", get(home::get))
         .route("/sets", get(sets::get))
@@ -73,11 +73,20 @@ pub fn router() -> Router {
         .route("/rollouts", get(rollouts::get))
         .route("/events", get(events::get))
         .route("/changes", get(live::changes))
+        .merge(assets())
+        .fallback(async || error::Error::no_such_page())
+        .layer(middleware::from_fn(layout::render))
+}
+
+/// Returns the routes that are the same for everyone, and need no [`Visit`].
+pub fn assets() -> Router {
+    let style = asset("text/css", include_str!("../assets/style.css"));
+    let script = asset("text/javascript", include_str!("../assets/live.js"));
+    let icon = asset("image/svg+xml", include_str!("../assets/icon.svg"));
+    Router::new()
         .route("/style.css", style)
         .route("/live.js", script)
         .route("/icon.svg", icon)
-        .fallback(async || error::Error::no_such_page())
-        .layer(middleware::from_fn(layout::render))
 }
 
 fn asset(content_type: &'static str, content: &'static str) -> MethodRouter {

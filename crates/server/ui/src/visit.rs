@@ -11,6 +11,8 @@ pub struct Visit {
     pub user: String,
     /// Whether to offer actions. The API decides whether they are allowed.
     pub is_operator: bool,
+    /// Whether the browser has a session at the permanent address, and can sign out.
+    pub is_signed_in: bool,
     /// The time of the request, in seconds since the Unix epoch.
     pub now: u64,
 }

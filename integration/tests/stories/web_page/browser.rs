@@ -13,7 +13,7 @@ use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each lab has its own loopback interface, so the port is free.
 const DRIVER_PORT: u16 = 9515;
@@ -35,7 +35,7 @@ pub(super) enum Scripts {
 }
 
 impl Browser {
-    /// Starts a browser, and opens a link of `fleetctl ui`.
+    /// Starts a browser, and opens a link of `fleetctl ui` or of the permanent address.
     pub(super) fn enter(lab: &Lab, link: &str, scripts: Scripts) -> Result<Browser> {
         let mut driver = lab.command("chromedriver");
         driver
@@ -75,7 +75,8 @@ impl Browser {
             anyhow::Ok(runtime.block_on(runtime.spawn(connect))??)
         })?;
         runtime.block_on(client.goto(link))?;
-        let (site, _) = link.split_once("/enter/").context("not a link")?;
+        let parts = link.split_once("/enter/").or(link.split_once("/sign-in/"));
+        let (site, _) = parts.context("not a link")?;
         Ok(Browser {
             runtime,
             client,

@@ -103,6 +103,12 @@ impl AccessList {
         replacement.is_none_or(|it| generation >= it.earliest_generation())
     }
 
+    /// Whether the certificate of a user counts, at a time in seconds since the Unix epoch.
+    pub fn admits(&self, user: &UserRecord, now: u64) -> bool {
+        user.expires.is_none_or(|expires| now < expires)
+            && self.accepts_authority(user.ca_generation)
+    }
+
     /// Applies a written or deleted record. A malformed one counts as deleted.
     fn apply(&mut self, prefix: &str, record: &KeyValue, deleted: bool) {
         let key = record.key_str().unwrap_or_default();

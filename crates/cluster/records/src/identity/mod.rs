@@ -6,7 +6,7 @@
 //! | `ca` | certificate and private key of the CA | the cluster is created; the CA is replaced |
 //! | `replacement` | certificate of the new CA, phase | the CA is replaced |
 //! | `member/<machine>` | certificate and address of a machine | it joins, or changes its address or key |
-//! | `user/<name>` | fingerprint of the user's certificate, role, expiry | an admin adds the user |
+//! | `user/<name>` | fingerprint of the user's certificate, role, expiry, browsers | an admin adds the user; a browser signs in or out |
 //! | `token/<hash>` | when the join token expires | an admin makes a token |
 //! | `credential/<name>` | version, time and author of a credential | it is set, or a deployment ends |
 //! | `credential-value/<name>/<version>` | an encrypted value | it is set, or a deployment is recorded |
@@ -35,7 +35,9 @@ pub use access_list::{AccessList, AccessListWatch};
 pub use ca_replacement::NewAuthority;
 pub use credentials::{CredentialRecord, CredentialValue, CredentialWrite};
 pub use members::{JoinCheck, JoinPermit};
-pub use values::{AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, UserRecord};
+pub use values::{
+    AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, SignIn, SignInKind, UserRecord,
+};
 
 use crate::Registry;
 

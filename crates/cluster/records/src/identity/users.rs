@@ -3,7 +3,8 @@
 use etcd_access::Error;
 use etcd_client::Txn;
 
-use super::{IdentityRecords, UserRecord, put};
+use super::{IdentityRecords, SignIn, UserRecord, decode, put};
+use crate::compare;
 
 impl IdentityRecords {
     /// Adds a user, or replaces the certificate and the role of an existing one.
@@ -13,6 +14,33 @@ impl IdentityRecords {
     pub async fn put_user(&self, name: &str, user: &UserRecord) -> Result<(), Error> {
         let txn = Txn::new().and_then([put(self.user_key(name), user)]);
         self.etcd.txn("adding a user", txn).await.map(drop)
+    }
+
+    /// Changes the links and sessions of a user. Returns false, and writes nothing, if there is no such
+    /// user or `change` returns false.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn change_sign_ins(
+        &self,
+        name: &str,
+        change: impl Fn(&mut Vec<SignIn>) -> bool,
+    ) -> Result<bool, Error> {
+        while let Some(record) = self.get("reading a user", self.user_key(name)).await? {
+            let Some(mut user) = decode::<UserRecord>(&record) else {
+                break;
+            };
+            if !change(&mut user.sign_ins) {
+                break;
+            }
+            let txn = Txn::new()
+                .when([compare::unchanged(&record)])
+                .and_then([put(self.user_key(name), &user)]);
+            if self.etcd.txn("signing in or out", txn).await?.succeeded() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Removes a user, which revokes the certificate. Returns false if there is none.

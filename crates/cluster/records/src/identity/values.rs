@@ -141,6 +141,37 @@ pub struct UserRecord {
     /// The certificate with which the user has replaced the CA. It counts as long as the old CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_fingerprint: Option<String>,
+    /// With what browsers act as this user, oldest first. They end with the record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sign_ins: Vec<SignIn>,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+/// A secret for the permanent address of the web page.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SignIn {
+    /// What the secret is good for.
+    pub kind: SignInKind,
+    /// The hash of the secret.
+    pub secret_hash: String,
+    /// When it ends, in seconds since the Unix epoch.
+    pub expires: u64,
+}
+
+/// What the secret of a [`SignIn`] is good for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignInKind {
+    /// It is exchanged once for a session.
+    Link,
+    /// It is the cookie of a browser.
+    Session,
+    /// A kind of a later release. It admits no browser.
+    #[serde(other)]
+    Unknown,
 }
 
 impl UserRecord {

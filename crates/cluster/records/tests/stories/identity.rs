@@ -145,6 +145,8 @@ async fn access_list_follows_members_and_users(server: Server) {
         expires: None,
         ca_generation: 0,
         previous_fingerprint: None,
+        sign_ins: Vec::new(),
+        unknown_fields: model::UnknownFields::default(),
     };
     records.put_user("alice", &alice).await.unwrap();
     let list = soon("the user", watch.changed()).await;

@@ -92,6 +92,23 @@ pub struct UserRequest {
     pub valid_seconds: Option<u64>,
 }
 
+/// Asks for a link with which a browser signs in to the web page.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SignInRequest {
+    /// How long the link is valid.
+    pub valid_seconds: u64,
+}
+
+/// A link that admits one browser.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignInLink {
+    /// The link, with its secret.
+    pub url: String,
+    /// When it expires, in milliseconds since the Unix epoch.
+    pub expires: u64,
+}
+
 /// The identity of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

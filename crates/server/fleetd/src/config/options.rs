@@ -141,6 +141,12 @@ options! {
     /// 10.0.0.1 or 10.0.0.1:5353; the default port is 53. Queries for other names are refused.
     dns_listen: Vec<SocketAddr> = dns_addresses(""), RESTART;
 
+    /// Permanent address of the web page in a browser, for example https://fleet.example.com. Empty to
+    /// offer the page only through "fleetctl ui".
+    web_url: Option<String> = origin(""), RESTART;
+    /// Address and port at which the page is served without TLS if web_url is set, for the proxy that
+    /// answers at that address.
+    web_listen: Option<SocketAddr> = socket_address("127.0.0.1:7444"), RESTART;
     /// Metadata of this machine, for example region=eu,disk=ssd. Units select machines by it with
     /// MachineMetadata=.
     metadata: BTreeMap<String, String> = metadata(""), RELOAD;

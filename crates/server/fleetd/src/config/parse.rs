@@ -192,6 +192,34 @@ pub(super) fn dns_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
     Ok(Vec::from_iter(addresses))
 }
 
+/// An address to listen on; none if the text is empty.
+pub(super) fn socket_address(text: &str) -> Result<Option<SocketAddr>, String> {
+    let address = (!text.is_empty()).then(|| text.parse()).transpose();
+    address.map_err(|_| {
+        "expected an address and a port, such as 127.0.0.1:7444 or [::]:7444".to_owned()
+    })
+}
+
+/// The address of a site, as browsers write it in `Origin`; none if the text is empty.
+pub(super) fn origin(text: &str) -> Result<Option<String>, String> {
+    let parse = |url: String| {
+        let (scheme, host) = url.split_once("://")?;
+        let default_port = match scheme {
+            "https" => ":443",
+            "http" => ":80",
+            _ => return None,
+        };
+        let host = host.strip_suffix('/').unwrap_or(host);
+        let host = host.strip_suffix(default_port).unwrap_or(host);
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.:[]".contains(it);
+        (!host.is_empty() && host.chars().all(is_allowed)).then(|| format!("{scheme}://{host}"))
+    };
+    let expected = || "expected a URL without a path, such as https://fleet.example.com".to_owned();
+    (!text.is_empty())
+        .then(|| parse(text.to_ascii_lowercase()).ok_or_else(expected))
+        .transpose()
+}
+
 /// Minimum quota of the embedded store, which must exceed its largest request.
 const MIN_QUOTA_BYTES: usize = 16 << 20;
 

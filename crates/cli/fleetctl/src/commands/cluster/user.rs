@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use api_types::v2::{Role, User, UserRequest};
 use clap::{Args, Subcommand, ValueEnum};
-use client::Client;
+use client::{Client, ClientError};
 use identity::{KeyPair, UserFile, check_user_name};
 
 use crate::args::{OutputFormat, values};
@@ -30,6 +30,15 @@ pub(crate) enum UserCommand {
     Remove {
         /// Name of the user
         name: String,
+    },
+    /// Print a link with which a user signs in to the web page
+    #[command(after_help = SIGN_IN_HELP)]
+    SignIn {
+        /// Name of the user
+        name: String,
+        /// Time after which the link expires, at most 7d
+        #[arg(long, value_name = "TIME", default_value = "15min", value_parser = values::time_span_seconds)]
+        expires: u64,
     },
     /// List the users
     List {
@@ -87,6 +96,14 @@ Example:
   fleetctl cluster user add alice --role operator
   fleetctl --cluster alice.json list-units";
 
+const SIGN_IN_HELP: &str = "\
+The page needs a permanent address: web_url in fleet.conf. The link admits one browser, with the
+user's role, for 14 days or until the user is removed. Admins create links for any user, and other
+users for themselves.
+
+Example:
+  fleetctl cluster user sign-in alice --expires 1d";
+
 const HELP: &str = "\
 Examples:
   fleetctl cluster user add alice --role operator
@@ -97,6 +114,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     match &options.command {
         Some(UserCommand::Add(options)) => add(client, options).await,
         Some(UserCommand::Remove { name }) => remove(client, name).await,
+        Some(UserCommand::SignIn { name, expires }) => sign_in(client, name, *expires).await,
         Some(UserCommand::List { output }) => list(client, *output).await,
         None => list(client, OutputFormat::Text).await,
     }
@@ -166,6 +184,20 @@ async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
         .await
         .with_context(|| format!("Unable to remove user {name}"))?;
     output::print(&format!("User {name} removed; the certificate is revoked"));
+    Ok(())
+}
+
+async fn sign_in(client: &Client, name: &str, valid_seconds: u64) -> anyhow::Result<()> {
+    let failed = || format!("Unable to create a link for {name}");
+    let link = match client.sign_in_link(name, valid_seconds).await {
+        Err(ClientError::NoApiV2) => bail!("{}: the server needs fleetd 1.3.0", failed()),
+        link => link.with_context(failed)?,
+    };
+    let time = timestamp::format(link.expires, false);
+    output::eprint(&format!(
+        "This link admits one browser as {name}, until {time}:"
+    ));
+    output::print(&link.url);
     Ok(())
 }
 

@@ -25,20 +25,6 @@ const MAX_FORM_BYTES: usize = 64 << 10;
 /// Pause after a failed `accept`, which usually means that all file descriptors are in use.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The headers of every response. They are set here, so that they also bind a compromised machine.
-const POLICY: [(&str, &str); 6] = [
-    (
-        "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-         worker-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-    ),
-    ("cross-origin-opener-policy", "same-origin"),
-    ("cross-origin-resource-policy", "same-origin"),
-    ("referrer-policy", "same-origin"),
-    ("x-content-type-options", "nosniff"),
-    ("cache-control", "no-store"),
-];
-
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Either<Full<Bytes>, Incoming>>;
 /// Why a request is not passed on.
@@ -99,7 +85,8 @@ impl Proxy {
             .route(request, user)
             .await
             .unwrap_or_else(|(status, message)| text(status, message));
-        for (name, value) in POLICY {
+        // set here, so that they also bind a compromised machine
+        for (name, value) in client::PAGE_HEADERS {
             response
                 .headers_mut()
                 .insert(name, HeaderValue::from_static(value));

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use api_types::v2::{Role, User, UserRequest, UserResponse};
+use api_types::v2::{Role, SignInLink, SignInRequest, User, UserRequest, UserResponse};
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use identity::{Authority, Fingerprint, Subject, check_user_name};
-use members::ClusterHandle;
+use members::{Caller, ClusterHandle, Denied};
 use records::UserRecord;
 
 use super::{read_authority, sign};
@@ -17,9 +18,13 @@ use crate::clock;
 use crate::error::ApiError;
 use crate::json;
 use crate::request::read_json;
+use crate::web_page::sign_ins;
 
 /// Maximum validity of a certificate that expires: 100 years.
 const MAX_VALID_SECONDS: u64 = 36_525 * 24 * 60 * 60;
+
+/// Maximum validity of a link to the web page: a week.
+const MAX_LINK_SECONDS: u64 = 7 * 24 * 60 * 60;
 
 /// `GET /fleet/v2/cluster/users`
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
@@ -34,8 +39,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
         name: name.clone(),
         role: user.role,
         expires: user.expires.map(millis),
-        needs_certificate: user.expires.is_some_and(|expires| expires <= now)
-            || !list.accepts_authority(user.ca_generation),
+        needs_certificate: !list.admits(user, now),
     });
     Ok(json::response(&users.collect::<Vec<_>>()))
 }
@@ -87,6 +91,8 @@ pub(super) async fn issue(
         expires,
         ca_generation,
         previous_fingerprint: None,
+        sign_ins: Vec::new(),
+        unknown_fields: model::UnknownFields::default(),
     };
     let response = UserResponse {
         ca,
@@ -112,4 +118,56 @@ pub(crate) async fn delete(
     } else {
         Err(ApiError::not_found("user does not exist"))
     }
+}
+
+/// `POST /fleet/v2/cluster/users/NAME/sign-in` creates a link to the permanent address of the web page.
+pub(crate) async fn sign_in(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    if let Caller::User {
+        name: own, role, ..
+    } = caller
+        && own != name
+        && role < Role::Admin
+    {
+        return Err(ApiError::denied(&Denied::Role {
+            has: role,
+            needs: Role::Admin,
+        }));
+    }
+    let SignInRequest { valid_seconds } = read_json(body).await?;
+    if !(1..=MAX_LINK_SECONDS).contains(&valid_seconds) {
+        return Err(ApiError::bad_request(
+            "a link is valid for at least one second and at most 7 days",
+        ));
+    }
+    let cluster = api.cluster()?;
+    let origin = api.web_url.as_ref().ok_or_else(|| {
+        ApiError::conflict(
+            "the web page has no permanent address: set web_url in fleet.conf of every machine, or use \
+             \"fleetctl ui\"",
+        )
+    })?;
+    let list = cluster.records.read_access_list().await;
+    let list = list.map_err(|error| ApiError::registry("reading the users", &error))?;
+    let now = clock::unix_time().as_secs();
+    if list
+        .users
+        .get(&name)
+        .is_some_and(|user| !list.admits(user, now))
+    {
+        return Err(ApiError::conflict(
+            "the user's certificate has ended; add the user again",
+        ));
+    }
+    let expires = now + valid_seconds;
+    let secret = sign_ins::invite(cluster, &name, expires).await?;
+    let secret = secret.ok_or_else(|| ApiError::not_found("user does not exist"))?;
+    Ok(json::response(&SignInLink {
+        url: format!("{origin}/sign-in/{secret}"),
+        expires: millis(expires),
+    }))
 }

@@ -51,6 +51,34 @@ mod long {
     }
 
     #[test]
+    fn tutorial() -> Result<()> {
+        let cluster = boot("tutorial")?;
+        copy_unit_files(&cluster, "examples/django")?;
+        crate::https::prepare_example(&cluster, "10.99.0.80")?;
+        let options = "cacert /mnt/shared/root.pem\nconnect-to ::10.99.0.80:\nmax-time 5\n";
+        cluster
+            .machine("m1")?
+            .write_file("/root/.curlrc", options)?;
+        let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
+        ["Deploy the application", "Add HTTPS", "Cut the power"]
+            .into_iter()
+            .try_for_each(follow)?;
+        cluster.wait_for_replicas("db")?;
+        cluster.wait_for_replicas("https")?;
+        cluster.machine("m2")?.kill()?;
+        follow("See it recover")?;
+        cluster.machine("m2")?.boot()?;
+        cluster.wait_for_votes()?;
+        let rest = [
+            "Add staging",
+            "Try a version on one instance",
+            "Change the database's password",
+            "Restore a backup",
+        ];
+        rest.into_iter().try_for_each(follow)
+    }
+
+    #[test]
     fn shop() -> Result<()> {
         let cluster = boot("guide-shop")?;
         copy_unit_files(&cluster, "shop")?;

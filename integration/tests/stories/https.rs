@@ -91,18 +91,23 @@ fn issued_certificates(cluster: &Cluster) -> Result<usize> {
         .count())
 }
 
-fn deploy(cluster: &Cluster) -> Result<()> {
+/// Starts the certificate authority for a front's address, and copies the example with it in the Caddyfile.
+pub(crate) fn prepare_example(cluster: &Cluster, address: &str) -> Result<()> {
     // its programs end with the lab
     let mut authority = command(cluster, "sh");
     let started = authority
-        .args(["-euc", AUTHORITY, "sh", ADDRESS])
+        .args(["-euc", AUTHORITY, "sh", address])
         .output()?;
     ensure!(started.status.success(), "{}", stderr_of(&started));
-    cluster.write_unit("web@.service", &application("808%i"))?;
-    cluster.fleetctl("start web@1 web@2")?;
     copy_unit_files(cluster, "examples/https")?;
     let pebble = "acme_ca https://10.99.0.1:14000/dir\n\tacme_ca_root /mnt/shared/pebble.pem";
-    edit(cluster, "examples/https/Caddyfile", LETS_ENCRYPT, pebble)?;
+    edit(cluster, "examples/https/Caddyfile", LETS_ENCRYPT, pebble)
+}
+
+fn deploy(cluster: &Cluster) -> Result<()> {
+    prepare_example(cluster, ADDRESS)?;
+    cluster.write_unit("web@.service", &application("808%i"))?;
+    cluster.fleetctl("start web@1 web@2")?;
     cluster.fleetctl(APPLY).map(drop)
 }
 

@@ -27,7 +27,7 @@ const PACKAGES: [&str; 17] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 17] = [
+const APPLICATIONS: [&str; 20] = [
     "git",
     "bind9-dnsutils",
     "busybox-static",
@@ -44,6 +44,9 @@ const APPLICATIONS: [&str; 17] = [
     "python3-etcd",
     "caddy",
     "pebble",
+    "gunicorn",
+    "python3-django",
+    "python3-whitenoise",
     "rpm",
 ];
 

@@ -3,16 +3,18 @@
 //! - `file NAME OPTION...` writes a file of the directory, `remove NAME...` deletes files. `V=2` is the
 //!   version; [`machines`] lists the options that say how the unit behaves,
 //! - `credential NAME VERSION` writes a credential of the directory,
-//! - `apply [--prune] [--atomic] [--canary]` and `undo [NUMBER]` send requests and print their plans;
-//!   `refuse` is an `apply` that is refused, and `promote` ends a pause,
+//! - `apply [--prune] [--atomic] [--canary] [--var=NAME]` and `undo [NUMBER]` send requests and print
+//!   their plans; `refuse` is an `apply` that is refused, and `promote` ends a pause,
 //! - `set-credential NAME VERSION` does what `fleetctl credential set` does,
 //! - `stop UNIT`, `scale TEMPLATE COUNT` and `restart JOB` do what these commands do,
+//! - `backup` keeps the records, `restore` returns to them, and `import` writes those of the orphans,
 //! - `run` plans until nothing changes, `run SECONDS` for this time,
 //! - `units` prints the units and the latest credentials, `history` the deployments.
 //!
 //! Each `run` without a time is repeated with a leader that dies after each write. The outcome must be
 //! the same.
 
+mod backup;
 mod commands;
 mod directory;
 mod machines;
@@ -22,8 +24,9 @@ use std::time::Duration;
 
 use deployment_plan::{Effect, Origin, Plan, Request};
 use model::RecordChange;
-use model::deployment::{self, Action, Refused};
+use model::deployment::{self, Action, Refused, VariableNames};
 
+use backup::Backup;
 use directory::Directory;
 use world::World;
 
@@ -34,6 +37,7 @@ pub(crate) struct TestDeployments {
     world: World,
     directory: Directory,
     requests: u64,
+    backup: Option<Backup>,
 }
 
 impl TestDeployments {
@@ -50,6 +54,9 @@ impl TestDeployments {
             ["scale", template, count] => self.world.scale(template, count.parse().unwrap()),
             ["restart", job] => self.world.restart(job),
             ["promote"] => self.promote(),
+            ["backup"] => self.backup = Some(self.world.backup()),
+            ["restore"] => self.world.restore(self.backup.clone().unwrap()),
+            ["import"] => self.world.import(),
             ["refuse"] => self.refuse(),
             ["run"] => return self.run(),
             ["run", seconds] => {
@@ -87,8 +94,13 @@ impl TestDeployments {
 
     fn apply(&mut self, flags: &[&str]) -> String {
         let prune = flags.contains(&"--prune");
+        let variables = flags.iter().filter_map(|it| it.strip_prefix("--var="));
         let request = Request {
             set: SET.into(),
+            variables: VariableNames {
+                filled: variables.map(str::to_owned).collect(),
+                ..VariableNames::default()
+            },
             units: self.directory.units(),
             credentials: self.directory.credentials(&self.world.credentials, prune),
             own_credentials: self.directory.credential_names(),

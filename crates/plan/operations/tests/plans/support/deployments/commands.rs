@@ -2,6 +2,7 @@
 //!
 //! The set has two directories: `back` with a migration, web servers and an API with a password, and
 //! `front`. Some versions fail, and commands follow each other before a deployment has ended.
+//! The password comes from a variable, which the operator sometimes forgets.
 //! `COMMAND_SEEDS=10000` plays more sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ fn commands_change_only_what_they_ask_for() {
         let (mut rng, mut session) = (Rng::new(seed), Session::default());
         session.line("machine a");
         session.line("machine b");
-        for version in 1..=12 {
+        for version in 1..=16 {
             session.command(&mut rng, version);
             let time = rng.percent(40).then(|| rng.range(0..=25));
             session.wait(time);
@@ -54,6 +55,7 @@ struct Wishes {
 struct Session {
     test: TestDeployments,
     wishes: Wishes,
+    has_restored: bool,
     log: String,
 }
 
@@ -78,7 +80,7 @@ impl Session {
             .get(1)
             .is_some_and(|it| it.phase == Phase::Replaced);
         let service = rng.pick(&["api.service", "ui.service", "web@1.service"]);
-        match rng.below(10) {
+        match rng.below(13) {
             0 | 1 if is_at_rest && self.state(TEMPLATE).is_some() => self.scale(rng.range(0..=3)),
             2 => self.undo(rng.percent(50).then(|| rng.range(1..=version))),
             3 if self.state(service) == Some(DesiredState::Launched)
@@ -100,6 +102,9 @@ impl Session {
                     .is_some_and(|it| Some(it) != self.version(JOB));
                 assert!(!is_old, "an old migration runs:\n{}", self.log);
             }
+            7 => self.line("backup"),
+            8 if self.test.backup.is_some() => self.restore(rng.percent(70)),
+            9 if self.test.world.credentials.contains_key("password") => self.forget_variable(),
             _ => self.apply(rng, version),
         }
     }
@@ -143,7 +148,40 @@ impl Session {
             self.wishes.password = back.then(|| format!("d{version}"));
             self.wishes.migration = back.then_some(version);
         }
-        self.line(if prune { "apply --prune" } else { "apply" });
+        let prune = if prune { "--prune" } else { "" };
+        let variable = if back { "--var=password" } else { "" };
+        self.line(&format!("apply {prune} {variable}"));
+    }
+
+    /// fleetctl refuses the directory if the set remembers the variable. Only restored records may not.
+    fn forget_variable(&self) {
+        let is_refused = self.set().variables.contains("password");
+        assert!(
+            is_refused || self.has_restored,
+            "the password becomes a placeholder:\n{}",
+            self.log
+        );
+    }
+
+    /// A restore and an import stop no service, change none, and repeat no job that a machine has.
+    fn restore(&mut self, imports: bool) {
+        self.has_restored = true;
+        let machines = &self.test.world.machines;
+        let (running, runs) = (machines.running(), machines.runs.clone());
+        let has_job = self.test.world.cluster().unit_states.contains_key(JOB);
+        self.line("restore");
+        self.line("run 0");
+        if imports {
+            self.line("import");
+            self.line("run 0");
+        }
+        let (machines, log) = (&self.test.world.machines, &self.log);
+        let now = machines.running();
+        for unit in running {
+            assert!(now.contains(&unit), "{unit} has stopped:\n{log}");
+        }
+        assert!(!has_job || machines.runs == runs, "a job runs:\n{log}");
+        self.wishes = Wishes::default();
     }
 
     fn scale(&mut self, count: u64) {

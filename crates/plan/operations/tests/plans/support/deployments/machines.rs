@@ -74,6 +74,21 @@ impl Machines {
         (changes, lines)
     }
 
+    /// The files of all units that the machines have.
+    pub(super) fn files(&self) -> impl Iterator<Item = &UnitFile> {
+        self.units.values().map(|it| &it.file)
+    }
+
+    /// The services that run, each with its version and its machine.
+    pub(super) fn running(&self) -> Vec<String> {
+        let running = self.units.iter();
+        let running = running.filter(|(_, it)| it.status == Status::Running);
+        let line = |((machine, name), it): (&(MachineId, UnitName), &Process)| {
+            format!("{} on {machine}", describe(name, &it.file))
+        };
+        running.map(line).collect()
+    }
+
     /// When the next start or run ends.
     pub(super) fn next_change(&self) -> Option<Duration> {
         let ends = self.units.values().filter_map(|it| match it.status {

@@ -27,9 +27,9 @@ pub(super) struct World {
     pub(super) test: TestCluster,
     /// The latest versions.
     pub(super) credentials: Credentials,
-    machines: Machines,
-    deployments: DeploymentPlanner,
-    rollouts: RolloutPlanner,
+    pub(super) machines: Machines,
+    pub(super) deployments: DeploymentPlanner,
+    pub(super) rollouts: RolloutPlanner,
     /// Whether each leader dies after its first write for a deployment.
     leaders_die: bool,
     output: String,
@@ -67,6 +67,7 @@ impl World {
             self.put_file(UnitFile::clone(file));
         }
         let mut record = self.cluster().sets.get(SET).cloned().unwrap_or_default();
+        record.variables.clone_from(&plan.variables);
         if let Some(dropped) = record.push(deployment) {
             for index in 0..dropped.parts {
                 self.apply(RecordChange::DeploymentPart(
@@ -94,8 +95,11 @@ impl World {
                 self.apply(RecordChange::Rollout(unit.name, Some(rollout)));
             } else {
                 let mut record = UnitRecord::from(&unit);
-                let present = unit.versions.as_ref().unwrap().present.clone();
-                record.replace_version(Version { hash, ..present });
+                match unit.versions.as_ref().map(|it| it.present.clone()) {
+                    Some(present) => record.replace_version(Version { hash, ..present }),
+                    // an imported unit
+                    None => record.hash = hash,
+                }
                 self.apply(RecordChange::Unit(unit.name, Some(record)));
             }
         }
@@ -140,7 +144,7 @@ impl World {
         }
     }
 
-    fn put_file(&mut self, file: UnitFile) -> Hash {
+    pub(super) fn put_file(&mut self, file: UnitFile) -> Hash {
         let (hash, file, revision) = (file.hash(), Arc::new(file), self.cluster().revision);
         self.apply(RecordChange::File(
             hash,
@@ -212,7 +216,7 @@ impl World {
         (lines, times.into_iter().flatten().min())
     }
 
-    fn advance_deployment(&mut self, step: &DeploymentStep) {
+    pub(super) fn advance_deployment(&mut self, step: &DeploymentStep) {
         for credential in &step.credentials {
             let (name, version) = (credential.name.clone(), credential.version.clone());
             match credential.action {
@@ -252,7 +256,7 @@ impl World {
         ));
     }
 
-    fn write(&mut self, write: &Write) {
+    pub(super) fn write(&mut self, write: &Write) {
         match write.clone() {
             Write::Rollout {
                 service, rollout, ..

@@ -253,6 +253,12 @@ impl Comparison<'_> {
 
     /// What another version does to a running unit.
     fn update(&self, unit: &Unit, hash: Hash) -> Action {
+        let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
+        let has_version = |state: &UnitState| state.hash == hash && state.is_ready();
+        let is_beside_canary = rollout.is_some_and(Rollout::is_paused) && hash == unit.hash;
+        if is_beside_canary && states(self.cluster, unit).all(has_version) {
+            return Action::Change;
+        }
         // with the same file, the version of an unfinished rollout is replaced
         let files = self.file(unit.hash).zip(self.file(hash));
         let files = files.filter(|_| hash != unit.hash && !is_down(self.cluster, unit));

@@ -17,7 +17,8 @@ use crate::moved_mounts::MovedMounts;
 use crate::source::secret_name;
 use crate::{DEPENDENCIES, Mount, Quadlet, QuadletKind, Used, health};
 
-/// The network that release 1.2.0 created for the cluster's names. Quadlets may name it.
+/// The network of containers that have the cluster's names and name no network. Since 1.2.0, they can
+/// find each other there by the names of their containers.
 const NAMES_NETWORK: &str = "fleet-names";
 
 /// SIGKILL is a failure unless it comes from podman's stop. systemd sets the variable for a stop command
@@ -256,12 +257,20 @@ impl Source<'_> {
     /// The number of servers is that of the machine at the start. In a network with DNS, podman's server
     /// asks them for all that is no container.
     fn resolve_names(&mut self) {
-        if self.quadlet.networks().contains(&NAMES_NETWORK) {
+        let (networks, has_names) = (
+            self.quadlet.networks(),
+            self.quadlet.relayed_servers().is_some(),
+        );
+        let joins = has_names && networks.is_empty();
+        if joins {
+            self.add("Network", NAMES_NETWORK);
+        }
+        if joins || networks.contains(&NAMES_NETWORK) {
             // podman 6 isolates networks by default, even from the ports that others publish
             let create = format!("podman network create --ignore -o isolate=false {NAMES_NETWORK}");
             self.add_to("Service", "ExecStartPre", create);
         }
-        if self.quadlet.relayed_servers().is_some() {
+        if has_names {
             self.add("PodmanArgs", format!("${PODMAN_VARIABLE}"));
         }
     }

@@ -72,8 +72,9 @@ impl Twins {
         self.on_both(CREATE_IMAGE)?;
         let check = "HealthCmd=test ! -e /srv/twin/sick || ! echo failed >>/srv/twin/%N.checks\n\
                      HealthInterval=2s\nHealthRetries=4\nHealthOnFailure=kill";
+        let names = format!("{MENTION}\nNetwork=podman");
         let features = [
-            ("names", MENTION),
+            ("names", &*names),
             ("files", "Volume=./data:/data:ro"),
             ("secret", "Secret=password"),
             ("check", check),
@@ -96,7 +97,7 @@ impl Twins {
         }
         let joining = format!("{MENTION}\nNetwork=owner.container");
         subjects.push(Subject::container("joining", &joining));
-        subjects.push(Subject::container("owner", "").with(&[NAMES, SERVERS]));
+        subjects.push(Subject::container("owner", "Network=podman").with(&[NAMES, SERVERS]));
         let layers = ("mount /dev/.fleet/", "in `/dev/.fleet`");
         subjects.push(Subject::container("chown", "User=42\nVolume=./own:/data:U").with(&[layers]));
         subjects.push(Subject::container(
@@ -109,7 +110,7 @@ impl Twins {
             ("with-dns.network", "[Network]\n"),
             ("without-dns.network", "[Network]\nDisableDNS=true\n"),
             ("own-dns.network", &format!("[Network]\nDNS={OTHER}\n")),
-            ("app.pod", "[Pod]\n"),
+            ("app.pod", "[Pod]\nNetwork=podman\n"),
             (
                 "app.build",
                 "[Build]\nImageTag=localhost/built\nFile=source/Containerfile\n\

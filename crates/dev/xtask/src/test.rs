@@ -68,6 +68,8 @@ pub(crate) fn run(&Options { all, quick }: &Options) -> Result<()> {
         Ok(())
     };
     let programs = both(install, || step("build and lints", programs::build))?;
+    // while the kernel writes the build to the disk, the stores of the tests would wait for seconds
+    run_in_workspace(Command::new("sync").arg("--file-system").arg(target_dir()))?;
     // at a low priority, it gets the processor time that the tests leave
     let simulation = || step("simulation", || run_simulation(all));
     both(simulation, || {

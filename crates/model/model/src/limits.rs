@@ -91,7 +91,7 @@ limits! {
     REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups and directories";
     /// The body of a request that carries a directory.
     DIRECTORY_REQUEST: "a request to apply a directory", 32 << 20, "bytes",
-        "`fleetctl` applies a larger directory in several requests, without a deployment; it refuses `--atomic`";
+        "`fleetctl` applies a larger directory in several requests, without a deployment";
     /// The unit files of a directory, in the memory of the fleetd that plans its deployment.
     DIRECTORY: "a directory", 64 << 20, "bytes of unit files",
         "each instance counts, and each option takes 32 bytes more";

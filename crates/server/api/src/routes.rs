@@ -145,7 +145,7 @@ fn v2() -> Vec<Route> {
         PUT "/credentials" Operator => credentials::put_all;
         /// takes the value as the body: `{"changed":true,"version":"93a1..."}`
         PUT "/credentials/{name}" Operator => credentials::put;
-        /// deletes a credential that no unit names
+        /// deletes a credential that no unit names, and the keys of a [store login](store-logins.md)
         DELETE "/credentials/{name}" Operator => credentials::delete;
 
         /// the manifests that unit files name, with their units and the machines that have a copy

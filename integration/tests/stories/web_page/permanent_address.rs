@@ -16,7 +16,7 @@ fn boot(name: &str, machines: usize, url: &str) -> Result<Cluster> {
     let fleet = Fleet::built()?
         .conf("agent_ttl=15s")
         .conf("web_listen=0.0.0.0:7444");
-    let fleet = fleet.conf(&format!("web_url={url}"));
+    let fleet = fleet.conf(format!("web_url={url}"));
     Cluster::boot(Lab::unique(name)?, machines, Backing::EmbeddedStore, &fleet)
 }
 
@@ -96,7 +96,7 @@ fn a_link_admits_one_browser_until_its_user_is_removed() -> Result<()> {
 
     // the removal ends even an open stream, and a new user of that name inherits nothing
     request(303, &format!("/units/db/restart {alice} {form}"))?;
-    let mut stream = curl(&format!("/units/db/journal/follow {alice}"));
+    let mut stream = curl(&format!("/units/db.service/journal/follow {alice}"));
     let mut stream = stream.stdout(Stdio::piped()).spawn()?;
     let mut status = [0; 12];
     stream

@@ -88,6 +88,8 @@ fn siphash(key: u64, (each, last): (usize, usize), data: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use std::fs::{self, File};
     use std::time::{Duration, UNIX_EPOCH};
 

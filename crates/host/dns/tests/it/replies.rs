@@ -166,6 +166,7 @@ fn damaged_input_gets_a_valid_reply_or_none() {
             b"search a.test\nnameserver fe80::1%1\nnameserver ::1\n".to_vec(),
         );
         assert!(resolv_conf::name_servers(&file).len() <= 3);
-        assert!(resolv_conf::name_servers(resolv_conf::with_resolver(&file).as_bytes()).is_empty());
+        let replaced = resolv_conf::with_servers(&file, &[[192, 0, 2, 1].into()]);
+        assert_eq!(resolv_conf::name_servers(replaced.as_bytes()).len(), 1);
     }
 }

@@ -3,9 +3,9 @@
 use dns::{AddressFilter, NameFiles, View};
 use unitfile::UnitName;
 
-fn in_namespace(name: impl ToString) -> View {
+fn in_namespace(name: impl Into<String>) -> View {
     View {
-        namespace: Some(name.to_string()),
+        namespace: Some(name.into()),
         ..View::default()
     }
 }
@@ -20,7 +20,7 @@ fn a_view_keeps_its_addresses_while_a_unit_has_it() {
     assert_ne!(first.addresses, plain.addresses);
     // more views come and go than there are addresses
     for number in 0..520 {
-        let passing = set("c", in_namespace(number)).addresses;
+        let passing = set("c", in_namespace(number.to_string())).addresses;
         assert!(passing != first.addresses && passing != plain.addresses);
     }
     assert_eq!(set("d", in_namespace("one")).addresses, first.addresses);

@@ -96,7 +96,10 @@ fn a_link_admits_one_browser_until_its_user_is_removed() -> Result<()> {
 
     // the removal ends even an open stream, and a new user of that name inherits nothing
     request(303, &format!("/units/db/restart {alice} {form}"))?;
-    let mut stream = curl(&format!("/units/db.service/journal/follow {alice}"));
+    let selection = format!("lines=1&machines={}", cluster.machine("m1")?.id());
+    let mut stream = curl(&format!(
+        "/units/db.service/journal/follow?{selection} {alice}"
+    ));
     let mut stream = stream.stdout(Stdio::piped()).spawn()?;
     let mut status = [0; 12];
     stream
@@ -104,7 +107,7 @@ fn a_link_admits_one_browser_until_its_user_is_removed() -> Result<()> {
         .as_mut()
         .context("no output")?
         .read_exact(&mut status)?;
-    ensure!(status == *b"HTTP/1.1 200");
+    ensure!(status == *b"HTTP/1.1 200", "{}", status.escape_ascii());
     cluster.fleetctl("cluster user remove alice")?;
     ensure!(stream.wait_with_output()?.status.success());
     cluster.fleetctl("cluster user add alice --role operator --file again.json")?;

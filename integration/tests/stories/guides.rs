@@ -55,7 +55,7 @@ mod long {
         let cluster = boot("tutorial")?;
         copy_unit_files(&cluster, "examples/django")?;
         crate::https::prepare_example(&cluster, "10.99.0.80")?;
-        let options = "cacert /mnt/shared/root.pem\nconnect-to ::10.99.0.80:\nmax-time 5\n";
+        let options = "--cacert /mnt/shared/root.pem\n--connect-to ::10.99.0.80:\n--max-time 5\n";
         cluster
             .machine("m1")?
             .write_file("/root/.curlrc", options)?;

@@ -129,7 +129,8 @@ fn run(machine: &Machine, command: &str, shown: &str) -> Result<()> {
 /// Returns what remains on a terminal after lines were redrawn.
 fn screen(output: &str) -> String {
     let mut screen = String::new();
-    for part in output.replace('\r', "").split_inclusive("\x1b[K") {
+    let output = output.replace('\r', "").replace("\x1b[0m", "");
+    for part in output.split_inclusive("\x1b[K") {
         let Some(text) = part.strip_suffix("\x1b[K") else {
             return screen + part;
         };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use nix::fcntl::OFlag;
 use volume_plan::Source;
 
@@ -180,36 +180,66 @@ fn make_restic_read(path: &Path) {
 
 fn restore(repository: &Repository, id: &str, places: &[Place]) -> Result<()> {
     let all = repository.snapshots()?.unwrap_or_default();
-    let mut snapshot = all
+    let snapshot = all
         .into_iter()
         .find(|it| it.id == id)
         .context("the backup has disappeared")?;
-    let (has, needs) = (snapshot.paths.len(), places.len());
-    ensure!(
-        has == needs,
-        "the backup has {has} volumes, and the unit has {needs}"
-    );
-    snapshot.paths.sort();
-    let mut directories = Vec::from_iter(places.iter().map(|it| &it.directory));
-    directories.sort();
-    for place in places {
-        // the volumes of another namespace have other paths, in the same order
-        let rank = directories.partition_point(|it| **it < place.directory);
-        let same = snapshot
-            .paths
-            .iter()
-            .find(|it| Path::new(it) == place.directory);
+    let directories = Vec::from_iter(places.iter().map(|it| it.directory.to_string_lossy()));
+    let paths = matching_paths(
+        &snapshot.paths,
+        &Vec::from_iter(directories.iter().map(|it| &**it)),
+    )?;
+    for (place, path) in places.iter().zip(paths) {
         let kept = subvolume_of(snapshot.original.as_ref().unwrap_or(&snapshot.id));
         let source = match Pool::open(&place.name)?.filter(|it| it.path(&kept).exists()) {
             Some(pool) if place.has_subvolume() => {
                 pool.prepare_from(&kept)?;
                 Source::Subvolume { size: pool.size()? }
             }
-            _ => fetch(repository, id, same.unwrap_or(&snapshot.paths[rank]), place)?,
+            _ => fetch(repository, id, path, place)?,
         };
         report(&Report::Prepared(source, String::new()))?;
     }
     Ok(())
+}
+
+/// Finds the path in a backup for each directory of a unit. It never guesses among several volumes.
+fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&'a str>> {
+    let find = |directory: &&str| {
+        let similar = paths
+            .iter()
+            .filter(|it| plain_name(it) == plain_name(directory));
+        let namesakes = directories
+            .iter()
+            .filter(|it| plain_name(it) == plain_name(directory));
+        match (
+            paths.iter().find(|it| it == directory),
+            &Vec::from_iter(similar)[..],
+            paths,
+        ) {
+            (Some(same), ..) => Ok(&**same),
+            (None, [only], _) if namesakes.count() == 1 => Ok(&***only),
+            (None, _, [only]) if directories.len() == 1 => Ok(&**only),
+            _ => bail!(
+                "the backup lacks {directory}; it has {}, and --to DIR fetches them",
+                paths.join(", ")
+            ),
+        }
+    };
+    directories.iter().map(find).collect()
+}
+
+/// The name of a volume's directory, as it is in every namespace.
+fn plain_name(path: &str) -> &str {
+    let name = path
+        .trim_end_matches("/_data")
+        .rsplit('/')
+        .next()
+        .unwrap_or(path);
+    name.rsplit("--")
+        .next()
+        .unwrap_or(name)
+        .trim_start_matches("systemd-")
 }
 
 fn fetch(repository: &Repository, id: &str, path: &str, place: &Place) -> Result<Source> {
@@ -235,4 +265,31 @@ fn fetch(repository: &Repository, id: &str, path: &str, place: &Place) -> Result
         fetched.and_then(|_| rename(&target.join(path.trim_start_matches('/')), &restored));
     remove(&target)?;
     fetched.and_then(|()| directory::offer_restored(place))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matched(backup: &str, unit: &str) -> Option<String> {
+        let paths = Vec::from_iter(backup.split(' ').map(str::to_owned));
+        matching_paths(&paths, &Vec::from_iter(unit.split(' ')))
+            .ok()
+            .map(|it| it.join(" "))
+    }
+
+    #[test]
+    fn a_volume_never_gets_the_data_of_another_one() {
+        assert_eq!(matched("/v/a /v/b /v/c", "/v/0 /v/a /v/b"), None);
+        assert_eq!(matched("/v/a /v/b", "/v/x /v/y"), None);
+        assert_eq!(
+            matched("/v/a /v/b /v/c", "/v/c /v/a").as_deref(),
+            Some("/v/c /v/a")
+        );
+        assert_eq!(
+            matched("/v/a/_data /v/b", "/v/test--b /v/test--a/_data").as_deref(),
+            Some("/v/b /v/a/_data")
+        );
+        assert_eq!(matched("/v/old", "/v/new").as_deref(), Some("/v/old"));
+    }
 }

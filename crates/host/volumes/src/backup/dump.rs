@@ -9,6 +9,9 @@ use unitfile::UnitName;
 use crate::Volumes;
 use crate::task::{Report, Repository, ResticTask, Task};
 
+/// Runs `$0` so that a failure anywhere in a pipeline counts, as in `pg_dump | gzip`. Debian's sh cannot.
+const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefail -c "$0"; (set -o pipefail) 2>/dev/null && set -o pipefail; set -e; eval "$0""#;
+
 impl Volumes {
     pub(super) async fn store_dump(
         &self,
@@ -20,7 +23,7 @@ impl Volumes {
             .start()
             .await?;
         let mut to_restic = restic.input.take().context("no pipe")?;
-        let command = Vec::from(["/bin/sh", "-ec", command].map(str::to_owned));
+        let command = Vec::from(["/bin/sh", "-c", STRICT_SHELL, command].map(str::to_owned));
         let ((input, received), (sent, mut output)) = (mpsc::channel(1), mpsc::channel(4));
         let start = Start {
             command,

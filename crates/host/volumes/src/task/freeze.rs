@@ -1,7 +1,7 @@
 //! Holds the processes of units while their files are read.
 //!
-//! It uses the freezer of control groups itself: `systemctl freeze` refuses a job that is running, and
-//! misses the containers of a pod. systemd runs `fleetd volume thaw` however the task ends.
+//! It uses the freezer of control groups itself: `systemctl freeze` refuses a job that is running. podman
+//! pauses containers, so that it skips their checks. systemd runs `fleetd volume thaw` however the task ends.
 
 use std::fs;
 use std::io::IoSlice;
@@ -48,7 +48,7 @@ impl Frozen {
             watched: Vec::new(),
             since: Instant::now(),
         };
-        let mut groups = Vec::new();
+        let (mut groups, mut containers) = (Vec::new(), Vec::new());
         for writer in writers {
             let properties = "--property=ControlGroup,MainPID,WatchdogUSec";
             let shown = run!("systemctl", "show", properties, "--", writer.unit.as_str())?;
@@ -65,12 +65,15 @@ impl Frozen {
                     .extend(value("MainPID=").parse::<i32>().ok().filter(|it| *it > 0));
             }
             if writer.is_container {
-                groups.extend(container_groups(&writer.unit)?);
+                containers.extend(running_containers(&writer.unit)?);
             }
         }
         let groups = Vec::from_iter(groups.iter().map(|it| format!("/sys/fs/cgroup{it}")));
-        fs::write(list_path()?, groups.join("\n"))?;
+        fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
         frozen.excuse();
+        for container in &containers {
+            run!("podman", "pause", container)?;
+        }
         for group in groups.iter().map(Path::new).filter(|it| it.exists()) {
             fs::write(group.join("cgroup.freeze"), "1").context("cannot freeze the unit")?;
             while fs::read_to_string(group.join("cgroup.events"))
@@ -118,18 +121,11 @@ impl Drop for Frozen {
     }
 }
 
-/// The control groups of a Quadlet's containers. Those of a pod are outside of their service.
-fn container_groups(unit: &UnitName) -> Result<Vec<String>> {
+/// The IDs of a Quadlet's containers that are running.
+fn running_containers(unit: &UnitName) -> Result<Vec<String>> {
     let filter = format!("--filter=label=PODMAN_SYSTEMD_UNIT={unit}");
-    let processes = run!("podman", "ps", "--format={{.Pid}}", filter)?;
-    let group = |process: &str| {
-        let groups = fs::read_to_string(format!("/proc/{process}/cgroup")).ok()?;
-        groups
-            .lines()
-            .find_map(|it| it.strip_prefix("0::"))
-            .map(str::to_owned)
-    };
-    Ok(processes.lines().filter_map(group).collect())
+    let ids = run!("podman", "ps", "--quiet", "--filter=status=running", filter)?;
+    Ok(ids.lines().map(str::to_owned).collect())
 }
 
 /// Sends `WATCHDOG=1` in the name of a process.
@@ -157,7 +153,7 @@ fn feed_watchdog(pid: i32) -> Result<()> {
     Ok(())
 }
 
-/// The file with the control groups that this task has frozen.
+/// The file with the control groups and containers that this task has frozen.
 fn list_path() -> Result<PathBuf> {
     let task = std::env::var("INVOCATION_ID").context("INVOCATION_ID")?;
     Ok(Path::new(crate::TASK_DIRECTORY).join(format!("{task}.frozen")))
@@ -166,12 +162,16 @@ fn list_path() -> Result<PathBuf> {
 /// Thaws what this task has frozen.
 pub(super) fn thaw() -> Result<()> {
     let list = list_path()?;
-    let Ok(groups) = fs::read_to_string(&list) else {
+    let Ok(frozen) = fs::read_to_string(&list) else {
         return Ok(());
     };
-    // a group is gone if its unit was killed meanwhile
-    groups
-        .lines()
-        .for_each(|it| drop(fs::write(Path::new(it).join("cgroup.freeze"), "0")));
+    // either is gone if its unit was killed meanwhile
+    for line in frozen.lines() {
+        if line.starts_with('/') {
+            let _ = fs::write(Path::new(line).join("cgroup.freeze"), "0");
+        } else {
+            let _ = run!("podman", "unpause", line);
+        }
+    }
     Ok(fs::remove_file(list)?)
 }

@@ -11,8 +11,12 @@ use crate::{Machine, wait_for};
 const MOVE: &str = r#"
     systemctl stop fleet.socket fleet.service
     mkfs.ext4 -q -d /var/lib "$1" "$2"
-    printf '[Mount]\nWhat=%s\nWhere=/var/lib\nOptions=loop\n[Install]\nWantedBy=local-fs.target\n' "$1" \
-        >/etc/systemd/system/var-lib.mount
+    cd /etc/systemd/system
+    # local file systems are mounted before the machine has its loop devices
+    printf '%s\n' '[Unit]' DefaultDependencies=no '[Service]' Type=oneshot \
+        'ExecStart=systemd-tmpfiles --create /etc/loop-devices.conf' >loop-devices.service
+    printf '%s\n' '[Unit]' Requires=loop-devices.service After=loop-devices.service \
+        '[Mount]' "What=$1" Where=/var/lib Options=loop '[Install]' WantedBy=local-fs.target >var-lib.mount
     systemctl enable --quiet --now var-lib.mount
     systemctl start fleet.socket fleet.service
 "#;

@@ -177,7 +177,7 @@ fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
 /// Stores uploads with a checksum in their names, as safely as a careful program does.
 const UPLOADS: &str = "[Service]\nStateDirectory=uploads\nWorkingDirectory=/var/lib/uploads\n\
     ExecStart=/bin/sh -ec 'while :; do head -c 20000 /dev/urandom >.new; sync .new; \
-    mv .new $$(md5sum <.new | cut -c-32); sleep 0.2; done'\n[X-Fleet]\nMachineOf=db.service\n";
+    mv .new $$(md5sum <.new | cut -c-32); sleep 0.2; done'\n[X-Fleet]\n";
 
 /// `POWER_CUTS=100` makes more than five.
 #[test]
@@ -191,24 +191,29 @@ fn databases_are_intact_after_power_cuts() -> Result<()> {
         }
         let database = Database::deploy(cluster, "")?;
         database.run("pgbench -qi")?;
-        let beside = format!("{REPLICATE}\nMachineOf=db.service");
         cluster.start("uploads.service", &format!("{UPLOADS}{REPLICATE}\n"))?;
         std::fs::write(
             cluster.machine("m1")?.shared_storage().join("ledger.py"),
             super::LEDGER,
         )?;
-        cluster.start("orders.service", &ledger_unit(&beside))?;
-        for cut in 0..std::env::var("POWER_CUTS").map_or(Ok(5), |it| it.parse())? {
+        cluster.start("orders.service", &ledger_unit(REPLICATE))?;
+        for _ in 0..std::env::var("POWER_CUTS").map_or(Ok(5), |it| it.parse::<u32>())? {
+            let holder = cluster.machine(&cluster.wait_active("db.service")?)?;
+            for unit in ["uploads", "orders"] {
+                cluster.fleetctl(&format!("move {unit} {}", holder.name()))?;
+            }
             ["db", "uploads", "orders"]
                 .into_iter()
                 .try_for_each(|it| cluster.wait_for_replicas(it))?;
-            let holder = cluster.machine(&cluster.wait_active("db.service")?)?;
             let mut load = database.start_load(holder.name())?;
             let outcome = database.write_during(|| holder.cut_power());
             load.kill().and_then(|()| load.wait())?;
             println!("{:?}", outcome?);
             database.ensure_intact()?;
-            wait_for_start(cluster, "orders", cut + 2)?;
+            wait_until_moved(cluster, "orders.service", holder.name())?;
+            let check = "exec orders python3 -c \"import sqlite3; \
+                print(*sqlite3.connect('/var/lib/orders/db').execute('pragma integrity_check'))\"";
+            ensure!(cluster.fleetctl(check)?.trim() == "('ok',)");
             shell(
                 cluster,
                 &wait_until_moved(cluster, "uploads.service", holder.name())?,

@@ -60,13 +60,13 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
 
     let restic = format!(
         "export RESTIC_PASSWORD=lab RESTIC_REPOSITORY=sftp:{other}:restic
-         for verb in init 'backup /var/lib/data'; do restic -q -o sftp.command='{SSH} {other} -s sftp' $verb; done; sync"
+         for verb in init 'backup /var/lib/data'; do restic -q -o sftp.command='{SSH} {other} /usr/lib/openssh/sftp-server' $verb || exit; done; sync"
     );
     let plain_backup = timed(&restic)?;
     let backup = timed("fleetctl volume backup data >/root/backup 2>&1")?;
     let said = String::from_utf8(first.read_file("/root/backup")?)?;
     let rsync = timed(&format!(
-        "{SSH} {other} rm -r restic; rsync -aHAXS -e '{SSH}' /var/lib/data {other}:; sync"
+        "{SSH} {other} rm -r restic && rsync -aHAXS -e '{SSH}' /var/lib/data {other}: && sync"
     ))?;
     run_script(second, "rm -r /home/core/data")?;
     let moved = timed("fleetctl move data m2 2>/dev/null")?;

@@ -217,10 +217,7 @@ impl Cluster {
     /// # Errors
     /// No machine runs.
     pub fn try_fleetctl(&self, line: &str) -> Result<Output> {
-        // a unit that never starts must fail its story, and not hang all tests
-        let script = format!(
-            "mkdir -p {UNIT_FILES} && cd {UNIT_FILES} && exec timeout --foreground 10m fleetctl {line}"
-        );
+        let script = format!("mkdir -p {UNIT_FILES} && cd {UNIT_FILES} && exec fleetctl {line}");
         self.fleetctl_machine()?.run(["sh", "-c", &script])
     }
 

@@ -17,6 +17,9 @@ use crate::{Fleet, Process, docker, nspawn, podman, root, shell};
 
 pub(crate) use crate::nspawn::Booting;
 
+/// A command that never ends must fail its story, and not hang all tests.
+const COMMAND_LIMIT: &str = "10m";
+
 /// A machine with its own systemd, root file system, network interface and machine-id.
 ///
 /// Its state is read from the kernel each time, so several processes can use the same machine.
@@ -111,7 +114,7 @@ impl Machine {
     /// # Errors
     /// The machine is down.
     pub fn run<Word: AsRef<OsStr>>(&self, line: impl IntoIterator<Item = Word>) -> Result<Output> {
-        shell::run(&mut self.command(line)?)
+        shell::run(&mut self.command_within(COMMAND_LIMIT, line)?)
     }
 
     /// Runs a command that must succeed, and returns its standard output without the last line
@@ -120,10 +123,11 @@ impl Machine {
     /// # Errors
     /// The machine is down, or the command fails; the message has its error output.
     pub fn read<Word: AsRef<OsStr>>(&self, line: impl IntoIterator<Item = Word>) -> Result<String> {
-        shell::read(&mut self.command(line)?).with_context(|| format!("on {}", self.name))
+        let mut command = self.command_within(COMMAND_LIMIT, line)?;
+        shell::read(&mut command).with_context(|| format!("on {}", self.name))
     }
 
-    /// Prepares a command that runs as root on the machine.
+    /// Prepares a command that runs as root on the machine, without a time limit.
     ///
     /// # Errors
     /// The machine is down.
@@ -131,18 +135,20 @@ impl Machine {
         &self,
         line: impl IntoIterator<Item = Word>,
     ) -> Result<Command> {
+        self.command_within("0", line)
+    }
+
+    /// `timeout` waits for the command instead of nsenter, which suspends itself when its child is
+    /// suspended. systemd suspends all processes during a shutdown, and cannot resume nsenter.
+    fn command_within<Word: AsRef<OsStr>>(
+        &self,
+        limit: &str,
+        line: impl IntoIterator<Item = Word>,
+    ) -> Result<Command> {
         let mut command = Command::new("nsenter");
-        command.args([
-            "-t",
-            &self.leader()?.pid.to_string(),
-            "-m",
-            "-u",
-            "-i",
-            "-n",
-            "-p",
-            "-C",
-            "--",
-        ]);
+        command.args(["--target", &self.leader()?.pid.to_string()]);
+        command.args(["-m", "-u", "-i", "-n", "-p", "-C", "--no-fork", "--"]);
+        command.args(["timeout", "--foreground", "--kill-after=10s", limit]);
         command.args(line).env_clear();
         command.envs([
             ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"),

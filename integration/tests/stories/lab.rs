@@ -190,6 +190,20 @@ fn a_shutdown_stops_units_with_their_stop_commands() {
 }
 
 #[test]
+fn a_command_ends_with_its_machine() {
+    let mut lab = Lab::unique("last-command").unwrap();
+    lab.boot(1).unwrap();
+    let m1 = lab.machine("m1").unwrap();
+    let script = "systemctl --no-block poweroff; exec sleep infinity";
+    let mut command = m1.command(["sh", "-c", script]).unwrap().spawn().unwrap();
+
+    let end = wait_for("the command to end", SOON * 6, || {
+        command.try_wait().unwrap().ok_or("it runs")
+    });
+    assert!(!end.unwrap().success());
+}
+
+#[test]
 fn etcd_keeps_its_data_after_sigkill() {
     let mut lab = Lab::unique("etcd").unwrap();
     lab.boot(1).unwrap();

@@ -35,6 +35,8 @@ pub(crate) enum Error {
     EmptyKey,
     #[error("etcdserver: requested lease not found")]
     LeaseNotFound,
+    #[error("the key has another leader, which only a transaction may replace")]
+    OtherLeader,
     #[error("a lease lasts from 1 to {MAX_LEASE_SECONDS} seconds")]
     LeaseSeconds,
     #[error("the keys of a login may take {QUOTA_BYTES} bytes: delete some")]
@@ -62,6 +64,7 @@ impl Error {
             | Error::Malformed(_)
             | Error::EmptyKey => Code::InvalidArgument,
             Error::LeaseNotFound => Code::NotFound,
+            Error::OtherLeader => Code::FailedPrecondition,
             Error::LeaseSeconds => Code::OutOfRange,
             Error::NoSpace | Error::TooManyRequests | Error::TooManyWatches => {
                 Code::ResourceExhausted
@@ -91,7 +94,9 @@ impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let (code, message) = (self.code(), self.to_string());
         let status = match code {
-            Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => {
+                StatusCode::BAD_REQUEST
+            }
             Code::Unauthenticated => StatusCode::UNAUTHORIZED,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,

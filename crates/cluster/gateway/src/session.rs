@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::Login;
 use crate::error::Error;
 use crate::keyspace::Usage;
-use crate::request::{Call, Op, Range, Transaction};
+use crate::request::{Binary, Call, Comparison, Op, Range, Relation, Target, Transaction};
 use crate::response::{self, header, integer, object};
 
 /// The leases of a deleted login end after this time.
@@ -50,13 +50,9 @@ impl Session {
     async fn write(&mut self, op: Op) -> Result<Value, Error> {
         let login = self.login.clone();
         let _turn = login.turn_to_write().await?;
-        let txn = Transaction {
-            success: vec![op],
-            ..Transaction::default()
-        };
-        let txn = login.keyspace.txn(txn, &mut self.usage().await?)?;
+        let txn = login.keyspace.txn(guarded(op), &mut self.usage().await?)?;
         let written = self.client.txn(txn).await?;
-        let result = written.op_responses().pop().ok_or(Error::Unavailable)?;
+        let result = written.op_responses().pop().ok_or(Error::OtherLeader)?;
         Ok(response::write(&result, written.header()).1)
     }
 
@@ -115,5 +111,30 @@ impl Session {
         let (prefix, options) = (&*self.login.keyspace.prefix, GetOptions::new());
         let found = self.client.get(prefix, Some(options.with_prefix())).await?;
         Ok(Usage::of(found.kvs()))
+    }
+}
+
+/// The transaction for a write. It does nothing if the write would replace another leader.
+///
+/// Patroni before 3.0.3, which Debian 12 has, puts its key `leader` without a comparison when its lease
+/// has expired. A former primary would depose its successor, and the commits since then would be lost.
+fn guarded(op: Op) -> Transaction {
+    match &op {
+        Op::Put(put) if put.lease.0 != 0 && put.key.0.ends_with(b"/leader") => Transaction {
+            // no comparison of values holds for a missing key
+            compare: vec![Comparison {
+                key: Binary(put.key.0.clone()),
+                target: Target::Value,
+                result: Relation::NotEqual,
+                value: Binary(put.value.0.clone()),
+                ..Comparison::default()
+            }],
+            success: Vec::new(),
+            failure: vec![op],
+        },
+        _ => Transaction {
+            success: vec![op],
+            ..Transaction::default()
+        },
     }
 }

@@ -200,6 +200,29 @@ async fn the_leader_key_passes_on_when_its_lease_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_former_leader_does_not_depose_its_successor() {
+    let cluster = Cluster::new().await;
+    let db = cluster.log_in(DB).await;
+    // as Patroni 3.0.2 sends it when it has got a new lease
+    let take = async |key: &str, name: &str| {
+        let mut put = put(key, name);
+        put["lease"] = db.grant(60).await["ID"].take();
+        error(&db.call("kv/put", put).await).to_owned()
+    };
+    assert_eq!(take("/pg/leader", "n2").await, "none");
+    assert!(take("/pg/leader", "n1").await.contains("another leader"));
+    assert_eq!(take("/pg/leader", "n2").await, "none");
+    for position in ["1", "2"] {
+        assert_eq!(take("/pg/members/n1", position).await, "none");
+        assert_eq!(error(&db.put("/pg/optime/leader", position).await), "none");
+    }
+    assert_eq!(
+        db.keys().await,
+        ["/pg/leader=n2", "/pg/members/n1=2", "/pg/optime/leader=2"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_login_reaches_only_its_own_keys() {
     let cluster = Cluster::new().await;
     let mut fleetd = cluster.fleetd.clone();

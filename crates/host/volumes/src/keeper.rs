@@ -153,9 +153,12 @@ impl Keeper {
 
     fn with_details(&self, mut access: Access) -> Access {
         if let Access::Waiting(reason) | Access::Revoked(reason) = &mut access {
-            let is_online = self.peers.succession() == Succession::HolderOnline;
+            let has_source = matches!(
+                self.peers.succession(),
+                Succession::HolderOnline | Succession::Behind(_)
+            );
             match (&self.failure, self.pulling.progress()) {
-                (Some(failure), _) if is_online || !matches!(failure.step, Step::Pull(_)) => {
+                (Some(failure), _) if has_source || !matches!(failure.step, Step::Pull(_)) => {
                     *reason += &format!(": {}", failure.problem);
                 }
                 (_, Some(progress)) => *reason += &format!(" ({progress})"),
@@ -259,7 +262,7 @@ impl Keeper {
             .failure
             .as_ref()
             .is_some_and(|it| it.attempts >= MAX_ATTEMPTS)
-            && self.peers.succession() == Succession::HolderOnline;
+            && *self.peers.succession() == Succession::HolderOnline;
         let machine = &self.volumes.machine;
         let is_moving =
             |it: &VolumeRecord| it.transfer.as_ref().is_some_and(|it| it.to == *machine);

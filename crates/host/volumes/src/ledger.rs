@@ -128,7 +128,7 @@ mod tests {
         "layout": {"is_private": true, "is_for_container": false}, "has_copy": true,
         "custody": {"held": {"origin": 7, "generation": 3}, "released": true, "size": 1024,
           "claim": {"stamp": {"origin": 7, "generation": 4}, "source": {"Replica": {"size": 1024}},
-            "is_copy": true}}}}"#;
+            "reason": "Copy"}}}}"#;
 
     #[tokio::test]
     async fn notes_survive_a_restart() {

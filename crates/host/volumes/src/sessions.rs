@@ -46,6 +46,8 @@ pub enum Session {
         /// How it is read.
         reading: Reading,
     },
+    /// To copy the newest snapshot that the other machine has of this generation of a volume.
+    Replica(VolumeName, u64),
     /// To use the backups that the other machine keeps, with SFTP.
     Backups,
     /// To write these backups to the disk.
@@ -119,6 +121,10 @@ impl Volumes {
         input: Body,
     ) -> Result<Body> {
         let (task, held) = match session {
+            Session::Replica(name, generation) => (
+                Task::SendReplica(self.ledger.volume(&name), generation),
+                None,
+            ),
             Session::Backups => (Task::KeepBackups, None),
             Session::SyncBackups => (Task::SyncBackups, None),
             Session::Read {

@@ -12,7 +12,7 @@
 //! | `rsync` | copies a directory from its holder |
 //! | `pool` | the image with btrfs that contains a replicated volume |
 //! | `snapshots` | the snapshots in that image |
-//! | `replicate` | sends and receives snapshots |
+//! | `send`, `receive` | both ends of a session for snapshots |
 //! | `restic`, `backup` | a repository; makes and restores backups |
 //! | `freeze` | holds the processes of units while their files are read |
 
@@ -22,9 +22,10 @@ mod connect;
 mod directory;
 mod freeze;
 mod pool;
-mod replicate;
+mod receive;
 mod restic;
 mod rsync;
+mod send;
 mod snapshots;
 
 use std::fs::File;
@@ -67,6 +68,8 @@ pub(crate) enum Task {
         reading: Reading,
         to: MachineId,
     },
+    /// Serves a session: lets a machine copy this machine's replica of this generation.
+    SendReplica(Volume, u64),
     /// Serves a session: lets a machine use the backups on this one.
     KeepBackups,
     /// Serves a session: writes these backups to the disk.
@@ -191,9 +194,10 @@ impl Task {
                 match reading {
                     Reading::Changes(since) => rsync::send_changes(&place, since, pass),
                     Reading::Rsync(arguments) => rsync::send(&place, &arguments),
-                    Reading::Snapshots => replicate::send(&place, generation, pass, &to),
+                    Reading::Snapshots => send::follow(&place, generation, pass, &to),
                 }
             }
+            Task::SendReplica(volume, generation) => send::replica(&volume.name, generation),
             Task::KeepBackups => restic::keep_backups(),
             Task::SyncBackups => restic::sync_backups(),
         }
@@ -202,7 +206,10 @@ impl Task {
     fn reads_input(&self) -> bool {
         matches!(
             self,
-            Task::Send { .. } | Task::KeepBackups | Task::Restic(_, ResticTask::StoreDump)
+            Task::Send { .. }
+                | Task::SendReplica(..)
+                | Task::KeepBackups
+                | Task::Restic(_, ResticTask::StoreDump)
         )
     }
 }
@@ -213,7 +220,7 @@ impl Change {
         let place = Place::find(volume)?;
         match self {
             Change::Pull(pull, since) => match pull.size {
-                Some(size) => replicate::receive(&place, &pull, size),
+                Some(size) => receive::replicate(&place, &pull, size),
                 None => rsync::pull(&place, volume.layout, &pull, since),
             },
             Change::Install(claim) => directory::install(&place, claim),

@@ -181,6 +181,17 @@ impl Cluster {
         }
     }
 
+    /// Whether a machine is of the kind that a unit needs, whatever runs there now.
+    pub fn is_suitable(&self, machine: &Machine, requirements: &Requirements) -> bool {
+        let volumes = requirements.managed_volumes();
+        let is_replicated = volumes.is_some_and(|it| it.mode.size().is_some());
+        !machine.witness
+            && (volumes.is_none() || machine.protocols.include(crate::protocol::VOLUMES))
+            && (!is_replicated || self.volumes.can_replicate(&machine.id))
+            && (!requirements.is_quadlet || machine.podman.is_some())
+            && (requirements.selector).matches(&self.effective_metadata(machine))
+    }
+
     /// The metadata of a machine as the scheduler uses it: the machine's own with the overrides set
     /// through the API.
     pub fn effective_metadata(&self, machine: &Machine) -> BTreeMap<String, String> {

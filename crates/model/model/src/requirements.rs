@@ -28,7 +28,7 @@ use crate::address::UnitAddress;
 use crate::content::Digest;
 use crate::quadlet::PodmanVersion;
 use crate::volume::{VolumeMode, VolumeName, Volumes};
-use crate::{Namespace, Resources};
+use crate::{MachineId, Namespace, Resources};
 
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
@@ -127,6 +127,12 @@ pub struct Requirements {
 }
 
 impl Requirements {
+    /// The value of `MachineID=`, if it names another machine.
+    pub fn other_machine_id(&self, machine: &MachineId) -> Option<&String> {
+        let required = self.machine_id.as_ref();
+        required.filter(|it| *it != machine.as_str() && *it != machine.short())
+    }
+
     /// The names of the unit's volumes.
     pub fn volume_names(&self) -> &[VolumeName] {
         self.volumes.as_ref().map_or(&[], |volumes| &volumes.names)

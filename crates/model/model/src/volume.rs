@@ -8,6 +8,7 @@
 mod name;
 mod records;
 mod refusal;
+mod ties;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ pub use records::{
     VolumeChange, VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
+pub use ties::{Tied, Ties};
 
 /// How long the directory that a move has left behind is kept.
 pub const KEEP_MOVED: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::version::Version;
 use crate::wait::Wait;
 
-/// A unit on this machine that has volumes.
+/// A unit on this machine that has volumes, or that `MachineOf=` may tie to a unit with volumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeUser {
     /// Its version. A unit is listed twice while its next version has other volumes.
@@ -34,8 +34,11 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
             .version()
             .map(|it| (it, unit.may_be_up() || unit.attempt.leads_to_start()));
         let versions = present.into_iter().chain(next.map(|it| (it, false)));
-        let with_volumes = versions.filter(|(it, _)| it.spec.requirements.volumes.is_some());
-        users.extend(with_volumes.map(|(version, is_up)| VolumeUser {
+        let relevant = versions.filter(|(it, _)| {
+            let requirements = &it.spec.requirements;
+            requirements.volumes.is_some() || !requirements.peers.is_empty()
+        });
+        users.extend(relevant.map(|(version, is_up)| VolumeUser {
             version: Arc::clone(version),
             is_assigned: intent.hash() == Some(version.hash),
             is_up,

@@ -58,13 +58,10 @@ impl<'a> View<'a> {
     /// `MachineID=`: the whole id or its first eight characters.
     pub(crate) fn check_identity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
-        let required = requirements.and_then(|requirements| requirements.machine_id.as_ref());
         let id = &self.snapshot.machines[machine].id;
-        match required {
-            Some(required) if required != id.as_str() && required != id.short() => {
-                Err(Refusal::MachineIdMismatch(required.clone()))
-            }
-            _ => Ok(()),
+        match requirements.and_then(|it| it.other_machine_id(id)) {
+            Some(required) => Err(Refusal::MachineIdMismatch(required.clone())),
+            None => Ok(()),
         }
     }
 

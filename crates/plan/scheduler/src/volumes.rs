@@ -94,7 +94,7 @@ impl Snapshot {
         machine.is_some_and(|it| it.is_member() && (!it.is_leaving() || mode.size().is_some()))
     }
 
-    /// The machines with the latest data of a volume that the unit can start on without a copy.
+    /// The machines with data of a volume on which the unit can start without a full copy.
     fn sources(&self, name: &VolumeName, mode: VolumeMode) -> Vec<&MachineId> {
         let records = &self.volumes.records;
         match (records.managed(name), mode) {
@@ -121,7 +121,7 @@ impl Snapshot {
         })
     }
 
-    /// The members that have data of a unit or, if it has none, of the units that follow it.
+    /// The best members that have data of a unit or, if it has none, of the units that follow it.
     pub(crate) fn machines_with_data(&self, unit: UnitKey) -> Vec<MachineKey> {
         let patterns = self.units[unit].spec.iter().flat_map(|it| &it.matched_by);
         let followers = patterns.flat_map(|&it| &self.patterns[it].followers);
@@ -133,8 +133,22 @@ impl Snapshot {
         let is_own = |it: &&Volumes| it.mode.is_managed() || !it.is_common_to_instances;
         let mut sources = volumes
             .filter(|it| is_own(it) && it.mode != VolumeMode::Scratch)
-            .flat_map(|it| it.names.iter().map(|name| self.sources(name, it.mode)));
-        let ids = sources.find(|ids| !ids.is_empty()).unwrap_or_default();
+            .flat_map(|it| {
+                it.names
+                    .iter()
+                    .map(|name| (name, self.sources(name, it.mode)))
+            })
+            .filter(|(_, ids)| !ids.is_empty());
+        let Some((first, mut ids)) = sources.next() else {
+            return Vec::new();
+        };
+        // a machine with all the volumes is better, and then one that need not catch up
+        let newest = self.volumes.records.newest_replicas(first);
+        for better in sources.map(|(_, ids)| ids).chain([newest]) {
+            if ids.iter().any(|it| better.contains(it)) {
+                ids.retain(|it| better.contains(it));
+            }
+        }
         let machines = ids.into_iter().filter_map(|id| self.machines.find(id));
         machines
             .filter(|&it| self.machines[it].is_member())
@@ -237,7 +251,7 @@ impl View<'_> {
                     record.machine.clone(),
                 ));
             } else if !sources.contains(&id) {
-                return refuse(VolumeRefusal::NewerReplica(volume));
+                return refuse(VolumeRefusal::NoReplica(volume));
             }
         }
         Ok(())

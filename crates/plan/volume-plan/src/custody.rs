@@ -37,8 +37,19 @@ pub struct Claim {
     pub stamp: Stamp,
     /// Where it is.
     pub source: Source,
-    /// Whether it is a complete copy of the previous generation.
-    pub is_copy: bool,
+    /// Why it becomes the valid one.
+    pub reason: Reason,
+}
+
+/// Why a machine claims a generation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reason {
+    /// The volume is new or stays with its holder, or an operator has chosen its data.
+    Choice,
+    /// The directory is a complete copy of the previous generation.
+    Copy,
+    /// The holder is lost, and the machine has the newest replica.
+    Failover,
 }
 
 /// Where a claimed directory is.
@@ -94,19 +105,16 @@ impl Custody {
             claim: Some(Claim {
                 stamp,
                 source,
-                is_copy: false,
+                reason: Reason::Choice,
             }),
             ..self
         }
     }
 
-    /// Marks the claimed directory as a complete copy of the previous generation.
-    pub(crate) fn as_copy(self) -> Custody {
+    /// Gives the claim another reason.
+    pub(crate) fn because(self, reason: Reason) -> Custody {
         Custody {
-            claim: self.claim.map(|it| Claim {
-                is_copy: true,
-                ..it
-            }),
+            claim: self.claim.map(|it| Claim { reason, ..it }),
             ..self
         }
     }
@@ -132,7 +140,9 @@ impl Custody {
                 size: Some(size),
                 ..self
             },
-            Step::Unpack => self.claiming(Source::Restored, record, now).as_copy(),
+            Step::Unpack => self
+                .claiming(Source::Restored, record, now)
+                .because(Reason::Copy),
             Step::Write(_) | Step::Pull(_) | Step::Discard => self,
         }
     }

@@ -23,11 +23,13 @@ mod other;
 mod replicas;
 mod situation;
 mod step;
+mod succession;
 
-pub use custody::{Claim, Custody, Source, Stamp};
-pub use replicas::{Candidate, choose_replicas};
-pub use situation::{Copied, Demand, Directory, Situation, Succession};
+pub use custody::{Claim, Custody, Reason, Source, Stamp};
+pub use replicas::{Candidate, Progress, choose_replicas};
+pub use situation::{Copied, Demand, Directory, Situation};
 pub use step::{Pass, Plan, Pull, Step};
+pub use succession::Succession;
 
 use model::volume::{Access, VolumeRecord};
 
@@ -46,6 +48,12 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
     } = *situation;
     let reason = "taking over its data".to_owned();
     let (waiting, revoked) = (Access::Waiting(reason.clone()), Access::Revoked(reason));
+    let give_up = Step::Note(Custody {
+        claim: None,
+        ..*situation.custody
+    });
+    let is_successor =
+        |record: &VolumeRecord| *situation.succession == Succession::Successor(record.generation);
     match record {
         Some(record) if record.machine == *machine && Stamp::of(record) == claim.stamp => {
             if claim.source == Source::InPlace {
@@ -54,16 +62,15 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
                 situation.when_down(revoked, Step::Install(claim))
             }
         }
-        Some(record) if !claim.stamp.is_after(record) => {
-            let custody = Custody {
-                claim: None,
-                ..*situation.custody
-            };
-            Plan::new(waiting, Step::Note(custody))
-        }
+        Some(record) if !claim.stamp.is_after(record) => Plan::new(waiting, give_up),
+        // the holder may have returned since the claim was noted, and written for hours
+        Some(record) if claim.reason == Reason::Failover && !is_successor(record) => Plan {
+            access: Some(waiting),
+            step: (*situation.succession != Succession::Unknown).then_some(give_up),
+        },
         _ => {
             let mut next = situation.record_for(claim.stamp);
-            next.is_copy = claim.is_copy;
+            next.is_copy = claim.reason == Reason::Copy;
             Plan::new(waiting, Step::Write(next))
         }
     }

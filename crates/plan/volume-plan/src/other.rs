@@ -1,9 +1,10 @@
 //! The plan of a machine that has no generation of the volume.
 
+use model::MachineId;
 use model::volume::{Access, Transfer, VolumeRecord};
 
 use crate::holder::WAYS_OUT;
-use crate::{Copied, Pass, Plan, Pull, Situation, Source, Step, Succession};
+use crate::{Copied, Pass, Plan, Pull, Reason, Situation, Source, Step, Succession};
 
 pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
     let is_wanted = situation.demand.mode.is_some_and(|mode| mode.is_managed());
@@ -29,8 +30,13 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
 }
 
 fn pull(record: &VolumeRecord, pass: Pass) -> Step {
+    pull_through(None, record, pass)
+}
+
+fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) -> Step {
     Step::Pull(Pull {
         from: record.machine.clone(),
+        replica: replica.cloned(),
         generation: record.generation,
         size: record.size,
         pass,
@@ -58,20 +64,27 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         })
     };
     let transfer = record.transfer.as_ref().filter(|it| it.to == to);
-    let is_successor = situation.succession == Succession::Successor(record.generation);
+    let claim = |reason| {
+        let custody = situation
+            .custody
+            .claiming(source, Some(record), situation.now);
+        Some(Step::Note(custody.because(reason)))
+    };
     let mut reason = format!("copying it from machine {holder}");
+    let succession = situation.succession;
     let step = match (transfer, pass) {
-        (_, Some(Pass::Final)) => {
-            let custody = situation
-                .custody
-                .claiming(source, Some(record), situation.now);
-            Some(Step::Note(custody.as_copy()))
-        }
-        _ if is_successor && record.size.is_some() => Some(situation.claim(source)),
-        _ if situation.succession != Succession::HolderOnline => {
-            reason = format!("its machine {holder} is offline; {WAYS_OUT}");
-            // the pass also says what the replica has
-            record.size.map(|_| pull(record, Pass::Live))
+        (_, Some(Pass::Final)) => claim(Reason::Copy),
+        _ if *succession == Succession::Successor(record.generation) => claim(Reason::Failover),
+        _ if *succession != Succession::HolderOnline => {
+            let newest = succession.newer_replica();
+            reason = match newest.map(MachineId::short) {
+                Some(newest) => format!("copying the newest replica from machine {newest}"),
+                None => format!("its machine {holder} is offline; {WAYS_OUT}"),
+            };
+            // even a pass that fails says what the replica has
+            record
+                .size
+                .map(|_| pull_through(newest, record, Pass::Live))
         }
         _ if record.failures.contains_key(&to) => {
             reason = format!("cannot copy it: {}", record.failures[&to].problem);
@@ -105,6 +118,7 @@ fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         return Some(pull(record, Pass::Live));
     }
     // without the holder, any copy may be the last one
-    let is_spare = situation.succession == Succession::HolderOnline && !situation.is_after_rollback;
+    let is_spare =
+        *situation.succession == Succession::HolderOnline && !situation.is_after_rollback;
     (is_spare && situation.copied != Copied::Nothing).then_some(Step::Discard)
 }

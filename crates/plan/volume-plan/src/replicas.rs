@@ -1,5 +1,6 @@
 //! Which machines keep the replicas of a volume.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use model::MachineId;
@@ -14,26 +15,45 @@ pub struct Candidate {
     pub zone: String,
     /// Whether it has been absent or failing for a while.
     pub has_failed: bool,
-    /// Whether it keeps one now.
-    pub is_chosen: bool,
+    /// Whether it was chosen for a volume that must fail over together with this one.
+    pub has_tied_volume: bool,
+    /// What it has of this volume.
+    pub progress: Progress,
     /// How many other replicas it keeps.
     pub load: usize,
 }
 
+/// What a machine has of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Progress {
+    /// It was not chosen.
+    Nothing,
+    /// It was chosen, and has no snapshot of the present generation.
+    Chosen,
+    /// It has a snapshot.
+    Complete,
+}
+
 /// Chooses the machines for the replicas of a volume whose holder is in `zone`.
 ///
-/// A machine that has failed is the last resort, and another zone comes first. After that a machine keeps its replica, because a new one needs a full copy.
+/// A machine that has failed is the last resort. The machines of a tied volume come first, then
+/// other zones. After that a machine keeps its replica, because a new one needs a full copy.
+/// The last complete replica stays until another one is complete.
 pub fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<MachineId> {
-    let (mut chosen, mut zones) = (BTreeSet::new(), vec![zone.to_owned()]);
+    let is_complete = |it: &Candidate| it.progress == Progress::Complete && !it.has_failed;
+    let mut chosen: Vec<Candidate> = Vec::new();
     while chosen.len() < REPLICAS {
+        let needs_complete = chosen.len() + 1 == REPLICAS && !chosen.iter().any(is_complete);
         candidates.sort_by_key(|it| {
-            let in_zone = zones
-                .iter()
-                .filter(|zone| !zone.is_empty() && **zone == it.zone);
-            std::cmp::Reverse((
+            let zones = chosen.iter().map(|it| &*it.zone).chain([zone]);
+            Reverse((
                 it.has_failed,
-                in_zone.count(),
-                !it.is_chosen,
+                needs_complete && !is_complete(it),
+                !it.has_tied_volume,
+                zones
+                    .filter(|zone| !zone.is_empty() && *zone == it.zone)
+                    .count(),
+                Reverse(it.progress),
                 it.load,
                 it.id.clone(),
             ))
@@ -41,24 +61,26 @@ pub fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<M
         let Some(best) = candidates.pop() else {
             break;
         };
-        chosen.insert(best.id);
-        zones.push(best.zone);
+        chosen.push(best);
     }
-    chosen
+    chosen.into_iter().map(|it| it.id).collect()
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use super::Progress::{Chosen, Complete, Nothing};
     use super::*;
 
-    fn choose(zone: &str, machines: &[(&str, &str, bool)]) -> String {
-        let candidate = |&(id, zone, is_chosen): &(&str, &str, bool)| Candidate {
+    /// Machine `x` has failed, and `s` and `t` have a tied volume.
+    fn choose(zone: &str, machines: &[(&str, &str, Progress)]) -> String {
+        let candidate = |&(id, zone, progress): &(&str, &str, Progress)| Candidate {
             id: id.parse().unwrap(),
             zone: zone.to_owned(),
             has_failed: id == "x",
-            is_chosen,
+            has_tied_volume: ["s", "t"].contains(&id),
+            progress,
             load: 0,
         };
         let chosen = choose_replicas(zone, machines.iter().map(candidate).collect());
@@ -68,10 +90,10 @@ mod tests {
     #[test]
     fn replicas_spread_over_zones() {
         let machines = [
-            ("a", "1", true),
-            ("b", "2", true),
-            ("c", "2", false),
-            ("d", "3", false),
+            ("a", "1", Complete),
+            ("b", "2", Complete),
+            ("c", "2", Nothing),
+            ("d", "3", Nothing),
         ];
         assert_eq!(choose("1", &machines), "bd");
     }
@@ -79,18 +101,42 @@ mod tests {
     #[test]
     fn replicas_stay_where_they_are() {
         assert_eq!(
-            choose("", &[("a", "", false), ("b", "", true), ("c", "", true)]),
+            choose(
+                "",
+                &[("a", "", Nothing), ("b", "", Chosen), ("c", "", Complete)]
+            ),
             "bc"
         );
-        assert_eq!(choose("", &[("a", "", false)]), "a");
+        assert_eq!(choose("", &[("a", "", Nothing)]), "a");
     }
 
     #[test]
     fn a_failed_replica_is_replaced_if_there_is_another_machine() {
         assert_eq!(
-            choose("", &[("a", "", false), ("b", "", true), ("x", "", true)]),
+            choose(
+                "",
+                &[("a", "", Nothing), ("b", "", Complete), ("x", "", Complete)]
+            ),
             "ab"
         );
-        assert_eq!(choose("", &[("b", "", true), ("x", "", true)]), "bx");
+        assert_eq!(choose("", &[("b", "", Complete), ("x", "", Chosen)]), "bx");
+    }
+
+    #[test]
+    fn replicas_join_a_tied_volume_one_at_a_time() {
+        let with = |b, s| {
+            choose(
+                "",
+                &[
+                    ("a", "", Complete),
+                    ("b", "", b),
+                    ("s", "", s),
+                    ("t", "", Nothing),
+                ],
+            )
+        };
+        assert_eq!(with(Complete, Nothing), "as");
+        assert_eq!(with(Nothing, Chosen), "as");
+        assert_eq!(with(Nothing, Complete), "st");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::MachineId;
 use model::volume::{VolumeMode, VolumeRecord};
 
-use crate::{Custody, Pass};
+use crate::{Custody, Pass, Succession};
 
 /// One volume as one machine sees it.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +28,7 @@ pub struct Situation<'a> {
     /// What the machine has of another machine's directory.
     pub copied: Copied,
     /// Whether the holder can send its directory.
-    pub succession: Succession,
+    pub succession: &'a Succession,
     /// The machines that should keep replicas of this machine's directory, if that is known.
     pub replicas: Option<&'a BTreeSet<MachineId>>,
 }
@@ -62,15 +62,4 @@ pub enum Copied {
     Leftovers,
     /// The result of this pass over this generation.
     Generation(u64, Pass),
-}
-
-/// Whether the holder of a volume can send its directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Succession {
-    /// It is registered, or that is not known.
-    HolderOnline,
-    /// It is lost. This machine has the newest replica of this generation, which is recent enough.
-    Successor(u64),
-    /// It is lost, and this machine cannot take its place.
-    HolderOffline,
 }

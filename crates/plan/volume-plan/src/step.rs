@@ -59,7 +59,9 @@ pub enum Step {
 pub struct Pull {
     /// The holder.
     pub from: MachineId,
-    /// The generation that it holds.
+    /// The machine whose replica is copied instead, because the holder is lost.
+    pub replica: Option<MachineId>,
+    /// The generation that the holder has.
     pub generation: u64,
     /// The size of a replicated volume. Its live pass continues until it is abandoned.
     pub size: Option<u64>,

@@ -2,7 +2,7 @@
 
 use model::event::{Event, EventKind};
 use model::volume::{Replica, VolumeName, VolumeRecord};
-use volume_plan::{Claim, Source};
+use volume_plan::{Claim, Reason, Source};
 
 use crate::{Volumes, unix_time};
 
@@ -27,16 +27,16 @@ pub(super) fn of_claim(
     let previous = record
         .map(|it| &it.machine)
         .filter(|it| **it != volumes.machine);
-    let reason = match (claim?.source, claim?.is_copy, previous) {
-        (_, true, Some(previous)) => format!("has moved from machine {}", previous.short()),
-        (Source::Replica { .. }, false, _) => {
+    let reason = match (claim?.source, claim?.reason, previous) {
+        (_, Reason::Copy, Some(previous)) => format!("has moved from machine {}", previous.short()),
+        (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
             let age = replica.map(|it| unix_time().saturating_sub(it.complete_until).as_secs() + 1);
             let missing = age.map_or("later writes".to_owned(), |it| {
                 format!("what was written in the last {it} s")
             });
             format!("continues with its replica, which lacks {missing}")
         }
-        (Source::Restored | Source::Subvolume { .. }, false, _) => {
+        (Source::Restored | Source::Subvolume { .. }, Reason::Choice, _) => {
             "was replaced by an operator".to_owned()
         }
         (Source::InPlace, _, Some(_)) if record.is_some_and(|it| !it.ended) => {

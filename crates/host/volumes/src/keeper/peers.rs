@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::volume::{REPLICAS, VolumeMode, VolumeName, VolumeRecord};
-use model::{Cluster, Machine, MachineId, Requirements};
+use model::volume::{REPLICAS, Ties, VolumeMode, VolumeName, VolumeRecord};
+use model::{Cluster, Machine, MachineId};
 use records::RecordKind;
 use tokio::time::Instant;
-use volume_plan::{Candidate, Demand, Succession, choose_replicas};
+use volume_plan::{Candidate, Progress, Succession, choose_replicas};
 
 use crate::{Volumes, unix_time};
 
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(super) struct Peers {
-    succession: Option<Succession>,
+    succession: Succession,
     replicas: Option<BTreeSet<MachineId>>,
     /// The revision of the record and the mode at the latest look.
     looked_for: Option<(i64, Option<VolumeMode>)>,
@@ -31,9 +31,8 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Until it is known, the holder counts as offline: a machine then deletes nothing.
-    pub(super) fn succession(&self) -> Succession {
-        self.succession.unwrap_or(Succession::HolderOffline)
+    pub(super) fn succession(&self) -> &Succession {
+        &self.succession
     }
 
     pub(super) fn replicas(&self) -> Option<&BTreeSet<MachineId>> {
@@ -49,20 +48,26 @@ impl Peers {
         let Some(record) = volumes.record(name).filter(|it| !it.ended) else {
             return *self = Peers::default();
         };
-        let demand = volumes.demand(name);
-        let key = Some((record.revision, demand.mode));
+        let mode = volumes.demand(name).mode;
+        let key = Some((record.revision, mode));
         if key == self.looked_for && self.next_look.is_none_or(|it| it > Instant::now()) {
             return;
         }
         let is_holder = record.machine == volumes.machine;
-        let interval = match (is_holder, demand.mode) {
-            (true, _) => record.size.map(|_| INTERVAL),
-            (false, Some(_)) => Some(WAITING_INTERVAL),
-            (false, None) => (!record.replicas.contains(&volumes.machine)).then_some(INTERVAL),
+        let interval = if is_holder {
+            record.size.map(|_| INTERVAL)
+        } else if mode.is_some() || volumes.ledger.get(name).custody.claim.is_some() {
+            Some(WAITING_INTERVAL)
+        } else {
+            (!record.replicas.contains(&volumes.machine)).then_some(INTERVAL)
         };
-        (self.succession, self.replicas) = (self.succession.filter(|_| !is_holder), None);
+        // a copy continues while the store does not answer, but a failover needs the present records
+        if is_holder || self.succession != Succession::HolderOnline {
+            self.succession = Succession::Unknown;
+        }
+        self.replicas = None;
         if interval.is_some()
-            && let Err(error) = self.read(volumes, name, &record, demand).await
+            && let Err(error) = self.read(volumes, name, &record, mode).await
         {
             tracing::debug!(%error, "cannot read the machines of a volume");
         }
@@ -74,40 +79,55 @@ impl Peers {
         volumes: &Volumes,
         name: &VolumeName,
         record: &VolumeRecord,
-        demand: Demand,
+        mode: Option<VolumeMode>,
     ) -> Result<(), records::Error> {
-        let machines = Vec::from_iter(record.replicas.iter().chain([&volumes.machine]));
+        let machine = &volumes.machine;
+        let machines = Vec::from_iter(record.replicas.iter().chain([machine]));
         let cluster = volumes
             .registry
             .volume(name, &record.machine, &machines)
             .await?;
-        if record.machine != volumes.machine {
-            self.succession = Some(succession(&cluster, name, &volumes.machine, record, demand));
-            return Ok(());
+        if cluster.volumes.all.get(name).map(|it| it.revision) != Some(record.revision) {
+            // the watch is about to bring the new record
+        } else if record.machine == *machine {
+            self.replicas = self.choose(volumes, name, record, &cluster).await?;
+        } else if cluster.machines.contains_key(&record.machine) {
+            self.succession = Succession::HolderOnline;
+        } else {
+            self.succession =
+                Succession::without_holder(&cluster.volumes, name, machine, mode, unix_time());
         }
-        let replicas = cluster.volumes.replicas.get(name);
-        let works = |id: &MachineId| {
-            replicas
-                .and_then(|it| it.get(id))
-                .is_some_and(|it| it.problem.is_empty())
-        };
-        self.failing_since.retain(|id, _| !works(id));
-        for id in record.replicas.iter().filter(|it| !works(it)) {
-            self.failing_since
-                .entry(id.clone())
-                .or_insert_with(Instant::now);
-        }
+        Ok(())
+    }
+
+    /// Chooses the machines for the replicas, if the present ones will not do. `known` has their records.
+    async fn choose(
+        &mut self,
+        volumes: &Volumes,
+        name: &VolumeName,
+        record: &VolumeRecord,
+        known: &Cluster,
+    ) -> Result<Option<BTreeSet<MachineId>>, records::Error> {
+        self.note_failures(name, record, known);
         let has_failed = |id: &MachineId| {
-            self.failing_since
-                .get(id)
-                .is_some_and(|it| it.elapsed() > PATIENCE)
+            let since = self.failing_since.get(id);
+            since.is_some_and(|it| it.elapsed() > PATIENCE)
         };
-        let users = volumes.users_of(name);
-        if users.is_empty()
-            || (record.replicas.len() == REPLICAS && !record.replicas.iter().any(has_failed))
-        {
-            return Ok(());
+        let users = volumes.link.users.borrow().clone().unwrap_or_default();
+        let specs = users.iter().map(|it| &it.version.spec);
+        let ties = Ties::find(name, specs.map(|it| (&it.names.record, &it.requirements)));
+        // tied volumes follow the choice for the first of them
+        let first = ties.replicated().pop_first().filter(|it| *it != name);
+        let tied = first
+            .and_then(|it| volumes.record(it))
+            .map(|it| it.replicas);
+        let is_settled = record.replicas.len() == REPLICAS
+            && !record.replicas.iter().any(has_failed)
+            && tied.as_ref().is_none_or(|it| *it == record.replicas);
+        if is_settled || ties.requirements().next().is_none() {
+            return Ok(None);
         }
+
         let kinds = [
             RecordKind::Machines,
             RecordKind::Metadata,
@@ -115,68 +135,47 @@ impl Peers {
             RecordKind::Volumes,
         ];
         let cluster = volumes.registry.snapshot(&kinds).await?;
+        // a replica is of use only on a machine that could take the units over
         let is_suitable = |it: &&Machine| {
             it.id != volumes.machine
-                && users
-                    .iter()
-                    .all(|user| could_run(&cluster, it, &user.version.spec.requirements))
+                && ties
+                    .requirements()
+                    .all(|unit| cluster.is_suitable(it, unit))
         };
         let mut zones = BTreeMap::from_iter(record.replicas.iter().map(|id| (id, "")));
-        zones.extend(
-            cluster
-                .machines
-                .values()
-                .filter(is_suitable)
-                .map(|it| (&it.id, &*it.zone)),
-        );
+        let suitable = cluster.machines.values().filter(is_suitable);
+        zones.extend(suitable.map(|it| (&it.id, &*it.zone)));
+        let others = cluster.volumes.all.values().filter(|it| !it.ended);
         let candidates = zones.into_iter().map(|(id, zone)| Candidate {
             id: id.clone(),
             zone: zone.to_owned(),
             has_failed: has_failed(id),
-            is_chosen: record.replicas.contains(id),
-            load: cluster
-                .volumes
-                .all
-                .values()
-                .filter(|it| !it.ended && it.replicas.contains(id))
-                .count(),
+            has_tied_volume: tied.as_ref().is_some_and(|it| it.contains(id)),
+            progress: match record.replicas.contains(id) {
+                false => Progress::Nothing,
+                true if known.volumes.replicas_of(name).any(|it| it.0 == id) => Progress::Complete,
+                true => Progress::Chosen,
+            },
+            load: others.clone().filter(|it| it.replicas.contains(id)).count(),
         });
-        let zone = cluster
-            .machines
-            .get(&volumes.machine)
-            .map_or("", |it| &it.zone);
-        self.replicas = Some(choose_replicas(zone, candidates.collect()));
-        Ok(())
+        let own = cluster.machines.get(&volumes.machine);
+        Ok(Some(choose_replicas(
+            own.map_or("", |it| &it.zone),
+            candidates.collect(),
+        )))
     }
-}
 
-fn succession(
-    cluster: &Cluster,
-    name: &VolumeName,
-    machine: &MachineId,
-    record: &VolumeRecord,
-    demand: Demand,
-) -> Succession {
-    match demand.mode {
-        _ if cluster.machines.contains_key(&record.machine) => Succession::HolderOnline,
-        Some(VolumeMode::Replicate { max_loss, .. })
-            if cluster
-                .volumes
-                .successors(name, max_loss, unix_time())
-                .contains(&machine) =>
-        {
-            Succession::Successor(cluster.volumes.managed(name).map_or(0, |it| it.generation))
+    fn note_failures(&mut self, name: &VolumeName, record: &VolumeRecord, known: &Cluster) {
+        let replicas = known.volumes.replicas.get(name);
+        let works = |id: &MachineId| {
+            let replica = replicas.and_then(|it| it.get(id));
+            replica.is_some_and(|it| it.problem.is_empty())
+        };
+        self.failing_since.retain(|id, _| !works(id));
+        for id in record.replicas.iter().filter(|it| !works(it)) {
+            self.failing_since
+                .entry(id.clone())
+                .or_insert_with(Instant::now);
         }
-        _ => Succession::HolderOffline,
     }
-}
-
-/// A replica is of use only on a machine that could take the units over.
-fn could_run(cluster: &Cluster, machine: &Machine, requirements: &Requirements) -> bool {
-    cluster.volumes.can_replicate(&machine.id)
-        && !machine.witness
-        && (!requirements.is_quadlet || machine.podman.is_some())
-        && requirements
-            .selector
-            .matches(&cluster.effective_metadata(machine))
 }

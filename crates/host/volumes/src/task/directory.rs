@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use model::volume::{KEEP_MOVED, OldDirectory, OldKind, VolumeName};
-use volume_plan::{Claim, Source};
+use volume_plan::{Claim, Reason, Source};
 
 use super::command::{create_directory, lock, remove, rename, require_space, run, sync};
 use super::pool::{LIVE, NEXT, Pool};
@@ -64,7 +64,7 @@ pub(super) fn install(place: &Place, claim: Claim) -> Result<()> {
         Source::InPlace if place.directory.exists() => Ok(()),
         Source::InPlace => create(place).and_then(|()| sync(&place.directory)),
         Source::Incoming => replace(place, INCOMING, OldKind::Replaced),
-        Source::Restored if claim.is_copy => {
+        Source::Restored if claim.reason == Reason::Copy => {
             replace(place, RESTORED, OldKind::Moved).and_then(|()| discard(place))
         }
         Source::Restored => replace(place, RESTORED, OldKind::Replaced),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::volume::{
-    DATA_DIRECTORY, InventoryEntry, KEEP_MOVED, OldKind, VolumeMode, VolumeName, VolumeRecord,
+    DATA_DIRECTORY, InventoryEntry, KEEP_MOVED, OldKind, Ties, VolumeMode, VolumeName, VolumeRecord,
 };
 use model::{Cluster, MachineId, Unit};
 use serde::{Deserialize, Serialize};
@@ -329,7 +329,22 @@ impl Directory<'_> {
                 ));
             }
         }
-        volume.survives = !records.successors(name, max_loss, now).is_empty();
+        volume.survives = self.can_fail_over(max_loss, now);
+    }
+
+    /// Whether another machine has recent replicas of this volume and of all that are tied to it.
+    fn can_fail_over(&self, max_loss: Duration, now: Duration) -> bool {
+        let assigned = self.cluster.schedule.get(self.machine);
+        let units = assigned.into_iter().flat_map(|it| it.keys());
+        let units =
+            units.filter_map(|it| Some((it, self.cluster.units.get(it)?.requirements.as_deref()?)));
+        let ties = Ties::find(self.name, units);
+        let successors = |name| self.cluster.volumes.successors(name, max_loss, now);
+        let mut common = successors(self.name);
+        for other in ties.replicated().into_iter().map(successors) {
+            common.retain(|it| other.contains(it));
+        }
+        !common.is_empty() && !ties.are_pinned()
     }
 }
 

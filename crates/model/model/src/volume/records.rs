@@ -292,18 +292,24 @@ impl VolumeRecords {
         replicas.filter(move |(_, replica)| Some(replica.generation) == generation)
     }
 
-    /// The machines that may continue when the holder is lost: they have the newest replica, and it
-    /// lacks no more than `max_loss`.
+    /// The machines that may continue when the holder is lost: their replicas lack at most
+    /// `max_loss`. Those that are behind first copy the newest replica.
     pub fn successors(
         &self,
         name: &VolumeName,
         max_loss: Duration,
         now: Duration,
     ) -> Vec<&MachineId> {
+        let recent = self
+            .replicas_of(name)
+            .filter(|it| it.1.age(now) <= max_loss);
+        recent.map(|(machine, _)| machine).collect()
+    }
+
+    /// The machines that have the latest snapshot of a volume.
+    pub fn newest_replicas(&self, name: &VolumeName) -> Vec<&MachineId> {
         let replicas = self.replicas_of(name);
-        let mut newest = with_highest(replicas.map(|it| (it.1.snapshot, it)));
-        newest.retain(|(_, replica)| replica.age(now) <= max_loss);
-        newest.into_iter().map(|(machine, _)| machine).collect()
+        with_highest(replicas.map(|(machine, it)| (it.snapshot, machine)))
     }
 
     /// Whether a machine has said that it has btrfs.

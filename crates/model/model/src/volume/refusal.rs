@@ -12,8 +12,8 @@ pub enum VolumeRefusal {
     HolderOffline(UnitName, VolumeName, MachineId),
     /// The volume of this unit is not managed yet, and its data is on that machine.
     DataElsewhere(UnitName, VolumeName, MachineId),
-    /// Another machine has a newer replica.
-    NewerReplica(VolumeName),
+    /// The holder is lost, and only other machines have recent replicas.
+    NoReplica(VolumeName),
     /// This unit has the same volume, and is on another machine.
     SharedWith(UnitName),
     /// This unit has no `VolumeMode=`, and shares a managed volume that is on another machine.
@@ -37,8 +37,8 @@ impl VolumeRefusal {
             VolumeRefusal::DataElsewhere(_, volume, machine) => {
                 format!("{lacks} {volume}, which is on machine {}", machine.short())
             }
-            VolumeRefusal::NewerReplica(volume) => {
-                format!("{lacks} the newest replica of {volume}")
+            VolumeRefusal::NoReplica(volume) => {
+                format!("{lacks} a recent replica of {volume}")
             }
             VolumeRefusal::SharedWith(unit) => {
                 let does = verb("does", "do");
@@ -68,9 +68,7 @@ impl VolumeRefusal {
                  (\"fleetctl volume adopt --empty {unit}\")",
                 machine.short()
             ),
-            VolumeRefusal::NewerReplica(_) => {
-                "let the machine with the newest replica run the unit".to_owned()
-            }
+            VolumeRefusal::NoReplica(_) => "let a machine with a replica run the unit".to_owned(),
             VolumeRefusal::SharedWith(unit) => format!("move {unit} to this machine"),
             VolumeRefusal::CannotFollow(unit, _) => {
                 format!("give {unit} the VolumeMode= of the other units of the volume")

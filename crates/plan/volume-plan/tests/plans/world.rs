@@ -1,28 +1,43 @@
-//! Three machines, the record of one volume, and a unit that counts its writes.
+//! Three machines, the record of one volume, and a unit that writes.
+//!
+//! The world checks that there is one writer, and that it finds all acknowledged writes. Only a
+//! failover loses any, and at most as many as its event says.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::MachineId;
-use model::volume::{Access, OldKind, VolumeMode, VolumeRecord};
-use testkit::Rng;
+use model::volume::{
+    Access, OldKind, Replica, VolumeChange, VolumeMode, VolumeName, VolumeRecord, VolumeRecords,
+};
 use volume_plan::{
-    Copied, Custody, Demand, Directory, Pass, Plan, Situation, Source, Step, Succession, plan,
+    Claim, Copied, Custody, Demand, Directory, Pass, Plan, Pull, Reason, Situation, Source, Step,
+    Succession, plan,
 };
 
-const SIZE: u64 = 1 << 30;
-
-/// The content of a directory: the number of writes that it has.
+/// The content of a directory: the time of its last write.
 type Data = u64;
 
-struct Machine {
-    id: MachineId,
+/// What a machine has copied from another.
+#[derive(Clone, Copy)]
+struct Snapshot {
+    generation: u64,
+    data: Data,
+    /// When it left the holder.
+    time: u64,
+}
+
+#[derive(Clone)]
+pub(crate) struct Machine {
+    pub(crate) id: MachineId,
     is_on: bool,
+    /// Whether it is on, and reaches the store and the other machines.
+    is_online: bool,
     // on the disk
-    custody: Custody,
+    pub(crate) is_disk_full: bool,
+    pub(crate) custody: Custody,
     directory: Option<Data>,
-    /// What was copied, and of which generation.
-    copy: Option<(u64, Data)>,
+    copy: Option<Snapshot>,
     has_unit: bool,
     // in memory
     seen: Option<VolumeRecord>,
@@ -31,30 +46,39 @@ struct Machine {
     is_up: bool,
 }
 
+impl Machine {
+    pub(crate) fn cut_power(&mut self) {
+        (self.is_on, self.is_granted, self.is_up) = (false, false, false);
+        self.copied = self.copy.map_or(Copied::Nothing, |_| Copied::Leftovers);
+        self.cut_link();
+    }
+
+    pub(crate) fn cut_link(&mut self) {
+        self.is_online = false;
+    }
+}
+
+#[derive(Clone)]
 pub(crate) struct World {
-    random: Rng,
     seed: u64,
     mode: VolumeMode,
-    with_restored_records: bool,
-    machines: Vec<Machine>,
-    record: Option<VolumeRecord>,
-    backup: Option<VolumeRecord>,
+    now: u64,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) record: Option<VolumeRecord>,
     revision: i64,
-    target: usize,
-    /// The writes that the unit must find.
-    acknowledged: Data,
+    pub(crate) target: usize,
+    /// The times of the writes that the unit must find.
+    acknowledged: Vec<Data>,
+    pub(crate) failovers: u64,
 }
 
 impl World {
-    pub(crate) fn new(
-        random: Rng,
-        seed: u64,
-        is_replicated: bool,
-        with_restored_records: bool,
-    ) -> World {
+    pub(crate) fn new(seed: u64, mode: VolumeMode) -> World {
         let machine = |id: &str| Machine {
             id: id.parse().unwrap(),
             is_on: true,
+            is_online: true,
+            is_disk_full: false,
             custody: Custody::default(),
             directory: None,
             copy: None,
@@ -64,28 +88,18 @@ impl World {
             is_granted: false,
             is_up: false,
         };
-        let replicate = VolumeMode::Replicate {
-            size: SIZE,
-            max_loss: Duration::MAX,
-        };
         let mut world = World {
-            random,
             seed,
-            mode: if is_replicated {
-                replicate
-            } else {
-                VolumeMode::Follow
-            },
-            with_restored_records,
+            mode,
+            now: 0,
             machines: ["a", "b", "c"].map(machine).into(),
             record: None,
-            backup: None,
             revision: 0,
             target: 0,
-            acknowledged: 0,
+            acknowledged: vec![0],
+            failovers: 0,
         };
         world.settle();
-        world.backup = world.record.clone();
         world
     }
 
@@ -93,29 +107,21 @@ impl World {
         self.record.as_ref().map_or(0, |it| it.generation)
     }
 
-    pub(crate) fn act_at_random(&mut self) {
-        let index = self.random.below(3);
-        match self.random.below(100) {
-            0..2 => self.cut_power(index),
-            2..8 => self.boot(index),
-            8..10 => self.target = index,
-            10 => self.backup = self.record.clone(),
-            11 if self.with_restored_records => self.restore_records(),
-            12..35 => self.machines[index].seen = self.record.clone(),
-            35..55 => self.run_agent(index),
-            _ => {
-                let loses_power = self.random.below(20) == 0;
-                self.take_step(index, loses_power);
-            }
-        }
+    pub(crate) fn tick(&mut self) {
+        self.now += 1;
+    }
+
+    pub(crate) fn next_revision(&mut self) -> i64 {
+        self.revision += 1;
+        self.revision
     }
 
     /// Without further faults, the unit runs on its target, and no other machine has the volume.
     pub(crate) fn settle(&mut self) {
-        for _ in 0..60 {
+        for _ in 0..30 {
             for index in 0..3 {
-                self.boot(index);
-                self.machines[index].seen = self.record.clone();
+                self.tick();
+                self.repair(index);
                 self.take_step(index, false);
                 self.run_agent(index);
             }
@@ -131,42 +137,25 @@ impl World {
         }
     }
 
-    fn cut_power(&mut self, index: usize) {
+    pub(crate) fn repair(&mut self, index: usize) {
         let machine = &mut self.machines[index];
-        (machine.is_on, machine.is_granted, machine.is_up) = (false, false, false);
-        machine.copied = machine.copy.map_or(Copied::Nothing, |_| Copied::Leftovers);
+        (machine.is_on, machine.is_online, machine.is_disk_full) = (true, true, false);
+        self.watch(index);
     }
 
-    fn boot(&mut self, index: usize) {
-        if !self.machines[index].is_on {
-            self.machines[index].is_on = true;
+    /// Lets the present record reach a machine.
+    pub(crate) fn watch(&mut self, index: usize) {
+        if self.machines[index].is_online {
             self.machines[index].seen = self.record.clone();
         }
     }
 
-    /// Restores the records while no move is in progress. One in progress needs an operator afterwards.
-    fn restore_records(&mut self) {
-        let is_busy = |it: &Machine| it.custody.released || it.custody.claim.is_some();
-        let is_at_rest = |it: &Option<VolumeRecord>| it.as_ref().is_some_and(|it| !it.released);
-        if self.machines.iter().any(is_busy) || !is_at_rest(&self.record) {
-            return;
-        }
-        self.revision += 1;
-        let revision = self.revision;
-        self.record = self
-            .backup
-            .clone()
-            .map(|it| VolumeRecord { revision, ..it });
-        for machine in &mut self.machines {
-            machine.seen = self.record.clone();
-        }
+    fn machine(&self, id: &MachineId) -> &Machine {
+        self.machines.iter().find(|it| it.id == *id).unwrap()
     }
 
-    fn holder(&self, record: &VolumeRecord) -> &Machine {
-        self.machines
-            .iter()
-            .find(|it| it.id == record.machine)
-            .unwrap()
+    pub(crate) fn holder(&self) -> &Machine {
+        self.machine(&self.record.as_ref().unwrap().machine)
     }
 
     fn plan(&self, index: usize) -> Plan {
@@ -174,6 +163,7 @@ impl World {
         let others = self.machines.iter().filter(|it| it.id != machine.id);
         let replicas = BTreeSet::from_iter(others.map(|it| it.id.clone()));
         let is_missing = machine.custody.held.is_some() && machine.directory.is_none();
+        let mode = (index == self.target).then_some(self.mode);
         plan(&Situation {
             machine: &machine.id,
             now: Duration::from_secs(1),
@@ -186,50 +176,63 @@ impl World {
                 Directory::Present
             },
             demand: Demand {
-                mode: (index == self.target).then_some(self.mode),
+                mode,
                 has_units: machine.has_unit || index == self.target,
                 is_up: machine.is_up,
             },
             copied: machine.copied,
-            succession: self.succession(machine),
+            succession: &self.succession(machine, mode),
             replicas: Some(&replicas),
         })
     }
 
-    fn succession(&self, machine: &Machine) -> Succession {
-        let Some(record) = self.record.as_ref().filter(|it| !self.holder(it).is_on) else {
+    fn succession(&self, machine: &Machine, mode: Option<VolumeMode>) -> Succession {
+        if !machine.is_online || machine.seen != self.record || self.record.is_none() {
+            return Succession::Unknown;
+        } else if self.holder().is_online {
             return Succession::HolderOnline;
-        };
-        let newest = self
-            .machines
-            .iter()
-            .filter(|it| it.is_on)
-            .filter_map(|it| it.copy)
-            .max();
-        match machine
-            .copy
-            .filter(|it| Some(*it) == newest && it.0 == record.generation)
-        {
-            Some((generation, _)) if record.size.is_some() => Succession::Successor(generation),
-            _ => Succession::HolderOffline,
         }
+        let name: VolumeName = "/var/lib/db".parse().unwrap();
+        let mut records = VolumeRecords::default();
+        records.apply(VolumeChange::Volume(name.clone(), self.record.clone()));
+        for other in self.machines.iter().filter(|it| it.is_online) {
+            let replica = other.copy.map(|it| Replica {
+                generation: it.generation,
+                snapshot: it.time,
+                complete_until: Duration::from_secs(it.time),
+                ..Replica::default()
+            });
+            records.apply(VolumeChange::Replica(
+                name.clone(),
+                other.id.clone(),
+                replica,
+            ));
+        }
+        let now = Duration::from_secs(self.now);
+        Succession::without_holder(&records, &name, &machine.id, mode, now)
     }
 
     /// Stops, starts or runs the unit. A start finds all acknowledged writes, and no other writer.
-    fn run_agent(&mut self, index: usize) {
+    pub(crate) fn run_agent(&mut self, index: usize) {
         let writers = self.machines.iter().filter(|it| it.is_up).count();
         let (seed, machine) = (self.seed, &mut self.machines[index]);
         if !machine.is_on {
             return;
         }
-        let is_replicated = self.mode.size().is_some();
+        if machine.is_online {
+            machine.has_unit = index == self.target;
+        }
         // stands for the claim of `Fence=`, and for the confirmed schedule
         let is_current = self
             .record
             .as_ref()
             .is_some_and(|it| it.machine == machine.id);
-        machine.has_unit = index == self.target;
-        if !machine.has_unit || !machine.is_granted || (is_replicated && !is_current) {
+        let is_fenced = self.mode.size().is_some() && !is_current;
+        if !machine.has_unit
+            || !machine.is_granted
+            || is_fenced
+            || !(machine.is_up || machine.is_online)
+        {
             machine.is_up = false;
             return;
         }
@@ -239,28 +242,34 @@ impl World {
             "seed {seed}: two writers"
         );
         assert_eq!(
-            machine.directory,
-            Some(self.acknowledged),
+            machine.directory.as_ref(),
+            self.acknowledged.last(),
             "seed {seed}: older data"
         );
-        self.acknowledged += 1;
-        (machine.is_up, machine.directory) = (true, Some(self.acknowledged));
+        self.acknowledged.push(self.now);
+        (machine.is_up, machine.directory) = (true, Some(self.now));
     }
 
-    fn take_step(&mut self, index: usize, loses_power: bool) {
+    pub(crate) fn take_step(&mut self, index: usize, loses_power: bool) {
         if !self.machines[index].is_on {
             return;
         }
         let Plan { access, step } = self.plan(index);
-        self.machines[index].is_granted = access == Some(Access::Granted);
-        let Some(step) = step else {
+        let machine = &mut self.machines[index];
+        machine.is_granted = access == Some(Access::Granted);
+        let can_do = |step: &Step| match step {
+            Step::Write(_) => machine.is_online,
+            Step::Pull(_) => machine.is_online && !machine.is_disk_full,
+            _ => !machine.is_disk_full,
+        };
+        let Some(step) = step.filter(can_do) else {
             return;
         };
         self.carry_out(index, &step);
-        if loses_power {
-            return self.cut_power(index);
-        }
         let machine = &mut self.machines[index];
+        if loses_power {
+            return machine.cut_power();
+        }
         machine.custody = machine
             .custody
             .after(&step, machine.seen.as_ref(), Duration::ZERO);
@@ -271,14 +280,8 @@ impl World {
         match step {
             Step::Write(next) => self.write(index, next),
             Step::Pull(pull) => {
-                let holder = self.machines.iter().find(|it| it.id == pull.from).unwrap();
-                let has_it = holder
-                    .custody
-                    .held
-                    .is_some_and(|it| it.generation == pull.generation);
-                let may_send = has_it && (pull.pass == Pass::Live || holder.custody.released);
-                if let Some(data) = holder.directory.filter(|_| holder.is_on && may_send) {
-                    self.machines[index].copy = Some((pull.generation, data));
+                if let Some(snapshot) = self.send(pull) {
+                    self.machines[index].copy = Some(snapshot);
                     self.machines[index].copied = Copied::Generation(pull.generation, pull.pass);
                 }
             }
@@ -286,14 +289,15 @@ impl World {
                 let machine = &mut self.machines[index];
                 machine.directory = match claim.source {
                     Source::InPlace => machine.directory.or(Some(0)),
-                    Source::Replica { .. } => machine.copy.map(|it| it.1),
-                    _ => machine.copy.take().map(|it| it.1).or(machine.directory),
+                    Source::Replica { .. } => machine.copy.map(|it| it.data),
+                    _ => machine.copy.take().map(|it| it.data).or(machine.directory),
                 };
                 machine.copied = Copied::Nothing;
             }
             Step::SetAside(kind) => {
                 let data = self.machines[index].directory.take();
-                let has_it = |it: &Machine| it.directory >= data || it.copy.map(|it| it.1) >= data;
+                let has_it =
+                    |it: &Machine| it.directory >= data || it.copy.map(|it| it.data) >= data;
                 let is_elsewhere = self.mode.size().is_some() || self.machines.iter().any(has_it);
                 assert!(
                     *kind == OldKind::Replaced || is_elsewhere,
@@ -307,24 +311,61 @@ impl World {
         }
     }
 
+    /// What the other end of a pull sends.
+    fn send(&self, pull: &Pull) -> Option<Snapshot> {
+        let sender = self.machine(pull.replica.as_ref().unwrap_or(&pull.from));
+        let (custody, generation) = (sender.custody, pull.generation);
+        if !sender.is_online {
+            return None;
+        } else if pull.replica.is_some() {
+            return sender.copy.filter(|it| it.generation == generation);
+        }
+        let may_send = custody.held.is_some_and(|it| it.generation == generation)
+            && custody.claim.is_none()
+            && (pull.pass == Pass::Live || custody.released);
+        let data = sender.directory.filter(|_| may_send)?;
+        Some(Snapshot {
+            generation,
+            data,
+            time: self.now,
+        })
+    }
+
     fn write(&mut self, index: usize, next: &VolumeRecord) {
         if self.record.as_ref().map_or(0, |it| it.revision) != next.revision {
             return;
         }
-        let machine = &self.machines[index];
-        let is_failover =
-            next.generation > self.generation() && next.size.is_some() && !next.is_copy;
-        if let Some(Source::Replica { .. }) = machine.custody.claim.map(|it| it.source)
-            && is_failover
+        if let Some(Claim {
+            reason: Reason::Failover,
+            ..
+        }) = self.machines[index].custody.claim
         {
-            self.acknowledged = machine.copy.unwrap().1;
-            // the lease of the previous holder has ended
-            self.machines.iter_mut().for_each(|it| it.is_up = false);
+            self.fail_over(self.machines[index].copy.unwrap());
         }
-        self.revision += 1;
+        let revision = self.next_revision();
         self.record = Some(VolumeRecord {
-            revision: self.revision,
+            revision,
             ..next.clone()
         });
+    }
+
+    /// Checks the replica on which the unit continues, and gives up the writes that its event names.
+    fn fail_over(&mut self, replica: Snapshot) {
+        let (seed, age) = (self.seed, Duration::from_secs(self.now - replica.time));
+        assert!(!self.holder().is_online, "seed {seed}: the holder is there");
+        assert!(
+            matches!(self.mode, VolumeMode::Replicate { max_loss, .. } if age <= max_loss),
+            "seed {seed}: the replica is too old"
+        );
+        let reachable = self.machines.iter().filter(|it| it.is_online);
+        let mut others = reachable.filter_map(|it| it.copy);
+        assert!(
+            !others.any(|it| it.generation == replica.generation && it.data > replica.data),
+            "seed {seed}: another replica is newer"
+        );
+        self.acknowledged.retain(|it| *it <= replica.time);
+        // the lease of the previous holder has ended
+        self.machines.iter_mut().for_each(|it| it.is_up = false);
+        self.failovers += 1;
     }
 }

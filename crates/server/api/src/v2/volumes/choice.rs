@@ -2,7 +2,7 @@
 
 use api_types::v2::{Volume, VolumeAction, VolumeState};
 use model::volume::{VolumeName, Volumes};
-use model::{Cluster, Machine, MachineId, Requirements, protocol};
+use model::{Cluster, Machine, MachineId, Requirements};
 use unitfile::UnitName;
 
 use crate::clock;
@@ -103,13 +103,8 @@ impl<'a> Subject<'a> {
     fn machine_for_new_data(&self) -> Option<MachineId> {
         let cluster = self.cluster;
         let could_run = |it: &&Machine| {
-            it.protocols.include(protocol::VOLUMES)
-                && !it.witness
-                && (!self.requirements.is_quadlet || it.podman.is_some())
-                && self
-                    .requirements
-                    .selector
-                    .matches(&cluster.effective_metadata(it))
+            cluster.is_suitable(it, self.requirements)
+                && self.requirements.other_machine_id(&it.id).is_none()
         };
         let load = |it: &&Machine| {
             (

@@ -1,0 +1,214 @@
+//! Sends the snapshots of a replicated volume.
+//!
+//! The replica names the snapshots that it has. The holder then begins a round every second: if the volume
+//! has changed, it sends the difference to a new snapshot, and waits for the replica's answer. A slow
+//! replica gets fewer snapshots; the unit never waits for it.
+
+use std::io::{self, Read, Write};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use model::MachineId;
+use model::volume::VolumeName;
+use serde::{Deserialize, Serialize};
+use volume_plan::Pass;
+
+use super::command::{Process, command, lock};
+use super::connect;
+use super::pool::Pool;
+use super::snapshots::Snapshot;
+use super::{read_line, write_line};
+use crate::place::{FULL_PERCENT, Place};
+use crate::unix_time;
+
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A replica gets the snapshot of another one up to this age. Without a common snapshot, two replicas
+/// would need a full copy after a failover.
+const SHARED_FOR: Duration = Duration::from_secs(3);
+
+pub(super) const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
+
+/// A line from the sender.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Message {
+    /// The stream of `btrfs send` follows, in chunks that each begin with their length; the last is empty.
+    Begin {
+        snapshot: Snapshot,
+        is_incremental: bool,
+    },
+    /// The stream was complete. The snapshot has this age.
+    End(Duration),
+    /// This snapshot, which the replica has, has all writes.
+    Unchanged(Snapshot),
+    Failed(String),
+}
+
+/// Serves [`Session::Replica`](crate::Session::Replica). It takes no lock: this machine's own pull
+/// has that.
+pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
+    let pool = Pool::open(volume)?.context("its image has disappeared")?;
+    let newest = pool.snapshots()?.pop();
+    let newest = newest
+        .filter(|it| it.generation == generation)
+        .context("it has no replica")?;
+    let (mut output, mut input) = (connect::accept()?, io::stdin().lock());
+    let theirs: Vec<Snapshot> = read_line(&mut input)?;
+    if theirs.last() < Some(&newest) {
+        send_snapshot(
+            &pool,
+            newest,
+            common_parent(&pool, &theirs, newest)?,
+            &mut output,
+        )?;
+        let age = unix_time().saturating_sub(pool.complete_until(newest));
+        write_line(&mut output, &Message::End(age))?;
+    }
+    // the other machine ends the session when the records have its new replica
+    Ok(io::copy(&mut input, &mut io::sink()).map(drop)?)
+}
+
+/// Serves [`Reading::Snapshots`](crate::sessions::Reading::Snapshots).
+pub(super) fn follow(place: &Place, generation: u64, pass: Pass, to: &MachineId) -> Result<()> {
+    let pool = Pool::open(&place.name)?.context("its image has disappeared")?;
+    let mut output = connect::accept()?;
+    let theirs = read_line(&mut io::stdin().lock())?;
+    let mut sender = Sender {
+        place,
+        pool,
+        generation,
+        pass,
+        to,
+        theirs,
+        unchanged_at: None,
+    };
+    loop {
+        let started = Instant::now();
+        if let Err(error) = sender.round(&mut output) {
+            return write_line(&mut output, &Message::Failed(format!("{error:#}")));
+        }
+        if pass == Pass::Final {
+            return Ok(());
+        }
+        std::thread::sleep(INTERVAL.saturating_sub(started.elapsed()));
+    }
+}
+
+struct Sender<'a> {
+    place: &'a Place,
+    pool: Pool,
+    generation: u64,
+    pass: Pass,
+    to: &'a MachineId,
+    /// The snapshots that the replica has, the oldest first.
+    theirs: Vec<Snapshot>,
+    /// The result of [`Pool::flush`] when this snapshot was last found to have all writes.
+    unchanged_at: Option<(Snapshot, u64)>,
+}
+
+impl Sender<'_> {
+    fn round(&mut self, output: &mut impl Write) -> Result<()> {
+        let lock = lock(&self.place.name)?;
+        let (snapshot, has_all_writes) = self.latest()?;
+        let parent = common_parent(&self.pool, &self.theirs, snapshot)?;
+        if parent != Some(snapshot) {
+            self.pool.pin(
+                self.to.as_str(),
+                &Vec::from_iter(parent.into_iter().chain([snapshot])),
+            );
+        }
+        if self.pass == Pass::Live {
+            // btrfs refuses to delete a snapshot that is being sent
+            let _ = self.pool.prune(snapshot);
+        }
+        drop(lock);
+        if parent == Some(snapshot) {
+            return write_line(output, &Message::Unchanged(snapshot));
+        }
+        let checked = Instant::now();
+        send_snapshot(&self.pool, snapshot, parent, output)?;
+        let age = if has_all_writes {
+            checked.elapsed()
+        } else {
+            unix_time().saturating_sub(snapshot.time())
+        };
+        write_line(output, &Message::End(age))?;
+        self.theirs = read_line(&mut io::stdin().lock())?;
+        self.pool.pin(self.to.as_str(), &[snapshot]);
+        Ok(())
+    }
+
+    /// Returns the snapshot for this round, and whether it was just found to have all writes. The sessions
+    /// of a volume share their snapshots.
+    fn latest(&mut self) -> Result<(Snapshot, bool)> {
+        let last = self
+            .pool
+            .snapshots()?
+            .pop()
+            .filter(|it| it.generation == self.generation);
+        if let Some(last) = last {
+            let is_fresh = unix_time()
+                .checked_sub(last.time())
+                .is_some_and(|age| age < SHARED_FOR);
+            if is_fresh && self.pass == Pass::Live && !self.theirs.contains(&last) {
+                return Ok((last, false));
+            }
+            let state = self.pool.flush()?.map(|written| (last, written));
+            if (state.is_some() && state == self.unchanged_at)
+                || !self.pool.has_changed_since(last)?
+            {
+                self.unchanged_at = state;
+                return Ok((last, true));
+            }
+        }
+        let snapshot = self.pool.take_snapshot(self.generation).or_else(|error| {
+            ensure!(self.pool.usage()? >= FULL_PERCENT, error);
+            // the old snapshots may be what fills the image
+            self.pool.free_space()?;
+            self.pool
+                .take_snapshot(self.generation)
+                .map_err(|_| anyhow!(FULL))
+        });
+        Ok((snapshot?, false))
+    }
+}
+
+/// The latest snapshot up to `wanted` that both machines have.
+fn common_parent(pool: &Pool, theirs: &[Snapshot], wanted: Snapshot) -> Result<Option<Snapshot>> {
+    let ours = pool.snapshots()?;
+    let mut theirs = theirs.iter().copied();
+    Ok(theirs.rfind(|it| ours.contains(it) && *it <= wanted))
+}
+
+/// Sends [`Message::Begin`] and the stream.
+fn send_snapshot(
+    pool: &Pool,
+    snapshot: Snapshot,
+    parent: Option<Snapshot>,
+    output: &mut impl Write,
+) -> Result<()> {
+    let is_incremental = parent.is_some();
+    write_line(
+        output,
+        &Message::Begin {
+            snapshot,
+            is_incremental,
+        },
+    )?;
+    let mut send = command!("btrfs", "--quiet", "send");
+    if let Some(parent) = parent {
+        send.arg("-p").arg(pool.path(&parent.path()));
+    }
+    let process = Process::start(send.arg(pool.path(&snapshot.path())));
+    let sent = process.and_then(|mut process| {
+        let mut stream = process.child.stdout.take().context("no pipe")?;
+        let mut chunk = vec![0; 4 + (256 << 10)];
+        while let length @ 1.. = stream.read(&mut chunk[4..])? {
+            chunk[..4].copy_from_slice(&u32::try_from(length)?.to_be_bytes());
+            output.write_all(&chunk[..4 + length])?;
+        }
+        process.finish(0).map(drop)
+    });
+    output.write_all(&[0; 4])?;
+    sent
+}

@@ -1,0 +1,62 @@
+//! The volumes that must fail over to the same machine.
+
+use std::collections::BTreeSet;
+
+use unitfile::UnitName;
+
+use super::VolumeName;
+use crate::{Requirements, glob};
+
+/// A unit with its options.
+pub type Tied<'a> = (&'a UnitName, &'a Requirements);
+
+/// The units of a volume, and those that `MachineOf=` or another volume keeps beside them.
+#[derive(Debug)]
+pub struct Ties<'a>(Vec<Tied<'a>>);
+
+impl<'a> Ties<'a> {
+    /// Finds the ties of a volume among the units of its machine.
+    pub fn find(volume: &VolumeName, units: impl IntoIterator<Item = Tied<'a>>) -> Self {
+        let (mut tied, mut others): (Vec<_>, Vec<_>) = units
+            .into_iter()
+            .filter(|(_, requirements)| !requirements.global)
+            .partition(|(_, requirements)| requirements.volume_names().contains(volume));
+        let mut next = 0;
+        while let Some(&unit) = tied.get(next) {
+            tied.extend(others.extract_if(.., |other| are_tied(unit, *other)));
+            next += 1;
+        }
+        Ties(tied)
+    }
+
+    /// The options of the units.
+    pub fn requirements(&self) -> impl Iterator<Item = &'a Requirements> {
+        self.0.iter().map(|(_, requirements)| *requirements)
+    }
+
+    /// The replicated volumes of the units.
+    pub fn replicated(&self) -> BTreeSet<&'a VolumeName> {
+        let volumes = self.requirements().filter_map(|it| it.volumes.as_deref());
+        let replicated = volumes.filter(|it| it.mode.size().is_some());
+        replicated.flat_map(|it| &it.names).collect()
+    }
+
+    /// Whether the units stay assigned to a lost machine, whatever replicas there are.
+    pub fn are_pinned(&self) -> bool {
+        self.requirements()
+            .any(|it| it.sticky || it.machine_id.is_some())
+    }
+}
+
+fn are_tied(one: Tied<'_>, other: Tied<'_>) -> bool {
+    let follows = |(_, follower): Tied<'_>, (name, _): Tied<'_>| {
+        let mut patterns = follower.peers.iter().map(|it| it.pattern());
+        patterns.any(|it| glob::matches(&it, name.as_str()))
+    };
+    let (ours, theirs) = (one.1, other.1);
+    let is_shared = |name| theirs.volume_names().contains(name);
+    follows(one, other)
+        || follows(other, one)
+        || ours.peers.iter().any(|it| theirs.peers.contains(it))
+        || ours.volume_names().iter().any(is_shared)
+}

@@ -1,0 +1,56 @@
+//! Whether a machine may take the place of a volume's holder.
+
+use std::time::Duration;
+
+use model::MachineId;
+use model::volume::{VolumeMode, VolumeName, VolumeRecords};
+
+/// Whether the holder of a volume can send its directory.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum Succession {
+    /// The machine could not read the present records.
+    #[default]
+    Unknown,
+    /// The holder is registered.
+    HolderOnline,
+    /// The holder is lost. This machine has the newest replica of this generation, which is recent
+    /// enough.
+    Successor(u64),
+    /// The holder is lost. This machine has a recent replica, and that machine a newer one.
+    Behind(MachineId),
+    /// The holder is lost, and this machine cannot take its place.
+    HolderOffline,
+}
+
+impl Succession {
+    /// The machine whose replica this one must copy before it takes over.
+    pub fn newer_replica(&self) -> Option<&MachineId> {
+        match self {
+            Succession::Behind(machine) => Some(machine),
+            _ => None,
+        }
+    }
+
+    /// Judges the replicas of a volume whose holder is lost. `mode` is that of the machine's units.
+    pub fn without_holder(
+        records: &VolumeRecords,
+        name: &VolumeName,
+        machine: &MachineId,
+        mode: Option<VolumeMode>,
+        now: Duration,
+    ) -> Succession {
+        let (Some(record), Some(VolumeMode::Replicate { max_loss, .. })) =
+            (records.managed(name), mode)
+        else {
+            return Succession::HolderOffline;
+        };
+        let is_recent = records.successors(name, max_loss, now).contains(&machine);
+        match &records.newest_replicas(name)[..] {
+            newest if is_recent && newest.contains(&machine) => {
+                Succession::Successor(record.generation)
+            }
+            [newest, ..] if is_recent => Succession::Behind((*newest).clone()),
+            _ => Succession::HolderOffline,
+        }
+    }
+}

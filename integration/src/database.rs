@@ -1,28 +1,31 @@
-//! The PostgreSQL of the example `shop`, and a client that knows which commits were acknowledged.
+//! The PostgreSQL of the examples `shop` and `postgres-ha`, and a client that knows which commits were acknowledged.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{Cluster, wait_for};
+use crate::{Cluster, shell, wait_for};
 
 const CLIENT: &str = include_str!("database.py");
 
-const LOGIN: [(&str, &str); 4] = [
-    ("PGPORT", "15432"),
-    ("PGDATABASE", "postgres"),
-    ("PGUSER", "shop"),
-    ("PGPASSWORD", "lab"),
-];
+const COMMITS: &str = "CREATE TABLE IF NOT EXISTS commits (number bigint PRIMARY KEY)";
+
+const PATRONI_VARIABLES: &str =
+    "superuser=lab\nreplication=copy\napi=rest\nstore=0123456789abcdef0123456789abcdef\n";
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// `db.service` on a cluster.
-pub struct Database<'a>(&'a Cluster);
+pub struct Database<'a> {
+    /// The cluster.
+    pub cluster: &'a Cluster,
+    user: &'static str,
+    port: &'static str,
+}
 
 /// A client that commits a number every 10 ms, until it is dropped.
 struct Writer {
@@ -74,21 +77,85 @@ impl<'a> Database<'a> {
             &format!("[X-Fleet]\nVolumeBackup=\n{options}\n"),
         )?;
         cluster.fleetctl("apply --var password=lab db")?;
-        let database = Database(cluster);
-        database.query("CREATE TABLE IF NOT EXISTS commits (number bigint PRIMARY KEY)")?;
-        Ok(database)
+        Database::open(cluster, "shop", "15432")
     }
 
-    /// Runs a program of PostgreSQL beside the database.
+    /// Deploys the database with Patroni on all machines.
+    ///
+    /// # Errors
+    /// The deployment fails.
+    pub fn deploy_with_patroni(cluster: &'a Cluster) -> Result<Self> {
+        for machine in cluster.lab.machines() {
+            let label =
+                "echo metadata=postgres=yes >>/etc/fleet/fleet.conf && systemctl reload fleet";
+            machine.read(["sh", "-c", label])?;
+        }
+        cluster
+            .fleetctl_machine()?
+            .copy_example("examples/postgres-ha")?;
+        cluster.write_unit("secrets.env", PATRONI_VARIABLES)?;
+        cluster.fleetctl("apply --var-file secrets.env examples/postgres-ha")?;
+        Database::open(cluster, "postgres", "5432")
+    }
+
+    fn open(cluster: &'a Cluster, user: &'static str, port: &'static str) -> Result<Self> {
+        let database = Database {
+            cluster,
+            user,
+            port,
+        };
+        database.query(COMMITS).map(|_| database)
+    }
+
+    /// Waits until the machine of `db.service` has the primary, with two synchronous standbys.
+    ///
+    /// # Errors
+    /// That takes too long.
+    pub fn wait_for_standbys(&self) -> Result<()> {
+        wait_for("two synchronous standbys", TIMEOUT, || {
+            let count =
+                self.query("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'")?;
+            let members = self.cluster.fleetctl("resolve pg")?;
+            ensure!(
+                count == "2" && members.contains("3 of 3 ready"),
+                "{count}; {members}"
+            );
+            Ok(())
+        })
+    }
+
+    /// A client outside the machines, with the login.
+    fn client(&self, program: &str) -> Command {
+        let mut client = self.cluster.lab.command(program);
+        client.envs([
+            ("PGUSER", self.user),
+            ("PGPORT", self.port),
+            ("PGPASSWORD", "lab"),
+        ]);
+        client.envs([("PGDATABASE", "postgres"), ("PGCONNECT_TIMEOUT", "5")]);
+        client
+    }
+
+    /// A client of the machine that has `db.service` now.
+    fn client_of_holder(&self, program: &str) -> Result<Command> {
+        let holder = self
+            .cluster
+            .machine(&self.cluster.wait_active("db.service")?)?;
+        let mut client = self.client(program);
+        client.env("PGHOST", holder.address().to_string());
+        Ok(client)
+    }
+
+    /// Runs a program of PostgreSQL as a client.
     ///
     /// # Errors
     /// It fails.
     pub fn run(&self, line: &str) -> Result<String> {
         let path = "PATH=$(echo /usr/lib/postgresql/*/bin | tr ' ' :):$PATH";
-        self.0.fleetctl(&format!(
-            "exec db sh -ec {}",
-            quoted(&format!("{path}; PGHOST=localhost {line}"))
-        ))
+        shell::read(
+            self.client_of_holder("sh")?
+                .args(["-ec", &format!("{path}; {line}")]),
+        )
     }
 
     /// Runs a statement, and returns its rows.
@@ -96,7 +163,7 @@ impl<'a> Database<'a> {
     /// # Errors
     /// It fails.
     pub fn query(&self, statement: &str) -> Result<String> {
-        self.run(&format!("psql -qAtc \"{statement}\""))
+        self.run(&format!("psql -XqAtc \"{statement}\""))
     }
 
     /// Checks all tables and indexes, and that the sums of pgbench's tables agree.
@@ -112,15 +179,12 @@ impl<'a> Database<'a> {
         Ok(())
     }
 
-    /// Starts pgbench's load for a machine's database, until that ends.
+    /// Starts pgbench's load, until the database stops.
     ///
     /// # Errors
     /// pgbench cannot be started.
-    pub fn start_load(&self, machine: &str) -> Result<Child> {
-        let mut pgbench = self.0.lab.command("pgbench");
-        pgbench
-            .envs(LOGIN)
-            .env("PGHOST", self.0.machine(machine)?.address().to_string());
+    pub fn start_load(&self) -> Result<Child> {
+        let mut pgbench = self.client_of_holder("pgbench")?;
         let quiet = std::process::Stdio::null;
         Ok(pgbench
             .args(["-n", "-c2", "-R100", "-T600"])
@@ -135,14 +199,11 @@ impl<'a> Database<'a> {
     /// The disturbance fails, or the database does not answer afterwards.
     pub fn write_during(&self, disturb: impl FnOnce() -> Result<()>) -> Result<Outcome> {
         self.query("TRUNCATE commits")?;
-        let log = self.0.lab.folder().join("commits");
-        let mut python = self.0.lab.command("/usr/bin/python3");
-        python
-            .envs(LOGIN)
-            .args(["-c", CLIENT])
-            .stdout(File::create(&log)?);
+        let log = self.cluster.lab.folder().join("commits");
+        let mut python = self.client("/usr/bin/python3");
+        python.args(["-c", CLIENT]).stdout(File::create(&log)?);
         python.args(
-            self.0
+            self.cluster
                 .lab
                 .machines()
                 .iter()
@@ -179,10 +240,6 @@ impl<'a> Database<'a> {
                 .map_or(Duration::ZERO, |(a, b)| a.saturating_sub(*b)),
         })
     }
-}
-
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 impl Writer {

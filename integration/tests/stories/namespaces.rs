@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use integration::{Backing, Cluster, Lab, wait_for};
+use integration::{Backing, Lab, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_text};
-use crate::reboots::power_off_instead_of_rebooting;
+use crate::reboots::reboot_all;
 use crate::support::{copy_unit_files, run_story};
 
 /// Serves its own directory, in which it has noted its credential and the path that its file names.
@@ -100,7 +100,7 @@ fn the_shop_and_its_staging_never_get_each_others_requests() -> Result<()> {
             let (lab, is_over) = (&cluster.lab, &is_over);
             let clients =
                 [PRODUCTION, STAGING].map(|it| scope.spawn(move || load(lab, it, is_over)));
-            let rebooted = reboot_all(cluster);
+            let rebooted = reboot_all(cluster, "", Duration::from_secs(900));
             is_over.store(true, Relaxed);
             for client in clients {
                 client
@@ -138,23 +138,6 @@ fn load(lab: &Lab, address: &str, is_over: &AtomicBool) -> Result<()> {
     println!("{address}: {answered} answers, {failed} failed requests");
     ensure!(answered > failed, "{address} has hardly answered");
     Ok(())
-}
-
-fn reboot_all(cluster: &Cluster) -> Result<()> {
-    let machines = cluster.lab.machines();
-    machines
-        .iter()
-        .try_for_each(power_off_instead_of_rebooting)?;
-    cluster.fleetctl("reboot --all --no-block")?;
-    wait_for("all machines to reboot", Duration::from_secs(900), || {
-        let mut off = machines.iter().filter(|it| !it.is_running());
-        off.try_for_each(|it| it.boot())
-            .map_err(|error| format!("{error:#}"))?;
-        match cluster.fleetctl("reboot --status --no-block") {
-            Ok(status) if status.contains("(3 of 3)") => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
 }
 
 mod long {

@@ -7,47 +7,34 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Machine, wait_for};
+use integration::{Backing, Cluster, Database, Machine, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::reboots::reboot_all;
-use crate::support::{
-    copy_unit_files, ensure_failed_with, host_uptime, run_story, wait_until_moved,
-};
+use crate::support::{ensure_failed_with, host_uptime, run_story, wait_until_moved};
 
 const DB: &str = "db.service";
-
-const VARIABLES: &str = "superuser=sesame\nreplication=copy\napi=rest\n\
-    store=0123456789abcdef0123456789abcdef\n";
 
 /// A client on each machine.
 const CLIENT: &str = "[Service]\nExecStart=/usr/bin/python3 /opt/fleet/%N/client.py\n\
     [X-Fleet]\nGlobal=true\nFiles=client.py\n";
 
-fn deploy(cluster: &Cluster) -> Result<()> {
-    for machine in cluster.lab.machines() {
-        let label = "echo metadata=postgres=yes >>/etc/fleet/fleet.conf && systemctl reload fleet";
-        machine.read(["sh", "-c", label])?;
-    }
-    copy_unit_files(cluster, "examples/postgres-ha")?;
-    cluster.write_unit("secrets.env", VARIABLES)?;
-    cluster.fleetctl("apply --var-file secrets.env examples/postgres-ha")?;
-    query(cluster, "CREATE TABLE orders (id text)")?;
+fn deploy(cluster: &Cluster) -> Result<Database<'_>> {
+    let database = Database::deploy_with_patroni(cluster)?;
+    database.query("CREATE TABLE orders (id text)")?;
     cluster.write_unit("client.py", include_str!("postgres_ha/client.py"))?;
-    cluster.start("client.service", CLIENT).map(drop)
+    cluster.start("client.service", CLIENT).map(|_| database)
 }
 
-/// Runs a statement on the machine of `db.service`.
-fn query(cluster: &Cluster, sql: &str) -> Result<String> {
-    let primary = cluster.wait_active(DB)?;
-    cluster.fleetctl(&format!("exec --machine {primary} pg psql -XtAc \"{sql}\""))
-}
-
-/// Waits until the machine of `db.service` has the primary, with two synchronous standbys.
-fn wait_until_complete(cluster: &Cluster) -> Result<&Machine> {
-    let count = "SELECT count(*) || ' standbys' FROM pg_stat_replication WHERE sync_state = 'sync'";
-    wait_for_text(&["2 standbys"], || query(cluster, count))?;
-    wait_for_text(&["3 of 3 ready"], || cluster.fleetctl("resolve pg"))?;
+/// Returns the machine of the primary, once it has both standbys.
+fn wait_until_complete<'a>(database: &Database<'a>) -> Result<&'a Machine> {
+    let cluster = database.cluster;
+    let journal = || {
+        cluster
+            .fleetctl("journal --lines 1000 pg")
+            .unwrap_or_default()
+    };
+    database.wait_for_standbys().with_context(journal)?;
     cluster.machine(&cluster.wait_active(DB)?)
 }
 
@@ -85,18 +72,18 @@ fn wait_for_order(cluster: &Cluster) -> Result<f64> {
 
 /// Does something while the clients write, and checks that the primary then has all their orders.
 fn keeps_orders(
-    cluster: &Cluster,
+    database: &Database<'_>,
     name: &str,
     action: impl FnOnce(&Machine) -> Result<()>,
 ) -> Result<()> {
-    let primary = wait_until_complete(cluster)?;
+    let (cluster, primary) = (database.cluster, wait_until_complete(database)?);
     let start = wait_for_order(cluster)?;
     action(primary).context(name.to_owned())?;
-    wait_until_complete(cluster)?;
+    wait_until_complete(database)?;
     wait_for_order(cluster)?;
 
     let orders = acknowledged(cluster, 0.0)?;
-    let stored = query(cluster, "SELECT id FROM orders")?;
+    let stored = database.query("SELECT id FROM orders")?;
     let stored = BTreeSet::from_iter(stored.lines());
     let lost = orders.iter().filter(|it| !stored.contains(&*it.1)).count();
     ensure!(
@@ -118,26 +105,26 @@ fn standbys<'a>(cluster: &'a Cluster, primary: &Machine) -> Result<[&'a Machine;
 
 fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
     run_story("patroni-fault-s", 3, Backing::EmbeddedStore, |cluster| {
-        deploy(cluster)?;
-        keeps_orders(cluster, "power cut of the primary", |primary| {
+        let database = &deploy(cluster)?;
+        keeps_orders(database, "power cut of the primary", |primary| {
             primary.kill()?;
             wait_until_moved(cluster, DB, primary.name())?;
             wait_for_order(cluster)?;
             primary.boot()
         })?;
-        keeps_orders(cluster, "power cut of a standby", |primary| {
+        keeps_orders(database, "power cut of a standby", |primary| {
             let [_, standby] = standbys(cluster, primary)?;
             standby.kill()?;
             wait_for_order(cluster)?;
             standby.boot()
         })?;
-        keeps_orders(cluster, "cut cable of the primary", |primary| {
+        keeps_orders(database, "cut cable of the primary", |primary| {
             primary.cut()?;
             wait_for_order(cluster)?;
             primary.heal()?;
             wait_until_moved(cluster, DB, primary.name()).map(drop)
         })?;
-        keeps_orders(cluster, "hanging fleetd of the primary", |primary| {
+        keeps_orders(database, "hanging fleetd of the primary", |primary| {
             primary.freeze("fleetd")?;
             // fleetctl on the primary would hang as well
             let [observer, _] = standbys(cluster, primary)?;
@@ -152,7 +139,7 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
             wait_for_order(cluster)?;
             primary.thaw("fleetd").map(drop)
         })?;
-        keeps_orders(cluster, "power cut of all machines", |_| {
+        keeps_orders(database, "power cut of all machines", |_| {
             let machines = cluster.lab.machines();
             machines.iter().try_for_each(Machine::kill)?;
             machines.iter().try_for_each(Machine::boot)
@@ -162,33 +149,33 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
 
 fn postgres_switches_over_before_maintenance() -> Result<()> {
     run_story("patroni-plan-s", 3, Backing::EmbeddedStore, |cluster| {
-        deploy(cluster)?;
-        keeps_orders(cluster, "drain", |primary| {
+        let database = &deploy(cluster)?;
+        keeps_orders(database, "drain", |primary| {
             cluster.fleetctl(&format!("drain {}", primary.name()))?;
             let next = cluster.wait_active(DB)?;
             ensure!(next != primary.name());
-            ensure!(query(cluster, "SELECT pg_is_in_recovery()")?.trim() == "f");
+            ensure!(database.query("SELECT pg_is_in_recovery()")?.trim() == "f");
             cluster
                 .fleetctl(&format!("uncordon {}", primary.name()))
                 .map(drop)
         })?;
-        keeps_orders(cluster, "restart of fleetd", |primary| {
+        keeps_orders(database, "restart of fleetd", |primary| {
             let timeline = "SELECT timeline_id FROM pg_control_checkpoint()";
-            let before = query(cluster, timeline)?;
+            let before = database.query(timeline)?;
             primary.read(["systemctl", "restart", "fleet"])?;
             wait_for_order(cluster)?;
-            ensure!(query(cluster, timeline)? == before);
+            ensure!(database.query(timeline)? == before);
             Ok(())
         })?;
-        keeps_orders(cluster, "reboot --all", |_| {
+        keeps_orders(database, "reboot --all", |_| {
             // the command fails the reboot on a machine that still has the primary
             let is_standby = "--run '! curl -fs --noproxy localhost http://localhost:8008/primary'";
             reboot_all(cluster, is_standby, Duration::from_secs(600))
         })?;
-        keeps_orders(cluster, "restart of all members", |_| {
+        keeps_orders(database, "restart of all members", |_| {
             cluster.fleetctl("restart pg").map(drop)
         })?;
-        keeps_orders(cluster, "reboot of the last standby", |primary| {
+        keeps_orders(database, "reboot of the last standby", |primary| {
             let [last, broken] = standbys(cluster, primary)?;
             broken.read(["systemctl", "kill", "--signal=STOP", "pg"])?;
             wait_for_text(&["2 of 3 ready"], || cluster.fleetctl("resolve pg"))?;

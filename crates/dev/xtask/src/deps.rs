@@ -53,6 +53,9 @@ const APPLICATIONS: [&str; 20] = [
 /// What the example `shop` runs.
 const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
+/// A second database for the power cuts of `cargo xtask test --all`.
+const MARIADB: [&str; 2] = ["mariadb-server-core", "mariadb-client-core"];
+
 /// The browser in which the web page is tested.
 const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
 
@@ -96,6 +99,14 @@ pub(crate) fn ensure_applications() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_shop() -> Result<()> {
     ensure_installed(&SHOP)
+}
+
+/// Installs missing packages of MariaDB.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_mariadb() -> Result<()> {
+    ensure_installed(&MARIADB)
 }
 
 /// Installs missing packages of the browser.

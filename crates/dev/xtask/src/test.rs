@@ -171,6 +171,7 @@ fn prepare_labs(all: bool) -> Result<()> {
     deps::ensure_releases()?;
     integration::create_podman_release()?;
     if all {
+        deps::ensure_mariadb()?;
         deps::ensure_container_engine()?;
         previous_release::build()?;
     }

@@ -10,7 +10,7 @@ log = open(f"/mnt/shared/orders-{socket.gethostname()}", "a", buffering=1)
 while True:
     try:
         database = psycopg2.connect(
-            "host=db.fleet.internal user=postgres password=sesame connect_timeout=2 "
+            "host=db.fleet.internal user=postgres password=lab connect_timeout=2 "
             "tcp_user_timeout=2000 keepalives_idle=1 keepalives_interval=1"
         )
         database.autocommit = True

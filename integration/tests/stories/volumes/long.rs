@@ -1,5 +1,7 @@
 //! Volumes under faults, with other programs, and beside other features.
 
+mod power_cuts;
+
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Database};
 
@@ -174,65 +176,6 @@ fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
     })
 }
 
-/// Stores uploads with a checksum in their names, as safely as a careful program does.
-const UPLOADS: &str = "[Service]\nStateDirectory=uploads\nWorkingDirectory=/var/lib/uploads\n\
-    ExecStart=/bin/sh -ec 'while :; do head -c 20000 /dev/urandom >.new; sync .new; \
-    mv .new $$(md5sum <.new | cut -c-32); sleep 0.2; done'\n[X-Fleet]\n";
-
-/// `POWER_CUTS=100` makes more than five.
-#[test]
-fn databases_are_intact_after_power_cuts() -> Result<()> {
-    const CHECK_UPLOADS: &str =
-        "cd /var/lib/uploads; for f in *; do echo \"$f  $f\"; done | md5sum -c --quiet";
-    run_story("volume-power", 3, Backing::EmbeddedStore, |cluster| {
-        for machine in cluster.lab.machines() {
-            machine.give_own_disk(4)?;
-            cluster.wait_for_votes()?;
-        }
-        let database = Database::deploy(cluster, "")?;
-        database.run("pgbench -qi")?;
-        cluster.start("uploads.service", &format!("{UPLOADS}{REPLICATE}\n"))?;
-        std::fs::write(
-            cluster.machine("m1")?.shared_storage().join("ledger.py"),
-            super::LEDGER,
-        )?;
-        cluster.start("orders.service", &ledger_unit(REPLICATE))?;
-        for _ in 0..std::env::var("POWER_CUTS").map_or(Ok(5), |it| it.parse::<u32>())? {
-            let holder = cluster.machine(&cluster.wait_active("db.service")?)?;
-            for unit in ["uploads", "orders"] {
-                cluster.fleetctl(&format!("move {unit} {}", holder.name()))?;
-            }
-            ["db", "uploads", "orders"]
-                .into_iter()
-                .try_for_each(|it| cluster.wait_for_replicas(it))?;
-            let mut load = database.start_load(holder.name())?;
-            let outcome = database.write_during(|| holder.cut_power());
-            load.kill().and_then(|()| load.wait())?;
-            println!("{:?}", outcome?);
-            database.ensure_intact()?;
-            wait_until_moved(cluster, "orders.service", holder.name())?;
-            let check = "exec orders python3 -c \"import sqlite3; \
-                print(*sqlite3.connect('/var/lib/orders/db').execute('pragma integrity_check'))\"";
-            ensure!(cluster.fleetctl(check)?.trim() == "('ok',)");
-            shell(
-                cluster,
-                &wait_until_moved(cluster, "uploads.service", holder.name())?,
-                CHECK_UPLOADS,
-            )?;
-            holder.boot()?;
-            cluster.wait_for_votes()?;
-            for volume in ["shop-db", "uploads", "orders"] {
-                wait_for_output(
-                    cluster,
-                    &format!("volume remove --yes --old /var/lib/{volume}"),
-                    "removed",
-                )?;
-            }
-        }
-        Ok(())
-    })
-}
-
 #[test]
 fn postgresql_loses_no_commit_in_a_move_or_a_backup() -> Result<()> {
     run_story("volume-pg", 3, Backing::EmbeddedStore, |cluster| {
@@ -240,7 +183,7 @@ fn postgresql_loses_no_commit_in_a_move_or_a_backup() -> Result<()> {
             let database = Database::deploy(cluster, options)?;
             database.run("pgbench -qi")?;
             let holder = cluster.wait_active("db.service")?;
-            let mut load = database.start_load(&holder)?;
+            let mut load = database.start_load()?;
             let outcome = database.write_during(|| {
                 cluster.fleetctl("volume backup db")?;
                 cluster.fleetctl(&format!("drain {holder}")).map(drop)

@@ -63,7 +63,7 @@ enum Benchmark {
     Files(files::Options),
     /// Pause of a move with 10 GiB of data beside rsync, and a backup beside restic
     Volumes(volumes::Options),
-    /// Throughput of PostgreSQL on a replicated volume, and its pause and loss at a power cut
+    /// Throughput of PostgreSQL on a replicated volume and with Patroni, and its pause and loss at a power cut
     Replicate(replicate::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
@@ -126,8 +126,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         Benchmark::Volumes(own_options) => volumes::run(&boot_cluster(options)?, own_options),
         Benchmark::Replicate(own_options) => {
-            deps::ensure_shop()?;
-            replicate::run(&boot_cluster(options)?, own_options)
+            deps::ensure_applications()?;
+            replicate::run(|| boot_cluster(options), own_options)
         }
         Benchmark::Serve => {
             deps::ensure_applications()?;

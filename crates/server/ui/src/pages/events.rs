@@ -90,6 +90,8 @@ fn items<'a>(events: impl ExactSizeIterator<Item = &'a Event>, machines: &Machin
 }
 
 fn describe(event: &Event, machines: &MachineIndex) -> Markup {
+    let subjects = [&event.unit, &event.machine_id, &event.from_machine_id];
+    let has_subject = event.count > 1 || subjects.iter().any(|it| !it.is_empty());
     html! {
         (health(event).badge(&event.kind.to_string())) " "
         @if !event.unit.is_empty() { (unit_link(&event.unit)) }
@@ -103,7 +105,7 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
             " on"
         }
         " " (machines.link(&event.machine_id))
-        @if !event.reason.is_empty() { span.muted { " · " (excerpt(&machines.reason(&event.reason))) } }
+        @if !event.reason.is_empty() { span.muted { @if has_subject { " · " } (excerpt(&machines.reason(&event.reason))) } }
     }
 }
 

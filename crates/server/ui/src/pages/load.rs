@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use api_types::v2::{Figures, Load, MachineLoad, Pressure, Sample, UnitLoad};
-use maud::{Markup, Render, html};
+use maud::{Markup, html};
 use model::resources::format_size;
 
 use crate::graph::{self, Graph, Line, Mark};
@@ -52,8 +52,8 @@ fn section<'a>(
         [
             unit_link(&unit.unit),
             machines.link(machine),
-            unit.cpu_text().render(),
-            html! { (unit.memory_text()) @if unit.is_at_memory_limit() { " " (Health::Warning.badge("at its limit")) } },
+            html! { span data-label="processor" { (unit.cpu_text()) } },
+            html! { span data-label="memory" { (unit.memory_text()) } @if unit.is_at_memory_limit() { " " (Health::Warning.badge("at its limit")) } },
             html! { @if let Some(pressure) = pressure { "waits: " (pressure) } },
         ]
     });
@@ -126,7 +126,7 @@ fn unit_graphs(load: &Load, machines: &MachineIndex) -> Vec<Graph> {
     graphs.extend(pressure_graphs(&sources));
     if sources.len() > 1 {
         for graph in &mut graphs {
-            graph.current.insert_str(0, "highest ");
+            graph.current.insert_str(0, "now up to ");
         }
     }
     graphs

@@ -75,7 +75,10 @@ pub(crate) async fn get(
     let offered = Vec::from_iter(promote.chain((history.len() > 1).then_some(Action::Undo)));
     let marks = Vec::from_iter(history.iter().map(|it| Mark {
         time: it.time,
-        text: format!("Deployment {}. {}", it.number, it.description()),
+        text: match it.description() {
+            text if text.is_empty() => format!("Deployment {}", it.number),
+            text => format!("Deployment {}: {text}", it.number),
+        },
     }));
     let load = load_of(&visit, &own).await;
     let body = html! {

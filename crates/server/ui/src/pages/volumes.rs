@@ -62,10 +62,10 @@ fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
             html! { @if let Some(size) = it.size_bytes { (format_size(size)) } },
             html! {
                 @for replica in &it.replicas {
-                    div { (machines.link(&replica.machine_id)) " " (replica.age_seconds.map_or("missing".to_owned(), format_time_span)) }
+                    div data-label="replica" { (machines.link(&replica.machine_id)) " " (replica.age_seconds.map_or("missing".to_owned(), format_time_span)) }
                 }
             },
-            html! { @if let Some(time) = it.backup_time { (ago(time, now)) } },
+            html! { @if let Some(time) = it.backup_time { span data-label="backup" { (ago(time, now)) } } },
         ]
     });
     let header = [

@@ -14,6 +14,9 @@ use crate::widgets::fact;
 /// Groups of machines, and machines of each group, that are named.
 const LISTED: usize = 6;
 
+/// Options that fleetctl writes. The unit file below shows them.
+const HASHES: [&str; 3] = ["CredentialVersion=", "FilesVersion=", "ImageVersion="];
+
 /// Shows what `fleetctl why` prints.
 pub(super) fn explain(unit: &UnitView) -> Markup {
     let explanation = &unit.explanation;
@@ -30,11 +33,13 @@ pub(super) fn explain(unit: &UnitView) -> Markup {
         .machines
         .iter()
         .find(|fit| fit.machine_id == explanation.closest_machine_id);
+    let mut options = Vec::from_iter(&explanation.requirements);
+    options.retain(|line| !HASHES.iter().any(|it| line.starts_with(it)));
     html! {
         dl {
             (fact("[X-Fleet]", html! {
-                @for line in &explanation.requirements { code { (line) } " " }
-                @if explanation.requirements.is_empty() { "no options" }
+                @for line in &options { code { (line) } " " }
+                @if options.is_empty() { "no options" }
             }))
             @if let Some(fit) = closest {
                 (fact("Remedy", html! { (unit.machines.link(&fit.machine_id)) ": " (fit.remedy()) }))

@@ -2,14 +2,34 @@
 
 mod long {
     use anyhow::Result;
-    use integration::{Backing, Cluster};
+    use integration::{Backing, Cluster, Lab};
 
-    use crate::support::{cluster, copy_unit_files, guide};
+    use crate::support::{SLEEP, cluster, copy_unit_files, fleet, guide};
 
     fn boot(name: &str) -> Result<Cluster> {
         let cluster = cluster(name, 3, Backing::EmbeddedStore)?;
         cluster.wait_for_votes()?;
         Ok(cluster)
+    }
+
+    /// Follows sections of a page in `docs/guides`.
+    fn follow(cluster: &Cluster, page: &str, sections: &[&str]) -> Result<()> {
+        let follow = |section| guide::follow(cluster, &format!("guides/{page}.md#{section}"));
+        sections.iter().try_for_each(follow)
+    }
+
+    /// Copies the examples, with addresses in the lab's network.
+    fn copy_examples(cluster: &Cluster) -> Result<()> {
+        copy_unit_files(cluster, "examples")?;
+        let edit = r"find /root/units/examples -type f -exec sed -i 's/10\.0\.0\./10.99.0./' {} +";
+        cluster.machine("m1")?.read(["sh", "-c", edit]).map(drop)
+    }
+
+    /// Starts a certificate authority for the example `https`, which `curl` trusts.
+    fn prepare_https(cluster: &Cluster) -> Result<()> {
+        crate::https::prepare_example(cluster, "10.99.0.80")?;
+        let options = "--cacert /mnt/shared/root.pem\n--connect-to ::10.99.0.80:\n--max-time 5\n";
+        cluster.machine("m1")?.write_file("/root/.curlrc", options)
     }
 
     /// Declares tests that follow a page each, on three new machines.
@@ -23,13 +43,14 @@ mod long {
     }
 
     pages! {
-        backup: "guides/backup.md#Export and import units",
         files: "guides/files.md",
         health: "guides/health-checks.md",
         jobs: "guides/jobs.md",
         load: "guides/load.md",
         drain: "guides/maintenance.md",
         placement: "guides/placement.md",
+        storage: "guides/file-storage.md",
+        page: "guides/web-page.md",
     }
 
     #[test]
@@ -43,22 +64,127 @@ mod long {
     #[test]
     fn volumes() -> Result<()> {
         let cluster = boot("guide-volumes")?;
-        guide::follow(&cluster, "guides/volumes.md#Let the data follow")?;
-        guide::follow(&cluster, "guides/volume-backups.md#Back up now")?;
-        guide::follow(&cluster, "guides/volume-backups.md#Restore")?;
+        follow(&cluster, "volumes", &["Let the data follow"])?;
+        guide::follow(&cluster, "guides/volume-backups.md")?;
         cluster.machine("m2")?.kill()?;
-        guide::follow(&cluster, "guides/volumes.md#When the machine is lost")
+        follow(&cluster, "volumes", &["When the machine is lost"])
+    }
+
+    #[test]
+    fn install() -> Result<()> {
+        let (mut lab, fleet) = (Lab::unique("guide-install")?, fleet()?.disabled());
+        lab.boot_with(3, |machine| machine.install(&fleet))?;
+        guide::follow_in(&lab, "guides/install.md")
+    }
+
+    /// A cluster of one machine stands for fleet 1.0, whose API it has.
+    #[test]
+    fn migrate_from_fleet() -> Result<()> {
+        let lab = crate::migration::two_clusters()?;
+        let old = lab.machine("m2")?;
+        let unit = format!("{SLEEP}[X-Fleet]\nMachineMetadata=role=web\n");
+        old.write_file("/root/web.service", unit)?;
+        let start = "echo metadata=role=web >>/etc/fleet/fleet.conf; systemctl reload fleet; \
+                     fleetctl start /root/web.service";
+        old.read(["sh", "-ec", start])?;
+        guide::follow_in(&lab, "guides/migrate-from-fleet.md")
+    }
+
+    #[test]
+    fn backup() -> Result<()> {
+        let sections = [
+            "Export and import units",
+            "Back up all records",
+            "Encrypt backups",
+            "Restore all records",
+        ];
+        follow(&boot("guide-backup")?, "backup", &sections)
+    }
+
+    #[test]
+    fn connect_services() -> Result<()> {
+        let cluster = boot("guide-connect")?;
+        copy_examples(&cluster)?;
+        guide::follow(&cluster, "guides/connect-services.md")
+    }
+
+    #[test]
+    fn containers_and_compose() -> Result<()> {
+        crate::quadlets::run("guide-containers", 2, |cluster, registry| {
+            let server = "echo hello >/www/index.html; exec httpd -f -p 8080 -h /www";
+            for image in ["api:2", "api:3", "wiki:1", "db:1"] {
+                registry.push(cluster.machine("m1")?, image, server, 0)?;
+            }
+            guide::follow(cluster, "guides/containers.md")?;
+            guide::follow(cluster, "guides/compose.md")
+        })
+    }
+
+    #[test]
+    fn etcd() -> Result<()> {
+        let cluster = boot("guide-etcd")?;
+        cluster.lab.start_etcd()?;
+        follow(&cluster, "etcd", &["Move to a real etcd and back"])?;
+        follow(&cluster, "etcd", &["Move back"])
+    }
+
+    #[test]
+    fn failover() -> Result<()> {
+        let cluster = boot("guide-failover")?;
+        copy_examples(&cluster)?;
+        follow(&cluster, "failover", &["Replicated Redis"])?;
+        cluster.machine("m2")?.kill()?;
+        follow(&cluster, "failover", &["When the primary is lost"])
+    }
+
+    /// Debian's `fence_dummy` stands for the agent of real hardware.
+    #[test]
+    fn fencing() -> Result<()> {
+        const AGENT: &str = "umask 077; mkdir /etc/fleet/fence; printf on >/mnt/shared/power; \
+            echo status_file=/mnt/shared/power >/etc/fleet/fence/m2.conf; \
+            echo fence_command=/usr/sbin/fence_dummy >>/etc/fleet/fleet.conf; \
+            systemctl restart fleet";
+        let cluster = boot("guide-fencing")?;
+        follow(&cluster, "fencing", &["By hand"])?;
+        cluster.machine("m2")?.kill()?;
+        follow(&cluster, "fencing", &["End the wait"])?;
+        cluster.machine("m2")?.boot()?;
+        for machine in ["m1", "m3"] {
+            cluster.wait_for_votes()?;
+            cluster.machine(machine)?.read(["sh", "-ec", AGENT])?;
+        }
+        follow(&cluster, "fencing", &["With a fence agent"])
+    }
+
+    #[test]
+    fn https() -> Result<()> {
+        let cluster = boot("guide-https")?;
+        copy_unit_files(&cluster, "examples/site")?;
+        prepare_https(&cluster)?;
+        guide::follow(&cluster, "guides/https.md")
+    }
+
+    #[test]
+    fn machine_loss() -> Result<()> {
+        let cluster = boot("guide-loss")?;
+        follow(&cluster, "monitoring", &["Health of fleetd"])?;
+        follow(&cluster, "machine-loss", &["Try it"])?;
+        cluster.machine("m1")?.kill()?;
+        follow(&cluster, "machine-loss", &["After the power cut"])?;
+        cluster.machine("m3")?.kill()?;
+        follow(&cluster, "monitoring", &["When fleetd is not ready"])?;
+        let sections = [
+            "When the cluster is not writable",
+            "When most voters are lost permanently",
+        ];
+        follow(&cluster, "machine-loss", &sections)
     }
 
     #[test]
     fn tutorial() -> Result<()> {
         let cluster = boot("tutorial")?;
         copy_unit_files(&cluster, "examples/django")?;
-        crate::https::prepare_example(&cluster, "10.99.0.80")?;
-        let options = "--cacert /mnt/shared/root.pem\n--connect-to ::10.99.0.80:\n--max-time 5\n";
-        cluster
-            .machine("m1")?
-            .write_file("/root/.curlrc", options)?;
+        prepare_https(&cluster)?;
         let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
         ["Deploy the application", "Add HTTPS", "Cut the power"]
             .into_iter()
@@ -87,9 +213,11 @@ mod long {
         for page in [
             "deploy.md#Deploy an application",
             "exec.md",
+            "namespaces.md",
             "deploy.md#Update it",
             "deploy.md#When an update fails",
-            "deploy.md#Take a deployment back",
+            "deploy.md#Undo a deployment",
+            "deploy.md#Try a version on one instance",
             "deploy.md#Remove units",
         ] {
             guide::follow(&cluster, &format!("guides/{page}"))?;

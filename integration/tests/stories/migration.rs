@@ -8,7 +8,7 @@ use integration::{Fleet, Lab, Machine, wait_for};
 use crate::support::SLEEP;
 
 /// Two clusters of one machine each. The API of the first also listens on a port.
-fn two_clusters() -> Result<Lab> {
+pub(crate) fn two_clusters() -> Result<Lab> {
     let mut lab = Lab::unique("moving")?;
     let fleet = Fleet::built()?.conf("embedded_store=true");
     lab.boot_with(2, |machine| {

@@ -37,7 +37,7 @@ fn web_server(version: &str) -> String {
 }
 
 /// Boots machines with podman and a registry, and runs a story.
-fn run(
+pub(crate) fn run(
     name: &str,
     machines: usize,
     story: fn(&mut Cluster, ImageRegistry) -> Result<()>,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | first line `# shop/web.service` | the block is written to this file, if the path has a directory |
 //! | `$ COMMAND` | must succeed, or fail if it ends with `# fails` |
+//! | `n2# COMMAND` | the same on this machine; `TOKEN` is that of the latest printed `cluster join` |
 //! | lines below a command | its whole output, in any order; without such lines, any output |
 //! | `...` | further lines, or the rest of a line |
 //!
@@ -15,61 +16,79 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration::{Cluster, Machine, wait_for};
+use integration::{Cluster, Lab, Machine, wait_for};
 
 /// Commands that change nothing. They are repeated until the cluster has come as far as the guide.
-const OBSERVERS: [&str; 7] = [
+const OBSERVERS: [&str; 12] = [
     "curl",
+    "dig",
+    "fleetctl cluster status",
     "fleetctl events",
+    "fleetctl fence test",
     "fleetctl journal",
     "fleetctl list-",
+    "fleetctl resolve",
     "fleetctl runs",
     "fleetctl top",
     "fleetctl why",
+    "redis-cli",
 ];
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Words without digits that depend on the date or on the load.
-const VARYING: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec cpu memory io none";
+/// Words without digits that depend on the date, the load or an election.
+const VARYING: &str =
+    "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec cpu memory io none leader voter";
 
 /// The machines and the network of the manual, and those of the lab.
-const IN_THE_LAB: [(&str, &str); 4] = [
+const IN_THE_LAB: [(&str, &str); 7] = [
     (" n1", " m1"),
     (" n2", " m2"),
     (" n3", " m3"),
+    ("10.0.0.1 ", "10.99.0.11 "),
     ("10.0.0.", "10.99.0."),
+    ("OLD:", "10.99.0.12:"),
+    ("registry.example.com", "10.99.0.1:5000"),
 ];
 
-/// Follows a page below `docs`: all of it, or the section `page.md#Heading`.
+/// The directory in which the commands run.
+const HOME: &str = "/root/units";
+
+/// Follows a page below `docs`: all of it, or `page.md#Heading` up to the next heading.
 pub(crate) fn follow(cluster: &Cluster, page: &str) -> Result<()> {
-    let (file, section) = page.split_once('#').unzip();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let whole = std::fs::read_to_string(path.join(file.unwrap_or(page)))?;
-    let mut text = whole.as_str();
-    if let Some(section) = section {
-        let found = text.split_once(&format!("## {section}\n"));
-        let (_, rest) = found.with_context(|| format!("{page} does not exist"))?;
-        text = rest.split("\n## ").next().unwrap_or_default();
-    }
-    ensure!(text.contains("\n    $ "), "{page} has no commands");
-    let machine = cluster.fleetctl_machine()?;
-    let mut differences = Vec::new();
-    for block in blocks(text) {
+    follow_in(&cluster.lab, page)
+}
+
+/// Like [`follow`], for machines that are not one cluster. `$` is the first one that runs.
+pub(crate) fn follow_in(lab: &Lab, page: &str) -> Result<()> {
+    let blocks = blocks(&read(page)?);
+    let has_commands = blocks.iter().any(|block| !steps(block).is_empty());
+    ensure!(has_commands, "{page} has no commands");
+    let terminal = lab.machines().iter().find(|it| it.is_running());
+    let terminal = terminal.context("no machine runs")?;
+    let (mut differences, mut token) = (Vec::new(), String::new());
+    for block in &blocks {
         let (first, rest) = block.split_once('\n').unwrap_or_default();
         let file = first.strip_prefix("# ");
         if let Some(file) = file.filter(|it| it.contains('/') && !it.contains(' ')) {
-            cluster.write_unit(file, &in_the_lab(rest))?;
+            terminal.write_file(Path::new(HOME).join(file), in_the_lab(rest))?;
             continue;
         }
-        for step in format!("\n{block}").split("\n$ ").skip(1) {
-            let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
-            let run = || run(machine, command, shown);
+        for step in steps(block) {
+            let machine = match step.machine {
+                Some(number) => lab.machine(&format!("m{number}"))?,
+                None => terminal,
+            };
+            let command = step.command.replace(" TOKEN", &format!(" {token}"));
+            let run = || run(machine, &command, &step.shown);
             let outcome = if OBSERVERS.iter().any(|it| command.starts_with(it)) {
                 wait_for("the output", PATIENCE, run)
             } else {
                 run()
             };
-            differences.extend(outcome.err().map(|it| format!("$ {command}\n{it:#}")));
+            match outcome {
+                Ok(screen) => token = join_token(&screen).map_or(token, str::to_owned),
+                Err(error) => differences.push(format!("$ {command}\n{error:#}")),
+            }
         }
     }
     ensure!(
@@ -78,6 +97,18 @@ pub(crate) fn follow(cluster: &Cluster, page: &str) -> Result<()> {
         differences.join("\n")
     );
     Ok(())
+}
+
+fn read(page: &str) -> Result<String> {
+    let (file, section) = page.split_once('#').unzip();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let whole = std::fs::read_to_string(path.join(file.unwrap_or(page)))?;
+    let Some(section) = section else {
+        return Ok(whole);
+    };
+    let found = whole.split_once(&format!("## {section}\n"));
+    let (_, rest) = found.with_context(|| format!("{page} does not exist"))?;
+    Ok(rest.split("\n#").next().unwrap_or_default().to_owned())
 }
 
 /// Returns the indented blocks of a page, without their indentation.
@@ -96,14 +127,59 @@ fn blocks(text: &str) -> Vec<String> {
     trimmed.collect()
 }
 
+/// A command, with the output that the page shows for it.
+struct Step<'a> {
+    /// The number in a prompt such as `n2#`.
+    machine: Option<u8>,
+    command: &'a str,
+    shown: String,
+}
+
+impl Step<'_> {
+    /// Returns `None` for a line without a prompt.
+    fn parse(line: &str) -> Option<Step<'_>> {
+        // the blocks in a list are indented further
+        let (prompt, command) = line.trim_start().split_once(' ')?;
+        let machine = match prompt {
+            "$" => None,
+            _ => Some(prompt.strip_prefix('n')?.strip_suffix('#')?.parse().ok()?),
+        };
+        let shown = String::new();
+        Some(Step {
+            machine,
+            command,
+            shown,
+        })
+    }
+}
+
+fn steps(block: &str) -> Vec<Step<'_>> {
+    let mut steps: Vec<Step> = Vec::new();
+    for line in block.lines() {
+        match (Step::parse(line), steps.last_mut()) {
+            (Some(step), _) => steps.push(step),
+            (None, Some(step)) => step.shown.extend([line, "\n"]),
+            (None, None) => {}
+        }
+    }
+    steps
+}
+
+fn join_token(screen: &str) -> Option<&str> {
+    let mut lines = screen.lines().map(str::trim);
+    let arguments = lines.find_map(|line| line.strip_prefix("fleetctl cluster join "))?;
+    arguments.split(' ').nth(1)
+}
+
 fn in_the_lab(text: &str) -> String {
     let replace = |text: String, (manual, lab): &(&str, &str)| text.replace(manual, lab);
     IN_THE_LAB.iter().fold(text.to_owned(), replace)
 }
 
-fn run(machine: &Machine, command: &str, shown: &str) -> Result<()> {
+/// Runs a command, and returns its screen if that is as shown.
+fn run(machine: &Machine, command: &str, shown: &str) -> Result<String> {
     let script = format!(
-        "mkdir -p /root/units; cd /root/units; stty cols 200 rows 50; {}",
+        "mkdir -p {HOME}; cd {HOME}; stty cols 200 rows 50; {}",
         in_the_lab(command)
     );
     let terminal = "env TERM=xterm NO_COLOR=1 SHELL=/bin/bash timeout 10m script -qec";
@@ -120,10 +196,10 @@ fn run(machine: &Machine, command: &str, shown: &str) -> Result<()> {
         bail!("{}:\n{screen}", output.status);
     }
     ensure!(
-        shown.trim().is_empty() || matches(shown, &screen),
+        shown.trim().is_empty() || matches(&in_the_lab(shown), &screen),
         "prints:\n{screen}"
     );
-    Ok(())
+    Ok(screen)
 }
 
 /// Returns what remains on a terminal after lines were redrawn.

@@ -25,7 +25,7 @@ const RECORDING: &str = "recording a deployment";
 /// of more than 1.5 MiB.
 const MAX_TXN_BYTES: usize = 1 << 20;
 
-/// The records that [`deployment_plan::plan`] reads.
+/// The records that the plans of directories and of deployments read.
 pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
     RecordKind::DeploymentParts,
     RecordKind::Files,
@@ -36,6 +36,7 @@ pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
     RecordKind::States,
     RecordKind::Targets,
     RecordKind::Units,
+    RecordKind::Volumes,
 ];
 
 impl Registry {

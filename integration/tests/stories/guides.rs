@@ -4,6 +4,7 @@ mod long {
     use anyhow::Result;
     use integration::{Backing, Cluster, Lab};
 
+    use crate::eventually::{wait_for_output, wait_for_text};
     use crate::support::{SLEEP, cluster, copy_unit_files, fleet, guide};
 
     fn boot(name: &str) -> Result<Cluster> {
@@ -68,6 +69,26 @@ mod long {
         guide::follow(&cluster, "guides/volume-backups.md")?;
         cluster.machine("m2")?.kill()?;
         follow(&cluster, "volumes", &["When the machine is lost"])
+    }
+
+    #[test]
+    fn replication() -> Result<()> {
+        let cluster = boot("guide-replicas")?;
+        follow(&cluster, "replication", &["Replicate a volume"])?;
+        let find = [
+            "grep",
+            "-rh",
+            "hello",
+            "/var/lib/fleet-volumes",
+            "--include=*.aof",
+        ];
+        for replica in ["m1", "m3"] {
+            wait_for_text(&["hello"], || cluster.machine(replica)?.read(find))?;
+        }
+        cluster.wait_for_replicas("db")?;
+        cluster.machine("m2")?.kill()?;
+        wait_for_output(&cluster, "exec db redis-cli ping", "PONG")?;
+        follow(&cluster, "replication", &["When the machine is lost"])
     }
 
     #[test]

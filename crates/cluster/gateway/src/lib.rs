@@ -1,7 +1,7 @@
 //! The part of etcd's JSON gateway that Patroni uses, served from the embedded store.
 //!
 //! An application authenticates with a *login*, and sees an etcd that has only its own keys and
-//! leases. No request reaches the store as it was sent: the gateway builds each one anew from the few
+//! leases. No request reaches the store as it was sent: the gateway builds each one again from the few
 //! fields that it knows, and refuses all others.
 //!
 //! | module | purpose |

@@ -7,7 +7,7 @@ use std::path::Path;
 use api_types::v2::{Disk, Space};
 use nix::sys::statvfs::statvfs;
 
-/// Other types have no disk, or may block for ever when their server is down.
+/// Other types have no disk, or may block forever when their server is down.
 const LOCAL_TYPES: [&str; 12] = [
     "bcachefs", "btrfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "ubifs", "vfat", "xfs",
     "zfs",

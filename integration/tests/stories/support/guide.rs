@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use integration::{Cluster, Lab, Machine, wait_for};
 
 /// Commands that change nothing. They are repeated until the cluster has come as far as the guide.
-const OBSERVERS: [&str; 12] = [
+const OBSERVERS: [&str; 13] = [
     "curl",
     "dig",
     "fleetctl cluster status",
@@ -30,6 +30,7 @@ const OBSERVERS: [&str; 12] = [
     "fleetctl resolve",
     "fleetctl runs",
     "fleetctl top",
+    "fleetctl volume list",
     "fleetctl why",
     "redis-cli",
 ];

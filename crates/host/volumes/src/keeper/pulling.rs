@@ -52,7 +52,7 @@ impl Pulling {
         }
     }
 
-    /// Starts anew, after the machine's files have changed in another way.
+    /// Starts over, after the machine's files have changed in another way.
     pub(super) fn forget(&mut self, has_copy: bool) {
         *self = Pulling {
             published: self.published.take(),

@@ -189,7 +189,7 @@ pub(super) fn mount(place: &Place, size: u64) -> Result<()> {
     )?;
     remove(&mark)?;
     create(place)?;
-    run!("mount", "--bind", pool.path(LIVE), &place.directory).map(drop)
+    pool.mount_live(&place.directory)
 }
 
 pub(super) fn unpack(place: &Place) -> Result<()> {

@@ -12,6 +12,7 @@
 //! | `replaced-TIME` | an earlier `live` |
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -136,6 +137,17 @@ impl Pool {
         mounted.map(drop)
     }
 
+    /// Mounts `live` at the directory of the volume.
+    pub(super) fn mount_live(&self, directory: &Path) -> Result<()> {
+        let is_on_same_disk = fs::metadata(directory)?.dev() == fs::metadata(DIRECTORY)?.dev();
+        run!("mount", "--bind", self.path(LIVE), directory)?;
+        if !is_on_same_disk {
+            // no reason to keep the units down: the last phase of a shutdown unmounts what is left
+            let _ = unmount_before_images(directory);
+        }
+        Ok(())
+    }
+
     /// The loop device, if the image is mounted.
     pub(super) fn device(&self) -> Option<String> {
         let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
@@ -233,6 +245,17 @@ impl Pool {
         }
         remove(&self.root).and_then(|()| remove(&self.image))
     }
+}
+
+/// Makes a shutdown unmount a directory before the disk with the images, which is busy until then.
+/// systemd orders mounts only by their paths, and reads the drop-in only while the mount exists.
+fn unmount_before_images(directory: &Path) -> Result<()> {
+    let unit = run!("systemd-escape", "--path", "--suffix=mount", directory)?;
+    let drop_ins = Path::new("/run/systemd/system").join(format!("{}.d", unit.trim()));
+    create_directory(&drop_ins, 0o755)?;
+    let text = format!("# written by fleetd\n[Unit]\nRequiresMountsFor={DIRECTORY}\n");
+    fs::write(drop_ins.join("fleet-volume.conf"), text)?;
+    run!("systemctl", "daemon-reload").map(drop)
 }
 
 fn reserve(image: &Path, added: u64, size: u64) -> Result<()> {

@@ -48,6 +48,7 @@ mod resolved;
 mod root;
 mod shell;
 mod ssh;
+mod virtual_machine;
 mod wait;
 mod web_page;
 
@@ -62,5 +63,6 @@ pub use podman::{ImageRegistry, create_podman_release};
 pub use process::Process;
 pub use record::home;
 pub use ssh::Operator;
+pub use virtual_machine::VirtualMachine;
 pub use wait::wait_for;
 pub use web_page::{CHROMIUM_OPTIONS, WebPage};

@@ -335,7 +335,7 @@ impl Machine {
 }
 
 /// The address of a machine: 10.99.0.11 for the first.
-fn address(number: usize) -> Ipv4Addr {
+pub(crate) fn address(number: usize) -> Ipv4Addr {
     let number = u32::try_from(number).unwrap_or(u32::MAX);
     Ipv4Addr::from_bits(
         Ipv4Addr::new(10, 99, 0, 10)

@@ -40,6 +40,12 @@ impl LabNetwork {
         self.ip("link set bridge up")
     }
 
+    /// Creates the port of a virtual machine on the bridge.
+    pub(crate) fn add_tap(&self, name: &str) -> Result<()> {
+        self.ip(&format!("tuntap add {name} mode tap"))?;
+        self.ip(&format!("link set {name} master bridge up"))
+    }
+
     /// The file of the namespace.
     pub(crate) fn path(&self) -> String {
         format!("/run/netns/{}", self.namespace)

@@ -21,6 +21,11 @@ pub(crate) const WITH_PODMAN: &str = "trixie-podman";
 const PODMAN_PACKAGES: &str = "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry,\
      rsync,restic,btrfs-progs,openssh-sftp-server";
 
+/// The release of virtual machines, and its further packages.
+pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
+const KERNEL_PACKAGES: &str =
+    "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3";
+
 /// The directory on a machine with the host's C library, for programs that need a newer one than the
 /// release has.
 const HOST_LIBRARIES: &str = "usr/local/lib/host";
@@ -62,6 +67,7 @@ impl Release {
         }
         let (suite, packages) = match codename {
             WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
+            WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
             _ => (codename, PACKAGES.to_owned()),
         };
         let mut command = Command::new("debootstrap");

@@ -148,7 +148,7 @@ fn serve(machine: &Machine, key: &[u8], folder: &Path) -> Result<String> {
 }
 
 /// Creates a key pair, replacing an existing one.
-fn make_key(path: &Path) -> Result<()> {
+pub(crate) fn make_key(path: &Path) -> Result<()> {
     for old in [path.to_owned(), path.with_extension("pub")] {
         match fs::remove_file(&old) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

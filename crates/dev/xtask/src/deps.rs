@@ -62,6 +62,9 @@ const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
 /// The container engine, and what makes and serves an image for it.
 const CONTAINER_ENGINE: [&str; 3] = ["docker.io", "docker-registry", "busybox-static"];
 
+/// What runs a virtual machine, and makes its disks.
+const VIRTUAL_MACHINE: [&str; 3] = ["qemu-system-x86", "e2fsprogs", "binutils"];
+
 /// What `cargo xtask package` needs beside the build.
 const PACKAGING: [&str; 4] = ["binutils", "python3-venv", "rpm", "squashfs-tools"];
 
@@ -123,6 +126,14 @@ pub(crate) fn ensure_browser() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_container_engine() -> Result<()> {
     ensure_installed(&CONTAINER_ENGINE)
+}
+
+/// Installs missing packages of the virtual machine that `cargo xtask test --all` boots.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_virtual_machine() -> Result<()> {
+    ensure_installed(&VIRTUAL_MACHINE)
 }
 
 /// Installs missing packages of the tools that build packages.

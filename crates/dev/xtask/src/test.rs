@@ -173,6 +173,7 @@ fn prepare_labs(all: bool) -> Result<()> {
     if all {
         deps::ensure_mariadb()?;
         deps::ensure_container_engine()?;
+        deps::ensure_virtual_machine()?;
         previous_release::build()?;
     }
     Ok(())
@@ -195,7 +196,9 @@ fn run_stories(all: bool) -> Result<()> {
         // upgrades need the released programs, which only `--all` builds; `compatibility` has recordings
         return run_in_workspace(&mut stories("--skip ::long:: --skip upgrades::"));
     }
-    run_in_workspace(&mut stories(""))?;
+    // an emulated machine needs a processor of its own
+    run_in_workspace(&mut stories("--skip ::virtual_machine::"))?;
+    run_in_workspace(&mut stories("::virtual_machine::"))?;
     for release in RELEASES {
         println!("== the systemd of Debian {release}");
         let mut stories = stories(&format!("--skip ::on_etcd {SYSTEMD_STORIES}"));

@@ -1,6 +1,7 @@
 //! Volumes under faults, with other programs, and beside other features.
 
 mod power_cuts;
+mod virtual_machine;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Database};

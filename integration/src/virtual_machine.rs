@@ -1,0 +1,178 @@
+//! A machine with its own kernel and disks, for what containers cannot show: a real boot and
+//! shutdown, and kernel modules. qemu emulates it, so it is many times slower than the others.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cgroup::Cgroup;
+use crate::release::{Release, WITH_KERNEL};
+use crate::{Fleet, Lab, machine, shell, ssh, wait_for};
+
+/// The time limit of a boot, a shutdown or a command.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Configures the directory `root`, and turns it into disks. Arguments: name, address.
+const MAKE_DISKS: &str = r#"
+    cd root
+    echo "$1" >etc/hostname
+    systemd-id128 new >etc/machine-id
+    printf '%s\n' '/dev/vda / ext4 defaults' '/dev/vdb /var/lib ext4 defaults' \
+        '/dev/vdc /var/lib/fleet-volumes ext4 nofail' 'shared /mnt/shared 9p trans=virtio' >etc/fstab
+    printf '%s\n' '[Match]' Name=eth0 '[Network]' "Address=$2/16" >etc/systemd/network/lab.network
+    systemctl --quiet --root=. enable systemd-networkd.service
+    install -D ../key.pub root/.ssh/authorized_keys
+    echo "$2 $(cat etc/ssh/ssh_host_ed25519_key.pub)" >../known_hosts
+    for program in usr/local/bin/fleet*; do
+        # not in place: it is a hard link
+        strip -o stripped "$program"
+        mv stripped "$program"
+    done
+    cd ..
+    mkfs.ext4 -q -d root/var/lib lib.img 2G
+    mkfs.ext4 -q volumes.img 1G
+    rm -r root/var/lib/*
+    mkfs.ext4 -q -d root root.img 3G
+    rm -r root
+"#;
+
+/// The emulation is without KVM, which many hosts lack or cannot nest.
+const QEMU: &str = "-accel tcg -m 1024 -nodefaults -display none -daemonize -no-reboot \
+    -drive file=root.img,format=raw,if=virtio -drive file=lib.img,format=raw,if=virtio \
+    -drive file=volumes.img,format=raw,if=virtio \
+    -chardev file,id=console,path=console,append=on -serial chardev:console \
+    -device virtio-net,netdev=lab -device virtio-rng";
+
+/// The options after `net.ifnames=` only save time.
+const KERNEL_OPTIONS: &str = "console=ttyS0 quiet root=/dev/vda net.ifnames=0 mitigations=off \
+    systemd.ssh_auto=no systemd.mask=getty.target systemd.mask=timers.target \
+    systemd.mask=modprobe@drm.service";
+
+/// A virtual machine with Debian 13 and its stock kernel. `/var/lib` is on a second disk, and
+/// `/var/lib/fleet-volumes` on a third one, for which the boot does not wait.
+///
+/// It has the name and the address of the lab's next machine, so the lab cannot grow any more. It
+/// ends with the lab.
+#[derive(Debug)]
+pub struct VirtualMachine<'lab> {
+    lab: &'lab Lab,
+    name: String,
+    address: Ipv4Addr,
+    folder: PathBuf,
+    cgroup: Cgroup,
+}
+
+impl<'lab> VirtualMachine<'lab> {
+    /// Creates the machine with fleet on it, and boots it. The first one on a host takes some
+    /// minutes more, to install Debian.
+    ///
+    /// # Errors
+    /// debootstrap or qemu is missing, or the machine does not boot.
+    pub fn create(lab: &'lab Lab, fleet: &Fleet) -> Result<Self> {
+        Release::create(WITH_KERNEL)?;
+        let number = lab.machines().len() + 1;
+        let name = format!("m{number}");
+        let machine = VirtualMachine {
+            lab,
+            address: machine::address(number),
+            folder: lab.folder().join(&name),
+            cgroup: Cgroup::of(lab.name(), &name),
+            name,
+        };
+        machine.make_disks(fleet)?;
+        machine.cgroup.create()?;
+        lab.network().add_tap(&machine.name)?;
+        machine.boot()?;
+        Ok(machine)
+    }
+
+    fn make_disks(&self, fleet: &Fleet) -> Result<()> {
+        fs::create_dir(&self.folder)?;
+        let (release, root) = (Release::named(WITH_KERNEL), self.folder.join("root"));
+        shell::read(
+            Command::new("cp")
+                .arg("-a")
+                .args([&release.path("/"), &root]),
+        )?;
+        fleet.install(&root, self.address.into())?;
+        ssh::make_key(&self.folder.join("key"))?;
+        let mut script = Command::new("sh");
+        script.args(["-euc", MAKE_DISKS, "make-disks", &self.name]);
+        script.arg(self.address.to_string());
+        shell::read(script.current_dir(&self.folder)).map(drop)
+    }
+
+    /// Switches the machine on, and waits until systemd has started all units.
+    ///
+    /// # Errors
+    /// The machine runs already or does not boot; the message has its console.
+    pub fn boot(&self) -> Result<()> {
+        ensure!(self.cgroup.is_empty(), "{} runs already", self.name);
+        let release = Release::named(WITH_KERNEL);
+        let shared = self.lab.machine("m1")?.shared_storage();
+        let mut qemu = self
+            .lab
+            .network()
+            .command(&self.cgroup, "qemu-system-x86_64");
+        qemu.current_dir(&self.folder)
+            .args(QEMU.split_whitespace())
+            .args([Path::new("-kernel"), &release.path("/vmlinuz")])
+            .args([Path::new("-initrd"), &release.path("/initrd.img")])
+            .args(["-append", KERNEL_OPTIONS, "-netdev"])
+            .arg(format!("tap,id=lab,ifname={},script=no", self.name))
+            .arg("-virtfs")
+            .arg(format!(
+                "local,mount_tag=shared,security_model=none,path={}",
+                shared.display()
+            ));
+        shell::read(&mut qemu)?;
+        let started = wait_for(&format!("{} to boot", self.name), TIMEOUT, || {
+            self.read("systemctl is-system-running --wait")
+        });
+        started.map(drop).with_context(|| self.console())
+    }
+
+    /// Runs a script as root, which must succeed, and returns its standard output.
+    ///
+    /// # Errors
+    /// The machine is down, or the script fails.
+    pub fn read(&self, script: &str) -> Result<String> {
+        let mut ssh = self.lab.command("timeout");
+        ssh.current_dir(&self.folder)
+            .arg(TIMEOUT.as_secs().to_string())
+            .args(["ssh", "-n", "-F", "none", "-i", "key", "-oBatchMode=yes"])
+            .args(["-oUserKnownHostsFile=known_hosts", "-oConnectTimeout=30"])
+            .args([&format!("root@{}", self.address), script]);
+        shell::read(&mut ssh).with_context(|| format!("on {}", self.name))
+    }
+
+    /// Runs `systemctl reboot` or `systemctl poweroff`, and waits until the machine is off. After
+    /// either, [`boot`](Self::boot) continues.
+    ///
+    /// # Errors
+    /// The machine is off already, or does not shut down; the message has its console.
+    pub fn shut_down(&self, verb: &str) -> Result<()> {
+        // the connection may end before the command does
+        let asked = self.read(&format!("systemctl {verb}"));
+        let ended = self.cgroup.wait_empty(TIMEOUT);
+        ended.with_context(|| format!("{asked:?}\n{}", self.console()))
+    }
+
+    /// Cuts the power: the disks lack all that the kernel has not written yet.
+    ///
+    /// # Errors
+    /// qemu does not end.
+    pub fn kill(&self) -> Result<()> {
+        self.cgroup.kill()
+    }
+
+    /// What all boots have printed on the console.
+    pub fn console(&self) -> String {
+        let bytes = fs::read(self.folder.join("console")).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+}

@@ -65,6 +65,15 @@ fn two_copies_share_a_machine_and_nothing_else() -> Result<()> {
 
         cluster.fleetctl("start --namespace staging web")?;
         ensure!(page("staging--web")? == staging);
+
+        // another program takes the port of the stopped unit
+        cluster.fleetctl("stop --namespace staging web")?;
+        let port = port_of(&staging.1);
+        let server = format!("systemd-run -p Type=forking /bin/busybox httpd -p{port}");
+        cluster.machine("m1")?.read(["sh", "-c", &server])?;
+        cluster.fleetctl("start --namespace staging web")?;
+        let moved = page("staging--web")?;
+        ensure!(moved.0 == "staging" && moved.1 != staging.1, "{moved:?}");
         cluster.fleetctl("destroy --namespace staging --set app")?;
         ensure!(page("")? == production);
         Ok(())

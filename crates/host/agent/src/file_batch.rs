@@ -2,6 +2,7 @@
 
 mod check;
 mod install;
+mod ports;
 mod reload;
 mod remove;
 mod results;
@@ -74,9 +75,17 @@ impl FileBatch {
         agent.own_units.remove_taken_aliases(&mut new_links);
         check::check_files(files, &self.checks, &mut results).await;
 
+        let versions = self.writes.iter().chain(&self.checks);
+        let with_ports = Vec::from_iter(versions.filter(|it| {
+            !it.spec.requirements.auto_ports.is_empty() && !it.spec.names.record.is_template()
+        }));
+        self.must_reload |=
+            ports::replace_taken(systemd, files, &with_ports, &self.restarts, &mut results).await;
         let claimed = self.claim(agent, &mut results).await;
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
-        let changed = results.changed();
+        let mut changed = results.changed();
+        // an earlier batch may have ended between the change of a port and the reload
+        changed.extend(with_ports.iter().map(|it| it.spec.names.record.clone()));
         match reload::reload_if_needed(systemd, &agent.counters, &changed, &new_links, must_reload)
             .await
         {

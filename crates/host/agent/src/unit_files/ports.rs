@@ -1,6 +1,7 @@
 //! Chooses the ports of `Port=NAME:auto`, and gives them to the unit in a drop-in.
 //!
-//! The drop-in is the only record of the choice. A unit keeps its ports until it leaves the machine.
+//! The drop-in is the only record of the choice. A unit keeps its ports until it leaves the machine,
+//! or until another program has taken one while the unit was down.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -77,6 +78,23 @@ impl UnitFiles {
         let is_changed = write_if_changed(&directory.join(DROP_IN), &drop_in)?;
         all.insert(unit.clone(), ports);
         Ok(is_changed)
+    }
+
+    /// Replaces the ports on which a program listens. The unit must be down. Returns whether systemd must
+    /// reload its files.
+    pub(crate) fn replace_taken_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
+        let _lock = self.lock_unit_files();
+        let unit = &spec.names.record;
+        if let Some(ports) = self.lock_ports().get_mut(unit) {
+            ports.retain(|name, port| {
+                let is_taken = is_in_use(*port);
+                if is_taken {
+                    tracing::warn!(%unit, name, port, "replacing a port that another program has taken");
+                }
+                !is_taken
+            });
+        }
+        self.write_ports(spec)
     }
 
     /// Frees the ports of a unit. Returns whether it had any.

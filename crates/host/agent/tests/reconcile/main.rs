@@ -14,6 +14,7 @@ mod lost_connection;
 mod names;
 mod orphans;
 mod own_units;
+mod ports;
 mod publishing;
 mod restarts;
 mod running_jobs;

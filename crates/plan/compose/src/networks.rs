@@ -1,18 +1,28 @@
 //! The networks and the ports of a service.
 
+use model::requirements::port_variable;
+
 use crate::Converter;
-use crate::unit::Unit;
+use crate::unit::{Unit, safe_name};
+use crate::variables::{CLOSE, OPEN};
 use crate::yaml::Node;
 
 impl Converter<'_> {
     pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let mut first_instance = Unit::new("Container");
         let mut line = None;
+        let has_own_ports = service.get("network_mode").is_none();
         for port in service.take_items("ports") {
             let Some(text) = self.convert_port(name, port.clone()) else {
                 continue;
             };
-            if text.contains(':') && self.replicas(name) > 1 {
+            if let Some((address, target)) = without_published_port(&text) {
+                if has_own_ports {
+                    self.publish_automatic_port(&port, address, target, unit);
+                } else {
+                    self.note(&port, "podman ignores this port, because of network_mode");
+                }
+            } else if self.replicas(name) > 1 {
                 let message = "there is no routing mesh, so only the first instance publishes this port; the others are reached in the network";
                 self.note(&port, message);
                 first_instance.add("PublishPort", &text);
@@ -58,6 +68,32 @@ impl Converter<'_> {
             unit.add("Network", &format!("{joined}:{}", options.join(",")));
             self.report_rest(details, &format!("{name}.networks.{network}"));
         }
+    }
+
+    /// Publishes a port of the container at one that its machine chooses. The cluster does not learn
+    /// which port podman would choose.
+    fn publish_automatic_port(
+        &mut self,
+        port: &Node,
+        address: &str,
+        target: &str,
+        unit: &mut Unit,
+    ) {
+        let (number, protocol) = target.split_once('/').unwrap_or((target, "tcp"));
+        if number.contains('-') || !["", "0.0.0.0"].contains(&address) {
+            let message = "podman chooses the published port, so it is no endpoint; for an endpoint, name a single port without an address";
+            self.note(port, message);
+            let text = format!("{address}::{target}");
+            return unit.add("PublishPort", text.strip_prefix("::").unwrap_or(&text));
+        }
+        let name = match (number, protocol) {
+            ("80", "tcp") => "http".to_owned(),
+            ("443", "tcp") => "https".to_owned(),
+            _ => safe_name(&format!("{protocol}-{number}")),
+        };
+        let variable = port_variable(&name);
+        unit.add("PublishPort", &format!("{OPEN}{variable}{CLOSE}:{target}"));
+        unit.add_to("X-Fleet", "Port", &format!("{name}:auto"));
     }
 
     /// The name of a service, and those that the `links` of others give it.
@@ -164,6 +200,13 @@ impl Converter<'_> {
         }
         Some(text.to_owned())
     }
+}
+
+/// Returns the address and the container's port, if a `PublishPort=` leaves the machine's port open.
+fn without_published_port(text: &str) -> Option<(&str, &str)> {
+    let (machine, target) = text.rsplit_once(':').unwrap_or(("", text));
+    let (address, published) = machine.rsplit_once(':').unwrap_or(("", machine));
+    ["", "0"].contains(&published).then_some((address, target))
 }
 
 /// The name of a network, a volume or a secret that exists without this application.

@@ -152,9 +152,12 @@ fn credentials(member: &mut Member, has_login: bool) {
     }
 }
 
-/// The single ports that other machines can reach.
+/// The single ports that other machines can reach, unless the Quadlet lists fixed ones itself.
 fn ports(member: &mut Member) {
-    if member.quadlet.has_fleet_option("Port") {
+    let quadlet = &member.quadlet;
+    let is_automatic = |port: &str| port.rsplit(':').next() == Some("auto");
+    let has_only_automatic = quadlet.file.values(SECTION, "Port").all(is_automatic);
+    if quadlet.has_fleet_option("Port") && !has_only_automatic {
         return;
     }
     for value in member.quadlet.values("PublishPort") {

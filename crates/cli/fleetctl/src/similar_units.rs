@@ -26,16 +26,19 @@ pub(crate) async fn checked_names(
 ) -> anyhow::Result<Vec<String>> {
     let arguments = parse_arguments(texts);
     for argument in &arguments {
-        let name = &argument.name;
-        // the request of the command reports other errors
-        if !argument.is_pattern()
-            && !is_template(name)
-            && matches!(client.unit(name).await, Ok(None))
-        {
-            return Err(unit_not_found(client, name).await);
-        }
+        require_unit(client, argument).await?;
     }
     Ok(arguments.into_iter().map(|it| it.name).collect())
+}
+
+/// Fails if a unit does not exist, unless the argument is a template or a pattern.
+pub(crate) async fn require_unit(client: &Client, argument: &UnitArgument) -> anyhow::Result<()> {
+    let name = &argument.name;
+    // the request of the command reports other errors
+    if !argument.is_pattern() && !is_template(name) && matches!(client.unit(name).await, Ok(None)) {
+        return Err(unit_not_found(client, name).await);
+    }
+    Ok(())
 }
 
 /// Adds similar units to a message about a unit that does not exist.

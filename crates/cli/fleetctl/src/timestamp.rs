@@ -19,6 +19,11 @@ pub(crate) fn format(millis: u64, with_millis: bool) -> String {
     timestamp.strftime(pattern).to_string()
 }
 
+/// As [`format`], for a time in seconds.
+pub(crate) fn format_seconds(seconds: u64) -> String {
+    format(seconds.saturating_mul(1000), false)
+}
+
 /// Parses a date with an optional time and time zone, such as `2026-11-28`, `2026-11-28 10:00` or
 /// `2026-11-28T10:00:05.5+02:00`. Returns milliseconds since the Unix epoch.
 pub(crate) fn parse(text: &str, default_zone: &TimeZone) -> Option<u64> {

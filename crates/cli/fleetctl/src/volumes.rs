@@ -31,15 +31,14 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
     Ok(listed)
 }
 
-/// The volumes that units use, for a remark. A failure must not end the command.
+/// All volumes, or none if the request fails: a remark must not end its command.
+async fn for_remark(client: &Client) -> Vec<Volume> {
+    let listed = client.volumes(false).await.ok().flatten();
+    listed.unwrap_or_default().volumes
+}
+
 async fn in_use(client: &Client) -> Vec<Volume> {
-    let mut volumes = client
-        .volumes(false)
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_default()
-        .volumes;
+    let mut volumes = for_remark(client).await;
     volumes.retain(|it| it.state == VolumeState::InUse);
     volumes
 }
@@ -146,15 +145,9 @@ pub(crate) async fn warn_of_data_on(client: &Client, machine: &str) {
 
 /// The lines of `fleetctl why` about the volumes of a unit.
 pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
-    let volumes = client
-        .volumes(false)
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_default()
-        .volumes;
+    let volumes = for_remark(client).await;
     let machine = |id: &str| format::machine_id(id, full);
-    let time = |seconds: u64| timestamp::format(seconds.saturating_mul(1000), false);
+    let time = timestamp::format_seconds;
     let line = |it: &Volume| {
         let mut details = vec![it.describe_state(machine, time)];
         details.extend(it.is_managed().then(|| format!("VolumeMode={}", it.mode)));

@@ -205,7 +205,7 @@ fn row(credential: &v2::Credential) -> [String; 5] {
     [
         credential.name.clone(),
         credential.size.to_string(),
-        timestamp::format(credential.time.saturating_mul(1000), false),
+        timestamp::format_seconds(credential.time),
         or_dash(&credential.author),
         or_dash(&credential.units.join(",")),
     ]

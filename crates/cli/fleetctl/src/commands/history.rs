@@ -92,7 +92,7 @@ fn deployment_row(deployment: &Deployment) -> [String; 6] {
     };
     [
         deployment.number.to_string(),
-        timestamp::format(deployment.time.saturating_mul(1000), false),
+        timestamp::format_seconds(deployment.time),
         or_dash(&deployment.author),
         or_dash(&deployment.short_commit()),
         or_dash(&deployment.description()),
@@ -158,6 +158,6 @@ fn row(version: &UnitVersion) -> [String; 3] {
 pub(super) fn submitted(version: &UnitVersion) -> String {
     match version.time {
         0 => "-".to_owned(),
-        time => timestamp::format(time.saturating_mul(1000), false),
+        time => timestamp::format_seconds(time),
     }
 }

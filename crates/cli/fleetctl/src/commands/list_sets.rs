@@ -39,9 +39,7 @@ const COLUMNS: [Column<Set>; 9] = [
     }),
     Column::new("outcome", |set, _| latest(set, |it| it.state.to_string())),
     Column::new("time", |set, _| {
-        latest(set, |it| {
-            timestamp::format(it.time.saturating_mul(1000), false)
-        })
+        latest(set, |it| timestamp::format_seconds(it.time))
     }),
     Column::new("author", |set, _| latest(set, |it| it.author.clone())),
     Column::new("commit", |set, context| {

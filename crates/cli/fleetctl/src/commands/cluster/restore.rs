@@ -70,10 +70,9 @@ async fn show(client: &Client, summary: &BackupSummary) {
             names.iter().map(String::as_str),
         )))
     };
-    let time = summary.time.map_or_else(
-        || "unknown".to_owned(),
-        |time| timestamp::format(time.saturating_mul(1000), false),
-    );
+    let time = summary
+        .time
+        .map_or_else(|| "unknown".to_owned(), timestamp::format_seconds);
     output::eprint(&format!(
         "Written: {time}\nUnits:   {}\nSets:    {}",
         list(&summary.units),

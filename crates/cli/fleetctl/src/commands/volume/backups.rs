@@ -68,7 +68,7 @@ fn row(backup: &VolumeBackup) -> [String; 4] {
         "" => "target".to_owned(),
         machine => format::machine_id(machine, false),
     };
-    let time = timestamp::format(backup.time.saturating_mul(1000), false);
+    let time = timestamp::format_seconds(backup.time);
     [
         backup.short_id().to_owned(),
         time,

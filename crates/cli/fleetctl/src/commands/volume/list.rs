@@ -7,7 +7,8 @@ use model::resources::format_size;
 
 use crate::args::OutputFormat;
 use crate::format::{self, or_dash};
-use crate::unit_argument::{find_arguments, is_selected};
+use crate::similar_units::require_unit;
+use crate::unit_argument::{UnitArgument, find_arguments, is_selected};
 use crate::{output, table, timestamp, volumes};
 
 /// List the volumes with their machines, sizes, replicas and backups
@@ -27,6 +28,14 @@ pub(super) struct Options {
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let mut listed = volumes::list(client, true).await?;
     let units = find_arguments(client, &options.units).await;
+    // a volume outlasts its unit
+    let has_volume = |unit: &&UnitArgument| {
+        let mut users = listed.volumes.iter().flat_map(|it| &it.units);
+        users.any(|user| is_selected(std::slice::from_ref(unit), user))
+    };
+    for unit in units.iter().filter(|unit| !has_volume(unit)) {
+        require_unit(client, unit).await?;
+    }
     listed
         .volumes
         .retain(|it| units.is_empty() || it.units.iter().any(|unit| is_selected(&units, unit)));
@@ -49,7 +58,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 
 fn row(volume: &Volume, full: bool) -> [String; 8] {
     let machine = |id: &str| format::machine_id(id, full);
-    let time = |seconds: u64| timestamp::format(seconds.saturating_mul(1000), false);
+    let time = timestamp::format_seconds;
     [
         or_dash(&volume.units.join(",")),
         volume.directory().to_owned(),

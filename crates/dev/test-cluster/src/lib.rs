@@ -109,6 +109,7 @@ impl TestCluster {
             ["lose-file", name] => self.lose_file(name),
             ["leaving", id] => self.leaving(id),
             ["runs", machine, name] => self.runs(machine, name),
+            ["crashes", machine, name] => self.crashes(machine, name),
             ["runs-job", machine, name] => self.runs_job(machine, name),
             ["set-if-exists", name, state] if self.cluster.units.contains_key(*name) => {
                 self.set(name, state)
@@ -354,6 +355,21 @@ impl TestCluster {
             machine_id(machine),
             Some(state),
         ));
+    }
+
+    /// A machine reports that systemd keeps restarting a unit, whose health check has no verdict.
+    fn crashes(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "activating".into(),
+            sub: "auto-restart".into(),
+            health: Some(model::Health {
+                status: model::HealthStatus::Starting,
+                ..model::Health::default()
+            }),
+            ..self.running(name)
+        };
+        let (name, machine) = (unit(name), machine_id(machine));
+        self.apply(RecordChange::UnitState(name, machine, Some(state)));
     }
 
     /// A machine reports that systemd has skipped a unit.

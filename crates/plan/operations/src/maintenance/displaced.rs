@@ -9,7 +9,7 @@ use std::time::Duration;
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, MaintenanceStep, Reboot};
 use model::text::unit_count;
-use model::{ChangeSet, ChangedItem, Cluster, DesiredState, MachineId};
+use model::{ChangeSet, ChangedItem, Cluster, DesiredState, MachineId, Readiness};
 use unitfile::UnitName;
 
 /// How long the units of a machine are remembered, and how long a start of the cluster lasts. Only
@@ -225,7 +225,8 @@ fn next_return(
     Some(step)
 }
 
-/// Returns a unit that is on its way to a machine, or starting there.
+/// Returns a unit that is on its way to a machine, or starting there. A unit that has crashed does not
+/// count: systemd may restart it without end.
 pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Option<&'a UnitName> {
     let mut requests = cluster.move_requests.iter();
     let requested = requests
@@ -239,7 +240,7 @@ pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Op
         let state = cluster.unit_states.get(unit).and_then(|it| it.get(machine));
         state.is_none_or(|state| {
             let is_job = requirements.is_some_and(|it| it.is_job);
-            !is_job && state.activity().is_transitional() && !state.is_down_unexpectedly()
+            !is_job && state.activity().is_transitional() && state.readiness() != Readiness::Down
         })
     };
     let mut assigned = cluster.schedule.get(machine).into_iter().flatten();

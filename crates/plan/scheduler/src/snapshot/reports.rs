@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{ActiveState, Activity, Cluster, DesiredState, MachineId, UnitState};
+use model::{ActiveState, Activity, Cluster, DesiredState, MachineId, Readiness, UnitState};
 use smallvec::SmallVec;
 
 use super::units::Report;
@@ -238,14 +238,15 @@ fn set_membership(units: &mut BTreeSet<UnitKey>, unit: UnitKey, is_member: bool)
     };
 }
 
-/// Whether there is nothing to wait for: the unit has reached its desired state, or cannot.
+/// Whether there is nothing to wait for: the unit has reached its desired state, or cannot. A unit that
+/// systemd keeps restarting may never get a verdict from its health check.
 fn has_settled(state: &UnitState, desired: DesiredState) -> bool {
     let is_reached = state.current_state >= desired && !state.starting && !state.awaits_readiness();
     has_failed(state) || (is_reached && !state.is_waiting_to_start())
 }
 
 fn has_failed(state: &UnitState) -> bool {
-    let failed = is_failed_or_unhealthy(state) || !state.problem.is_empty();
+    let failed = state.readiness() == Readiness::Down || !state.problem.is_empty();
     failed && !state.is_waiting_to_start()
 }
 

@@ -5,7 +5,7 @@
 //! - `reboot MACHINE...` requests a reboot, and `cancel` its end; `force` adds that option,
 //! - `remove MACHINE` removes it from the cluster, and `check UNIT STATUS` is the verdict of a health check,
 //! - `broken UNIT MACHINE` makes a unit fail there, and `no-spare` keeps the store from losing a machine,
-//! - `busy JOB` keeps a job running until `done JOB`,
+//! - `busy JOB` keeps a job running until `done JOB`, and `reports UNIT LINE` does so with another state,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
 //! - `restore` tells the planner that the records come from a backup,
 //! - `where` prints the units of each machine.
@@ -28,7 +28,8 @@ pub(crate) struct TestMaintenance {
     test: TestCluster,
     planner: MaintenancePlanner,
     broken: BTreeSet<(String, String)>,
-    busy: BTreeSet<String>,
+    /// The line by which the machine of a unit reports it, in place of `runs`.
+    reports: BTreeMap<String, String>,
     health: BTreeMap<String, String>,
     lacks_spare: bool,
 }
@@ -81,8 +82,9 @@ impl TestMaintenance {
                 }
                 return output;
             }
-            ["busy", unit] => drop(self.busy.insert(unit.into())),
-            ["done", unit] => drop(self.busy.remove(unit)),
+            ["busy", unit] => drop(self.reports.insert(unit.into(), "runs-job".into())),
+            ["reports", unit, line] => drop(self.reports.insert(unit.into(), line.into())),
+            ["done", unit] => drop(self.reports.remove(unit)),
             ["no-spare"] => self.lacks_spare = true,
             ["run"] => return self.run(),
             ["where"] => return self.placements(),
@@ -215,8 +217,8 @@ impl TestMaintenance {
                     .contains(&(unit.to_string(), machine.to_string()))
                 {
                     self.test.line(&format!("fails {machine} {unit} 0"));
-                } else if self.busy.contains(unit.as_str()) {
-                    self.test.line(&format!("runs-job {machine} {unit}"));
+                } else if let Some(line) = self.reports.get(unit.as_str()) {
+                    self.test.line(&format!("{line} {machine} {unit}"));
                 } else if let Some(status) = self.health.get(unit.as_str()) {
                     self.test
                         .line(&format!("health {machine} {unit} {status} 0"));

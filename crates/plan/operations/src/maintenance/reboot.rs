@@ -5,7 +5,10 @@ use std::time::Duration;
 use gate::{Cause, Gate, Wait};
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, MaintenanceStep, Reboot, RebootStep, Turn};
-use model::{Activity, Cluster, Cordon, DesiredState, MachineId, UnitState, format_time_span};
+use model::{
+    ActiveState, Activity, Cluster, Cordon, DesiredState, MachineId, UnitSpec, UnitState,
+    format_time_span,
+};
 use unitfile::UnitName;
 
 use super::displaced::{arriving_unit, remember};
@@ -189,7 +192,7 @@ impl<'a> Planning<'a> {
     fn have_units_returned(&self) -> Result<(), Obstacle> {
         self.are_units_running()?;
         if let Some(unit) = arriving_unit(self.cluster, self.machine) {
-            wait(format!("{unit} to start"))
+            self.wait_for_start(unit)
         } else if self.cluster.displaced.contains_key(self.machine) {
             wait("its units to return")
         } else {
@@ -225,7 +228,27 @@ impl<'a> Planning<'a> {
                 _ => starting = starting.or(Some(name)),
             }
         }
-        starting.map_or(Ok(()), |unit| wait(format!("{unit} to start")))
+        starting.map_or(Ok(()), |unit| self.wait_for_start(unit))
+    }
+
+    /// A timer or path unit starts on its next machine only after the present run of its job.
+    fn wait_for_start(&self, unit: &UnitName) -> Result<(), Obstacle> {
+        let running_job = || {
+            let file = &self
+                .cluster
+                .files
+                .get(&self.cluster.units.get(unit)?.hash)?
+                .file;
+            let job = UnitSpec::new(unit, file).kind.activated_unit()?.clone();
+            let mut states = self.cluster.unit_states.get(&job)?.values();
+            states
+                .any(|it| it.active_state() == ActiveState::Activating)
+                .then_some(job)
+        };
+        match running_job() {
+            Some(job) => wait(format!("the job {job} to end, before {unit} starts")),
+            None => wait(format!("{unit} to start")),
+        }
     }
 
     fn take_next_step(&mut self) {

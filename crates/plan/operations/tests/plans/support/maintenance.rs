@@ -8,7 +8,7 @@
 //! - `busy JOB` keeps a job running until `done JOB`, and `reports UNIT LINE` does so with another state,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
 //! - `restore` tells the planner that the records come from a backup,
-//! - `where` prints the units of each machine.
+//! - `where` prints the units of each machine, and `awaited` what the reboot waits for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -87,6 +87,10 @@ impl TestMaintenance {
             ["done", unit] => drop(self.reports.remove(unit)),
             ["no-spare"] => self.lacks_spare = true,
             ["run"] => return self.run(),
+            ["awaited"] => {
+                let turn = self.test.cluster.reboot.clone().unwrap().turn.unwrap();
+                return format!("waiting for {}\n", turn.awaited);
+            }
             ["where"] => return self.placements(),
             _ => return self.test.line(line),
         }

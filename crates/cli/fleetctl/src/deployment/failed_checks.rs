@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::v2::Deployment;
+use api_types::v2::{Deployment, UnitStatus};
 use client::Client;
 use model::deployment::Action;
 use model::failed_checks::FailedChecks;
@@ -17,20 +17,59 @@ const MAX_STATUSES: usize = 10_000;
 pub(super) async fn warn(client: &Client, deployment: &Deployment) {
     let changed = deployment.units.iter();
     let changed = changed.filter(|unit| unit.action != Action::Keep);
-    let names = Vec::from_iter(changed.map(|unit| unit.name.clone()));
-    let mut units = BTreeMap::new();
+    let versions = BTreeMap::from_iter(changed.map(|unit| (&*unit.name, &*unit.hash)));
+    let names = Vec::from_iter(versions.keys().map(ToString::to_string));
+    let mut statuses = Vec::new();
     for batch in names.chunks(MAX_STATUSES) {
-        if let Ok((statuses, _)) = client.watch_units(batch.to_vec()).await {
-            units.extend(statuses.into_iter().map(|it| (it.name, it.states)));
+        if let Ok((read, _)) = client.watch_units(batch.to_vec()).await {
+            statuses.extend(read);
         }
     }
+    for (service, failed) in by_service(&statuses, &versions) {
+        output::eprint(&format!("WARNING: failed checks of {service}: {failed}"));
+    }
+}
+
+/// Adds up the checks of the units that have these versions. Beside a canary, and after a rollback,
+/// units have the previous one.
+fn by_service(
+    statuses: &[UnitStatus],
+    versions: &BTreeMap<&str, &str>,
+) -> BTreeMap<String, FailedChecks> {
     let mut services: BTreeMap<String, FailedChecks> = BTreeMap::new();
-    for (name, states) in &units {
-        for failed in states.iter().filter_map(|state| state.failed_checks()) {
+    for UnitStatus { name, states, .. } in statuses {
+        let deployed = states
+            .iter()
+            .filter(|state| versions.get(&**name) == Some(&&*state.hash));
+        for failed in deployed.filter_map(|state| state.failed_checks()) {
             services.entry(service_of(name)).or_default().add(failed);
         }
     }
-    for (service, failed) in services {
-        output::eprint(&format!("WARNING: failed checks of {service}: {failed}"));
+    services
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
+    use super::*;
+
+    fn status(name: &str, hash: &str, failed: u64) -> UnitStatus {
+        let checks = json!({"current": {"failed": failed, "total": 10}});
+        let states = json!([{"hash": hash, "health": {"failedChecks": checks}}]);
+        serde_json::from_value(json!({"name": name, "states": states})).unwrap()
+    }
+
+    #[test]
+    fn failures_of_the_previous_version_do_not_count_against_the_canary() {
+        let versions = BTreeMap::from([("web@1.service", "new"), ("web@2.service", "new")]);
+        let statuses = [
+            status("web@1.service", "new", 1),
+            status("web@2.service", "old", 6),
+        ];
+        assert_eq!(by_service(&statuses[1..], &versions), BTreeMap::new());
+        let failed = &by_service(&statuses, &versions)["web@.service"];
+        assert_eq!(failed.current.to_string(), "1 of 10 (10.0%)");
     }
 }

@@ -27,11 +27,11 @@ use std::path::Path;
 
 use api_types::v2::{CheckRequest, CheckedFile, FileProblem};
 use client::{Client, ClientError};
+use terminal::output;
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 
 use crate::files::{DirectoryFiles, is_added_drop_in};
-use crate::output;
 
 /// The units that a directory describes.
 type Units = BTreeMap<UnitName, DesiredUnit>;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use api_types::v2::Cordon;
+use terminal::format::MachineAddresses;
+use terminal::{output, table};
 
 use crate::args::TableOptions;
-use crate::format::MachineAddresses;
-use crate::{output, table};
 
 /// Columns that are accepted and not listed in messages.
 const DEPRECATED: [&str; 1] = ["tmachine"];

@@ -55,10 +55,10 @@ use std::process::ExitCode;
 
 use api_types::v1;
 use clap::Subcommand;
+use terminal::output;
 
 use crate::args::{Cli, Ignored};
 use crate::connect::connect;
-use crate::output;
 use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
 use crate::wait::Goal;
 

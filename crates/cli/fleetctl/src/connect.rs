@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use client::{Client, ClientError, ClientOptions, Connector, Direct, TlsError};
+use terminal::{format, output};
 use tokio::time::timeout;
 
 use crate::args::GlobalOptions;
 use crate::known_members;
 use crate::server_selection::Servers;
 use crate::ssh::Ssh;
-use crate::{format, output};
 
 /// Maximum time to read the names of the machines.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,14 +18,15 @@ use client::{Client, ClientError};
 use model::DesiredState;
 use model::deployment::{CredentialAction, Phase};
 use model::text::shell_word;
+use terminal::format::MachineAddresses;
+use terminal::output;
 use unit_directory::Refusal;
 
 use crate::args::Blocking;
 use crate::earlier_release::apply as earlier_release;
-use crate::format::MachineAddresses;
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::{Goal, Wait};
-use crate::{output, overrides, wait};
+use crate::{overrides, wait};
 
 pub(crate) use git::commit;
 

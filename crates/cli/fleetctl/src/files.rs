@@ -34,10 +34,10 @@ use model::requirements::check_named_paths;
 use model::resources::format_size;
 use quadlet::{BuildContext, Quadlet};
 use tempfile::TempPath;
+use terminal::output;
 use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::output;
 pub(crate) use changes::describe_changes;
 pub(crate) use directory::{
     DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,

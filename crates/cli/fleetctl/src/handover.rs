@@ -2,8 +2,7 @@
 //! (`MoveOrder=start-first`), or until that has fetched their files.
 
 use api_types::v2::UnitStatus;
-
-use crate::format;
+use terminal::format;
 
 /// The ID of the previous machine of a unit, if the unit is still active there.
 pub(crate) fn previous_machine(status: &UnitStatus) -> Option<&str> {

@@ -6,9 +6,8 @@ use clap::ValueEnum;
 use client::JournalEntry;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-
-use crate::color::Color;
-use crate::escape;
+use model::escape;
+use terminal::color::Color;
 
 /// The output modes of journalctl.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -4,9 +4,9 @@
 use anyhow::Context;
 use clap::Args;
 use client::{Client, ClientError};
+use terminal::output;
 
 use crate::machines::{self, MachineRef};
-use crate::output;
 
 /// The machine arguments of a command.
 #[derive(Debug, Args)]

@@ -7,8 +7,7 @@ use anyhow::{anyhow, bail};
 use api_types::v1;
 use api_types::v2::{LostMachine, MachineSummary};
 use client::{Client, ClientError};
-
-use crate::format;
+use terminal::format;
 
 /// The ID and address of a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use anyhow::Context;
 use api_types::v2::UnitStatus;
 use client::{Client, OrdersUnsupported, put_error};
 use model::{DesiredState, Order, Verb};
+use terminal::output;
 
 use crate::activated::is_activated;
 use crate::args::Blocking;
-use crate::output;
 use crate::wait::{Goal, Wait};
 
 /// Has the cluster restart, reload or stop units, and waits for them. Returns the names of the units

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use api_types::v1;
 use api_types::v2::Orphan;
 use model::DesiredState;
+use terminal::format;
 
-use crate::format;
 use crate::transfer::ImportCandidate;
 
 /// Describes orphans and what to do about them. `None` if there are none.

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::v2::Override;
 use client::Client;
-
-use crate::{format, output};
+use terminal::{format, output};
 
 /// The number of drop-ins that `apply` names.
 const MAX_NAMED: usize = 20;

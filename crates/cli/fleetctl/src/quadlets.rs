@@ -20,13 +20,14 @@ use anyhow::Context;
 use api_types::v2::FileProblem;
 use client::{Client, ClientError, unit_file};
 use quadlet::{MountSource, Quadlet, QuadletName, REGISTRY_LOGIN, with_pinned_image};
+use terminal::output;
 use unit_directory::{
     FileKind, Found, PresentUnit, QuadletReport, SourceFile, Surroundings, is_quadlet_source,
     translate_quadlets,
 };
 use unitfile::UnitName;
 
-use crate::{local_file, output};
+use crate::local_file;
 pub(crate) use arguments::{LocalQuadlets, find_service, read_siblings, with_members, with_needed};
 pub(crate) use generator::for_systemd;
 pub(crate) use images::Pulls;

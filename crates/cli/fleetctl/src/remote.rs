@@ -6,11 +6,11 @@ use std::process::{ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use terminal::output;
 use tokio::process::{Child, Command};
 
 use crate::interruption::Interruption;
 use crate::machines::MachineRef;
-use crate::output;
 use crate::ssh::{Destination, Ssh, quote};
 
 /// The exit code of ssh when it cannot connect.

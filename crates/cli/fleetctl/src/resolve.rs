@@ -12,13 +12,13 @@ use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global, unit_file};
 use model::requirements::instance_file;
 use model::{DesiredState, requirements};
+use terminal::output;
 use unit_directory::Scope;
 use unitfile::{UnitFile, UnitName};
 
 use crate::credentials::CredentialVersions;
 use crate::files::LocalTrees;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::output;
 use crate::quadlets::LocalQuadlets;
 use crate::unit_argument::UnitArgument;
 use crate::variables::check_replacement;

@@ -15,10 +15,10 @@ use anyhow::{Context, bail};
 use client::{Address, Credentials, DEFAULT_ENDPOINT, Endpoint, TlsOptions};
 use identity::{UserFile, tls};
 use nix::unistd::{AccessFlags, access};
+use terminal::output;
 
 use crate::args::{GlobalOptions, tilde};
 use crate::known_members::KnownMembers;
-use crate::output;
 
 /// The directory of the user files.
 const USER_FILES: &str = "~/.config/fleetctl";

@@ -13,13 +13,14 @@ use futures_util::{StreamExt, stream};
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
 use model::{DesiredState, Rollout};
+use terminal::output;
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
+use crate::earlier_release;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
 use crate::wait::{Goal, Wait, request_refused, success_message};
-use crate::{earlier_release, output};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {

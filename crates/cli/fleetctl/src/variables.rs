@@ -7,13 +7,13 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use client::Client;
 use model::deployment::VariableNames;
+use terminal::output;
 use unit_directory::{
     FileKind, Placeholder, SourceFile, Variables, environment_warnings, placeholders,
 };
 use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::output;
 
 /// Words of Go's templates, as in `docker inspect --format`.
 const GO_KEYWORDS: [&str; 2] = ["end", "else"];

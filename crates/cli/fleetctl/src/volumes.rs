@@ -3,8 +3,9 @@
 use anyhow::{Context, bail};
 use api_types::v2::{Volume, VolumeAction, VolumeReply, VolumeRequest, VolumeState, Volumes};
 use client::Client;
+use terminal::{format, output};
 
-use crate::{format, output, timestamp};
+use crate::timestamp;
 
 /// Returns the volumes of the namespace.
 ///

@@ -31,9 +31,8 @@ use api_types::v2::{PutResult, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
 use model::{Order, Verb};
 use outcome::{FailureCause, Machine, Reason, Success, TrackedUnit};
+use terminal::{format, output};
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use crate::{format, output};
 
 pub(crate) use deployment::{until_deployment_begins, until_deployment_ends};
 use failure::Failure;

@@ -9,12 +9,12 @@ use client::Client;
 use model::Requirements;
 use model::files::{DIRECTORY, Entry};
 use model::requirements::{FILES, SECTION};
+use terminal::format::short_id;
+use terminal::output::error_chain;
 use unit_directory::{FileKind, SourceFile};
 use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets, parse_source};
 
 use crate::files::{DirectoryFiles, FileType, LocalTree, UnitFiles};
-use crate::format::short_id;
-use crate::output::error_chain;
 use uses::Use;
 
 /// How many files with the same kind of problem are named for one unit.

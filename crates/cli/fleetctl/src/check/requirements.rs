@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::v2::FileProblem;
 use model::requirements::{FilesError, SECTION};
+use terminal::output::error_chain;
 use unit_directory::{
     DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
 };
@@ -11,7 +12,6 @@ use unitfile::{ParseErrorKind, UnitName, drop_in_targets, parse_source};
 
 use super::Units;
 use crate::files::is_added_drop_in;
-use crate::output::error_chain;
 
 /// How many problems of one file are reported.
 const MAX_PER_FILE: usize = 20;

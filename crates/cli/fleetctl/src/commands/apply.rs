@@ -9,6 +9,7 @@ use clap::Args;
 use client::Client;
 use model::limits;
 use model::requirements::VOLUME_BACKUP;
+use terminal::output;
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
@@ -18,7 +19,7 @@ use crate::files::DirectoryFiles;
 use crate::quadlets::{Pulls, Quadlets};
 use crate::source_files::read_source_files;
 use crate::variables::{UsedVariables, VariableOptions, remembered_variables};
-use crate::{deployment, namespace, output, volumes};
+use crate::{deployment, namespace, volumes};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]

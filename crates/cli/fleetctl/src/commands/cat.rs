@@ -7,10 +7,11 @@ use clap::Args;
 use client::{Client, unit_file};
 use model::credentials::without_credential_versions;
 use model::files::without_files_version;
+use terminal::output;
 
 use crate::similar_units::with_similar_units;
 use crate::unit_argument::find_argument;
-use crate::{output, wait};
+use crate::wait;
 
 /// Print a unit file
 #[derive(Debug, Args)]

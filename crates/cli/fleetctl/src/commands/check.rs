@@ -9,6 +9,7 @@ use api_types::v2::{ApplyRequest, DirectoryFile};
 use clap::Args;
 use client::Client;
 use model::text::shell_word;
+use terminal::output;
 use unit_directory::{
     CREDENTIALS, FileKind, Refusal, SourceFile, UnitDirectory, is_quadlet_source,
     missing_credential,
@@ -20,7 +21,7 @@ use crate::files::DirectoryFiles;
 use crate::quadlets::{Quadlets, read_siblings};
 use crate::source_files::{read_named_files, read_source_files};
 use crate::variables::VariableOptions;
-use crate::{deployment, namespace, output};
+use crate::{deployment, namespace};
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]

@@ -21,10 +21,11 @@ mod user;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use terminal::output;
 
+use crate::USAGE_ERROR;
 use crate::args::{Cli, GlobalOptions};
 use crate::connect::{connect, connect_to_this_machine};
-use crate::{USAGE_ERROR, output};
 
 /// Create a cluster; manage its members, users and backups
 #[derive(Debug, Args)]

@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::Args;
 use clap_complete::Shell;
+use terminal::output;
 
 use crate::args::Cli;
-use crate::output;
 
 /// Print shell completions
 #[derive(Debug, Args)]

@@ -8,11 +8,12 @@ use api_types::v2::Cordon;
 use clap::Args;
 use client::Client;
 use model::format_time_span;
+use terminal::output;
 
 use super::exit_code;
 use crate::args::values;
 use crate::machine_selection::{MachineArguments, report_failure, select};
-use crate::{machines, output};
+use crate::machines;
 
 /// Keep new units off machines
 #[derive(Debug, Args)]

@@ -11,13 +11,14 @@ use clap::{Args, Subcommand};
 use client::{Client, unit_file};
 use model::credentials::{used_credentials, with_credential_versions};
 use model::limits::CREDENTIAL;
+use terminal::format::or_dash;
+use terminal::{output, table};
 use unitfile::UnitFile;
 
 use super::exit_code;
 use crate::args::{Blocking, OutputFormat};
-use crate::format::or_dash;
 use crate::unit_changes::replace_files;
-use crate::{local_file, output, table, timestamp};
+use crate::{local_file, timestamp};
 
 /// Manage the configuration files and secrets that units read
 #[derive(Debug, Args)]

@@ -9,14 +9,15 @@ use anyhow::{Context, ensure};
 use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::{Client, ClientError};
+use terminal::{format, output};
 use unitfile::UnitName;
 
 use super::stop_unload::Options;
 use super::{exit_code, unit_arguments};
 use crate::args::Blocking;
+use crate::deployment;
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
 use crate::unit_changes::destroy_units;
-use crate::{deployment, format, output};
 
 /// Stop and delete units
 #[derive(Debug, Args)]

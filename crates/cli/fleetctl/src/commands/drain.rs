@@ -9,10 +9,12 @@ use api_types::v2::{Cordon, StopWait};
 use clap::Args;
 use client::{Client, UnitWatch};
 use outcome::drain_outcome;
+use terminal::output;
 use tokio::time::{Instant, interval};
 
 use super::cordon::Reason;
 use super::exit_code;
+use crate::USAGE_ERROR;
 use crate::args::values;
 use crate::earlier_release::machine_before;
 use crate::earlier_release::operations::cordon_for_deadline;
@@ -20,7 +22,6 @@ use crate::handover::still_running_note;
 use crate::machine_selection::{MachineArguments, report_failure, select};
 use crate::machines::{self, MachineRef};
 use crate::wait::name;
-use crate::{USAGE_ERROR, output};
 
 /// Cordon machines and move their units to other machines
 #[derive(Debug, Args)]

@@ -8,14 +8,15 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
 use model::event::EventKind;
+use terminal::format::{machine_id, or_dash, unit_count, with_names};
+use terminal::output;
+use terminal::table::GrowingTable;
 
 use crate::args::{OutputFormat, PointInTime, values};
 use crate::columns::{self, Column, Context};
-use crate::format::{machine_id, or_dash, unit_count, with_names};
 use crate::machines::has_name;
-use crate::table::GrowingTable;
+use crate::timestamp;
 use crate::unit_argument::possible_names;
-use crate::{output, timestamp};
 
 /// Show events of units and machines
 #[derive(Debug, Args)]

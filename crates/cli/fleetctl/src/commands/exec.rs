@@ -1,6 +1,6 @@
 //! `fleetctl exec UNIT [COMMAND...]`: runs a command as a unit runs.
 
-mod terminal;
+mod tty;
 
 use std::io;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use crate::machines;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use terminal::RawTerminal;
+use tty::RawTerminal;
 
 /// What a shell reports for a program that has written to a closed pipe.
 const BROKEN_PIPE: u8 = 141;
@@ -53,7 +53,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(text) => machines::find_live(client, text).await?.id,
         None => String::new(),
     };
-    let terminal = terminal::describe().filter(|_| !options.no_terminal);
+    let terminal = tty::describe().filter(|_| !options.no_terminal);
     let has_terminal = terminal.is_some();
     let command = options.command.clone();
     let context = || format!("Error running a command in {unit}");
@@ -74,7 +74,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let status = tokio::select! {
         status = print_output(&mut command) => status,
         Err(error) = send_input(&input) => Err(anyhow!(error).context("cannot read the input")),
-        status = terminal::interruption(), if has_terminal => Ok(status?),
+        status = tty::interruption(), if has_terminal => Ok(status?),
     };
     Ok(status.with_context(context)?.into())
 }

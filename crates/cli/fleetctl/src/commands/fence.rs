@@ -6,9 +6,10 @@ use anyhow::{Context, ensure};
 use api_types::v2::FenceOutcome;
 use clap::Args;
 use client::Client;
+use terminal::{format, output, table};
 
 use super::exit_code;
-use crate::{format, machines, output, table};
+use crate::machines;
 
 /// Check how lost machines are switched off
 #[derive(Debug, clap::Subcommand)]

@@ -6,9 +6,9 @@ use anyhow::{Context, bail};
 use api_types::v2::{MachineSummary, StickyUnit};
 use clap::Args;
 use client::Client;
+use terminal::{format, output};
 
 use crate::machines::{self, NotFound};
-use crate::{format, output};
 
 /// Give up lost machines and reschedule their units
 #[derive(Debug, Args)]

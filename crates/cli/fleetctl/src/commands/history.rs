@@ -7,13 +7,14 @@ use api_types::v2::{Deployment, Rollout, UnitVersion};
 use clap::Args;
 use client::{Client, ClientError};
 use model::rollout::TargetState;
+use terminal::format::or_dash;
+use terminal::{output, table};
 use unitfile::UnitName;
 
 use crate::args::OutputFormat;
-use crate::format::or_dash;
 use crate::similar_units::unit_not_found;
+use crate::timestamp;
 use crate::unit_argument::find_argument;
-use crate::{output, table, timestamp};
 
 /// Show the deployments of a set, or the versions of a unit
 #[derive(Debug, Args)]

@@ -8,15 +8,16 @@ use api_types::v1;
 use clap::{Args, ValueEnum};
 use client::{Client, put_error};
 use model::DesiredState;
+use terminal::{output, table};
 
 use super::exit_code;
 use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
 use crate::files::LocalTrees;
+use crate::orphans;
 use crate::server_selection::Servers;
 use crate::transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
-use crate::{orphans, output, table};
 
 /// Import the units of another cluster or of an export
 #[derive(Debug, Args)]

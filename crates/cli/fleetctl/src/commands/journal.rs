@@ -9,15 +9,16 @@ use anyhow::{Context, bail};
 use api_types::v2::JournalRequest;
 use clap::Args;
 use client::{Client, ClientError, JournalItem, JournalStream};
+use terminal::{format, output};
 use unitfile::UnitName;
 
 use crate::args::{PointInTime, SshPort, values};
 use crate::connect::Connection;
 use crate::earlier_release::machine_before;
 use crate::journal_format::JournalMode;
+use crate::machines;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::{UnitArgument, find_arguments};
-use crate::{format, machines, output};
 use printer::Printer;
 
 /// Show the journal of units, from all machines

@@ -6,11 +6,11 @@ use anyhow::Context as _;
 use api_types::v2::Endpoint;
 use clap::Args;
 use client::Client;
+use terminal::format::{machine_id, or_dash};
+use terminal::output;
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
-use crate::format::{machine_id, or_dash};
-use crate::output;
 use crate::similar_units::checked_names;
 
 /// List the addresses and ports of running units

@@ -14,12 +14,13 @@ use api_types::v1::Machine;
 use api_types::v2::{Cordon, Instability, LostMachine};
 use clap::Args;
 use client::{Client, ClientError};
+use model::escape;
 use model::format_time_span;
+use terminal::format::{machine_id, or_dash, short_id, unit_count};
+use terminal::{format, output};
 
 use crate::args::{Ignored, OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
-use crate::format::{machine_id, or_dash, short_id, unit_count};
-use crate::{escape, format, output};
 
 /// List machines
 #[derive(Debug, Args)]

@@ -6,11 +6,12 @@ use anyhow::Context as _;
 use api_types::v2::{Deployment, Set};
 use clap::Args;
 use client::Client;
+use terminal::format::or_dash;
+use terminal::output;
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
-use crate::format::or_dash;
-use crate::{output, timestamp};
+use crate::timestamp;
 
 /// List the sets that apply has created, with their latest deployments
 #[derive(Debug, Args)]

@@ -6,13 +6,14 @@ use anyhow::Context as _;
 use api_types::v1;
 use clap::Args;
 use client::{Client, is_global, unit_file};
+use terminal::format::{MachineAddresses, or_dash};
+use terminal::output;
 use unitfile::UnitFile;
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context};
-use crate::format::{MachineAddresses, or_dash};
 use crate::unit_argument::{is_selected, parse_arguments};
-use crate::{output, wait};
+use crate::wait;
 
 /// List unit files and their desired states
 #[derive(Debug, Args)]

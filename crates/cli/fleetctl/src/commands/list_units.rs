@@ -18,14 +18,15 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::{Client, unit_file};
 use model::{Activity, Requirements};
+use terminal::format::{MachineAddresses, or_dash, unit_count};
+use terminal::output;
 use unitfile::UnitName;
 
 use self::filter::Filter;
 use self::row::{PENDING, Row};
 use crate::args::{OutputFormat, TableOptions};
 use crate::columns::{self, Column, Context, is_selected};
-use crate::format::{MachineAddresses, or_dash, unit_count};
-use crate::{orphans, output};
+use crate::orphans;
 
 /// List units and their states on each machine
 #[derive(Debug, Args)]

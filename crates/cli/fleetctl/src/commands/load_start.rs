@@ -7,10 +7,10 @@ use api_types::v2::{MachineUnitState, UnitStatus};
 use clap::Args;
 use client::Client;
 use model::{ActiveState, Activity};
+use terminal::output;
 
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};
-use crate::output;
 use crate::quadlets::{with_members, with_needed};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};

@@ -10,13 +10,14 @@ use api_types::v2::{StickyUnit, UnitStatus};
 use clap::Args;
 use client::{Client, UnitWatch};
 use outcome::{Success, TrackedUnit, goal_after_move, move_outcome};
+use terminal::{format, output};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::handover::still_running_note;
+use crate::machines;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::wait::{Progress, name, now};
-use crate::{format, machines, output};
 
 /// Move a unit to another machine, together with the units tied to it
 #[derive(Debug, Args)]

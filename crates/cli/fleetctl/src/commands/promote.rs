@@ -6,10 +6,11 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 use model::deployment::Progress;
+use terminal::output;
 
 use super::exit_code;
 use crate::args::Blocking;
-use crate::{deployment, output};
+use crate::deployment;
 
 /// Continue a deployment that "apply --canary" has paused
 #[derive(Debug, Args)]

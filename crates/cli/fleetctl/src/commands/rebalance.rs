@@ -7,13 +7,14 @@ use api_types::v2::{Rebalance, Rebalancing};
 use clap::Args;
 use client::Client;
 use model::operation::REBALANCE;
+use terminal::format::MachineAddresses;
+use terminal::{output, table};
 
 use super::exit_code;
 use crate::args::OutputFormat;
-use crate::format::MachineAddresses;
+use crate::earlier_release;
 use crate::interruption::{self, Interruption};
 use crate::wait::until_operation_ends;
-use crate::{earlier_release, output, table};
 
 /// Plan moves that balance the load of the machines, and make them with --apply
 #[derive(Debug, Args)]

@@ -8,12 +8,13 @@ use api_types::v2::{Reboot, RebootRequest};
 use clap::{ArgGroup, Args};
 use client::{Client, ClientError};
 use model::maintenance::REBOOT_JOB;
+use terminal::format::MachineAddresses;
+use terminal::output;
 use tokio::time::{Instant, sleep};
 
 use crate::args::values;
-use crate::format::MachineAddresses;
 use crate::machine_selection::{MachineArguments, select};
-use crate::{machines, output};
+use crate::machines;
 
 /// Reboot machines one at a time, and move their units away and back
 #[derive(Debug, Args)]

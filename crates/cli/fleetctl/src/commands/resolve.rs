@@ -6,10 +6,10 @@ use anyhow::Context as _;
 use api_types::v2::{NamedUnit, Resolution};
 use clap::Args;
 use client::Client;
+use terminal::format::{machine_id, or_dash};
+use terminal::{output, table};
 
 use crate::args::OutputFormat;
-use crate::format::{machine_id, or_dash};
-use crate::{output, table};
 
 /// Show the addresses and ports of a name in fleet.internal, and why it has them
 #[derive(Debug, Args)]

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use clap::Args;
 use client::Client;
 use model::{DesiredState, Verb};
+use terminal::output;
 
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
 use crate::earlier_release::restart::restart_all;
 use crate::orders::give_order;
-use crate::output;
 use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
 use crate::similar_units::{unit_not_found, with_similar_units};
 use crate::unit_argument::expand_patterns;

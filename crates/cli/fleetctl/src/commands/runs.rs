@@ -8,12 +8,13 @@ use api_types::v2::UnitRun;
 use clap::Args;
 use client::Client;
 use model::run::MAX_RUNS;
+use terminal::color::Color;
+use terminal::format::{duration, machine_id, or_dash};
+use terminal::{output, table, terminal_table};
 
 use crate::args::{OutputFormat, TableOptions};
-use crate::color::Color;
-use crate::format::{duration, machine_id, or_dash};
 use crate::similar_units::checked_names;
-use crate::{output, table, terminal_table, timestamp};
+use crate::timestamp;
 
 /// Show the last runs of jobs and their results
 #[derive(Debug, Args)]

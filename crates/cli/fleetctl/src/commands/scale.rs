@@ -9,13 +9,14 @@ use api_types::v2::{ScaleRequest, Scaled};
 use clap::Args;
 use client::{Client, ClientError};
 use model::operation::{Action, Progress};
+use terminal::output;
 use unitfile::UnitName;
 
 use super::exit_code;
 use crate::args::Blocking;
+use crate::earlier_release;
 use crate::unit_argument::find_argument;
 use crate::wait::{Goal, request_refused, until_operation_ends, wait_limit};
-use crate::{earlier_release, output};
 
 /// How long a command that does not wait gives the leader to remove instances.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(10);

@@ -7,17 +7,19 @@ use api_types::v1;
 use api_types::v2::UnitReport;
 use clap::Args;
 use client::{Client, ClientError, unit_file};
+use model::escape;
 use model::glob;
 use model::requirements::ADDRESS;
+use terminal::color::{self, Color};
+use terminal::output;
 
 use super::why;
 use crate::args::{IgnoredBlocking, SshPort};
-use crate::color::{self, Color};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::{UnitArgument, find_arguments, instances_pattern};
-use crate::{escape, output, remote, wait};
+use crate::{remote, wait};
 
 /// Show the systemd status of units
 #[derive(Debug, Args)]

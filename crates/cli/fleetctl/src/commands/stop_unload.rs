@@ -8,16 +8,17 @@ use api_types::v2::UnitStatus;
 use clap::Args;
 use client::{Client, ClientError, UnitWatch};
 use model::{DesiredState, Verb};
+use terminal::output;
 use unitfile::UnitName;
 
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::orders::give_order;
+use crate::orphans;
 use crate::unit_argument::{UnitArgument, expand_patterns};
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::Goal;
-use crate::{orphans, output};
 
 /// Stop units; they stay scheduled
 #[derive(Debug, Args)]

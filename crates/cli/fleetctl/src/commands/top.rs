@@ -8,14 +8,16 @@ use anyhow::{Context, bail};
 use api_types::v2::{Figures, Load, MachineLoad, UnitLoad};
 use clap::{Args, ValueEnum};
 use client::{Client, ClientError, MachineNames};
+use model::escape;
+use terminal::color::Color;
+use terminal::format::short_id;
+use terminal::output;
+use terminal::terminal_table::{self, Row};
 
 use super::exit_code;
 use crate::args::OutputFormat;
-use crate::color::Color;
-use crate::format::short_id;
+use crate::machines;
 use crate::similar_units::checked_names;
-use crate::terminal_table::{self, Row};
-use crate::{escape, machines, output};
 
 /// The period whose load is shown.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -13,10 +13,10 @@ use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
 use hyper::{StatusCode, Uri};
+use terminal::output;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-use crate::output;
 use proxy::Proxy;
 use sessions::Audience;
 

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use client::Client;
+use terminal::output;
 
 use super::exit_code;
 use crate::machine_selection::{MachineArguments, report_failure, select};
-use crate::{machines, output};
+use crate::machines;
 
 /// Allow new units on machines again
 #[derive(Debug, Args)]

@@ -7,6 +7,7 @@ use api_types::v2::{UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
 use client::{Client, ClientError};
 use model::text::shell_word;
+use terminal::output;
 use unit_directory::UndoError;
 use unitfile::UnitName;
 
@@ -16,7 +17,7 @@ use crate::args::Blocking;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
 use crate::unit_changes::{follow_replacements, replace_files};
-use crate::{deployment, earlier_release, output};
+use crate::{deployment, earlier_release};
 
 /// Return a set to an earlier deployment, or units to an earlier version
 #[derive(Debug, Args)]

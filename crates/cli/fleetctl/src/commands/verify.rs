@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::output;
+use terminal::output;
 
 pub(crate) fn run() -> ExitCode {
     output::eprint("Command \"verify\" is deprecated, DEPRECATED - No longer works");

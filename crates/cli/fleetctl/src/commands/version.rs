@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::output;
+use terminal::output;
 
 pub(crate) fn run() -> ExitCode {
     output::print(concat!("fleetctl version ", env!("CARGO_PKG_VERSION")));

@@ -9,16 +9,17 @@ use api_types::v2::{Simulation, SimulationRequest};
 use clap::Args;
 use client::{Client, unit_file, unit_options};
 use model::format_time_span;
+use terminal::format::{self, MachineAddresses};
+use terminal::{output, table};
 use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
 use crate::args::OutputFormat;
 use crate::files::LocalTrees;
-use crate::format::{self, MachineAddresses};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::machines;
 use crate::resolve::{FileAction, find_units};
 use crate::unit_argument::{UnitArgument, find_arguments};
-use crate::{machines, output, table};
 
 /// Simulate lost, drained or added machines and new units
 #[derive(Debug, Args)]

@@ -10,12 +10,13 @@ use api_types::v2::{
 use clap::Args;
 use client::Client;
 use model::{DesiredState, HealthStatus, format_time_span};
+use terminal::{format, output, table};
 
 use crate::args::OutputFormat;
 use crate::handover::{how_to_keep, previous_machine};
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::{format, orphans, output, overrides, table};
+use crate::{orphans, overrides};
 
 /// Explain why a unit runs on its machine, or why it is pending
 #[derive(Debug, Args)]

@@ -6,8 +6,8 @@ use api_types::v2::{Deployment, UnitStatus};
 use client::Client;
 use model::deployment::Action;
 use model::failed_checks::FailedChecks;
+use terminal::output;
 
-use crate::output;
 use crate::unit_argument::service_of;
 
 /// How many statuses one request reads.

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Deployment, DeploymentUnit};
 use model::deployment::Action;
+use terminal::format::{MachineAddresses, names, or_dash};
+use terminal::table;
 
-use crate::format::{MachineAddresses, names, or_dash};
-use crate::table;
 use crate::unit_argument::service_of;
 
 /// The actions that the summary counts, in its order.

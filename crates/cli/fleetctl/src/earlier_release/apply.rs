@@ -11,13 +11,13 @@ use client::{Client, ClientError, unit_file};
 use deployment_plan::Origin;
 use model::deployment::{Action, CredentialAction, DeployedUnit};
 use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
+use terminal::output;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
 use unitfile::{Hash, UnitName};
 
 use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::args::Blocking;
 use crate::deployment::{credentials, print_plan, warn_of_overrides};
-use crate::output;
 
 /// A directory with what the API tells about the cluster.
 struct Comparison<'a> {

@@ -4,12 +4,12 @@ use anyhow::Context;
 use api_types::v2::{Cordon, PlannedMove};
 use client::{Client, ClientError, unit_file};
 use model::{DesiredState, requirements};
+use terminal::output;
 use unitfile::UnitName;
 
 use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::args::Blocking;
 use crate::commands::move_unit::move_and_wait;
-use crate::output;
 
 /// Starts and removes instances. Returns whether that has succeeded, and `Instances=` of the template.
 pub(crate) async fn scale(

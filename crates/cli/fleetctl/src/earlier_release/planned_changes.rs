@@ -6,11 +6,11 @@ use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global};
 use model::rollout::DEFAULT_SETTLE_TIME;
 use model::{DesiredState, Requirements};
+use terminal::output;
 use unitfile::{UnitFile, UnitName};
 
 use super::followers::Followers;
 use crate::args::Blocking;
-use crate::output;
 use crate::unit_changes::{UnitChange, apply_changes, destroy_units, send_changes, settle_time};
 use crate::wait::Goal;
 
@@ -64,7 +64,7 @@ pub(super) async fn make_changes(
         .collect();
     if !put_units(client, &puts, blocking).await? {
         if !removals.is_empty() {
-            let names = crate::format::names(&removals);
+            let names = terminal::format::names(&removals);
             output::eprint(&format!("Not removed, because other units failed: {names}"));
         }
         return Ok(false);

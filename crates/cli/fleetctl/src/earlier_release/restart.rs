@@ -8,11 +8,11 @@ use anyhow::{Context, bail};
 use api_types::v2::{MachineUnitState, UnitStatus};
 use client::{Client, ClientError, UnitWatch};
 use model::DesiredState;
+use terminal::output;
 use tokio::time::timeout;
 
 use crate::activated::is_activated;
 use crate::args::Blocking;
-use crate::output;
 use crate::resolve::ResolvedUnit;
 use crate::unit_changes::{UnitChange, apply_changes, send_changes};
 use crate::wait::Goal;

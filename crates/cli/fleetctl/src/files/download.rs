@@ -10,9 +10,9 @@ use anyhow::Context;
 use client::Client;
 use model::content::{Content, Digest, Part};
 use model::files::{Entry, Manifest};
+use terminal::output;
 
 use super::{LocalTree, format_bar};
-use crate::output;
 
 /// Gets a manifest from the cluster.
 ///

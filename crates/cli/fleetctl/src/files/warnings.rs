@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use model::content::Digest;
 use model::files::DIRECTORY;
 use quadlet::QuadletName;
+use terminal::format::names;
+use terminal::output;
 
 use super::{DirectoryFiles, FileType, LocalTree, mounts};
-use crate::format::names;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::output;
 
 /// The directories in which a machine may have an interpreter.
 const SYSTEM_DIRECTORIES: [&str; 7] = [

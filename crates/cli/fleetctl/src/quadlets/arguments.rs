@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use client::{Client, ClientError};
 use quadlet::{Quadlet, QuadletName, with_pinned_image};
+use terminal::output;
 use unit_directory::{FileKind, SourceFile, is_quadlet_source};
 use unitfile::{UnitFile, UnitName};
 
@@ -14,8 +15,8 @@ use super::images::{self, Pulls};
 use super::{Quadlets, parse_source, present_units, quadlet_of};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::namespace;
 use crate::unit_argument::UnitArgument;
-use crate::{namespace, output};
 
 /// Reads the Quadlets of a directory and their drop-ins, without those of sub-directories.
 pub(crate) fn read_siblings(directory: &Path) -> Vec<SourceFile> {

@@ -3,11 +3,11 @@
 use api_types::v2::{CheckedFile, FileProblem, QuadletCheckRequest};
 use client::{Client, ClientError};
 use quadlet::Quadlet;
+use terminal::output;
 use unit_directory::SourceFile;
 use unitfile::{UnitFile, parse_source};
 
 use super::quadlet_of;
-use crate::output;
 
 /// How many Quadlets one request has.
 const BATCH: usize = 50;

@@ -3,9 +3,8 @@
 use api_types::v2::ImageRequest;
 use client::Client;
 use quadlet::{Quadlet, QuadletKind};
+use terminal::output;
 use unitfile::UnitName;
-
-use crate::output;
 
 /// Names each `VOLUME` of a container's image that has no mount. An image that no machine has is skipped.
 pub(super) async fn warn(client: &Client, unit: &UnitName, quadlet: &Quadlet) {

@@ -8,11 +8,12 @@ use api_types::v2::{ImageRequest, PullState};
 use client::{Client, ClientError};
 use model::requirements::{NAMESPACE, SECTION};
 use quadlet::{Quadlet, with_pinned_image};
+use terminal::format::short_id;
+use terminal::output;
 use unit_directory::PresentUnit;
 use unitfile::UnitName;
 
-use crate::format::short_id;
-use crate::{namespace, output};
+use crate::namespace;
 
 /// The status of the answer that no machine has podman.
 const NO_PODMAN: u16 = 409;

@@ -9,9 +9,9 @@ use std::process::{Command, ExitCode};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getppid};
+use terminal::{confirm, output};
 
 use super::host_key;
-use crate::{confirm, output};
 
 /// Selects the helper that a fleetctl process is to run.
 const HELPER_VARIABLE: &str = "FLEETCTL_HELPER";

@@ -5,11 +5,11 @@
 
 use std::sync::{Arc, Mutex};
 
+use terminal::output;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::task::JoinHandle;
 
 use super::SshError;
-use crate::output;
 
 /// The stderr of an ssh process. Cheap to clone.
 #[derive(Debug, Clone, Default)]

@@ -9,14 +9,14 @@ use client::{Client, ClientError};
 use model::DesiredState;
 use model::deployment::{Action, Phase, Progress};
 use outcome::{FailureCause, Reason, Success, machine_count};
+use terminal::format::{self, MachineAddresses, names};
+use terminal::output;
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
 use super::progress::{self, STALL_TIME};
 use super::{Goal, services, statuses, success_message, wait_limit};
 use crate::connect::read_machine_names;
-use crate::format::{self, MachineAddresses, names};
-use crate::output;
 use crate::unit_argument::{is_template, service_of};
 
 /// How long a command that does not wait gives the leader to begin.

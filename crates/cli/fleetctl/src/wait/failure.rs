@@ -5,9 +5,9 @@ use std::fmt::Display;
 
 use client::Client;
 use outcome::{FailureCause, Goal};
+use terminal::{format, output};
 
 use super::name;
-use crate::{format, output};
 
 /// A unit that did not reach its goal.
 #[derive(Debug, Clone, PartialEq, Eq)]

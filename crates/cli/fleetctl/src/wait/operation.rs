@@ -6,14 +6,14 @@ use api_types::v2::{Operation, OperationStep, UnitStatus};
 use client::{Client, ClientError};
 use model::operation::{Action, Progress, State};
 use outcome::{FailureCause, Reason};
+use terminal::format::{MachineAddresses, names};
+use terminal::output;
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
 use super::progress::{self, STALL_TIME};
 use super::{Goal, statuses, success_message};
-use crate::format::{MachineAddresses, names};
 use crate::handover::still_running_note;
-use crate::output;
 
 /// Prints each step whose progress changes after `requested`, results with `print`. Returns whether the
 /// operation has succeeded; `None` if it still runs after `limit`.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use client::Client;
 use outcome::{Goal, TrackedUnit};
+use terminal::{format, output};
 use tokio::time::Instant;
 
 use super::now;
-use crate::{format, output};
 
 /// Time without progress after which units are reported.
 pub(super) const STALL_TIME: Duration = Duration::from_secs(2);

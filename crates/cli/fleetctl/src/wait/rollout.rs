@@ -7,11 +7,11 @@ use api_types::v2::{PutResult, Rollout, RolloutFailure};
 use client::{Client, ClientError, Watch};
 use model::Verb;
 use outcome::{FollowedRollout, RolloutEvent, machine_count};
+use terminal::format::{MachineAddresses, names, unit_count};
+use terminal::output;
 use tokio::time::Instant;
 
 use super::Goal;
-use crate::format::{MachineAddresses, names, unit_count};
-use crate::output;
 use crate::unit_argument::{is_template, service_of};
 
 /// How long after the settle time of a unit the next change of its rollout may take.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::v2::DeploymentUnit;
 use model::DesiredState;
 use model::deployment::{Action, Progress};
+use terminal::format::names;
 
-use crate::format::names;
 use crate::unit_argument::{is_template, service_of};
 
 /// A unit that changes, with its progress.

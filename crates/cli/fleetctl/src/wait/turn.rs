@@ -8,10 +8,10 @@ use std::time::Duration;
 use api_types::v2::Deployment;
 use client::{Client, ClientError, Watch};
 use model::deployment::{Action, Progress};
+use terminal::output;
 use tokio::time::timeout;
 
 use crate::args::Blocking;
-use crate::output;
 use crate::unit_argument::{UnitArgument, is_selected};
 
 /// How long a deployment may make no progress until a command for existing units goes ahead: it may be

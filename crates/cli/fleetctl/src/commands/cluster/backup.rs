@@ -17,9 +17,9 @@ use model::content::{Content, Part};
 use model::files::Manifest;
 use model::resources::format_size;
 use tempfile::NamedTempFile;
+use terminal::output;
 
 use super::key_file::read_keys;
-use crate::output;
 
 /// Write the cluster's store to a file
 #[derive(Debug, Args)]

@@ -4,11 +4,11 @@ use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
 use identity::{JoinToken, MachineIdentity};
+use terminal::output;
 
 use super::fleet_conf::FleetConf;
 use super::this_machine::{LocalPaths, ThisMachine};
 use super::{installation, token};
-use crate::output;
 
 /// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]

@@ -11,9 +11,9 @@ use nix::errno::Errno;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{AccessFlags, access};
 use tempfile::NamedTempFile;
+use terminal::output;
 
 use super::this_machine::{run, systemctl};
-use crate::output;
 
 /// The text of a file in `unitfiles`.
 macro_rules! unitfile {

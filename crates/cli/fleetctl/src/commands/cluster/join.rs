@@ -12,6 +12,7 @@ use clap::Args;
 use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
+use terminal::output;
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
@@ -20,7 +21,6 @@ use super::probe::Probe;
 use super::this_machine::{LocalPaths, ThisMachine};
 use crate::args::{GlobalOptions, values};
 use crate::connect::{connect_to_this_machine, new_client};
-use crate::output;
 use crate::server_selection::Servers;
 
 /// Make this machine a member of a cluster

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use client::{Client, ClientError};
+use terminal::output;
 use tokio::time::{Instant, sleep};
-
-use crate::output;
 
 /// Maximum time for fleetd to start.
 const TIMEOUT: Duration = Duration::from_secs(60);

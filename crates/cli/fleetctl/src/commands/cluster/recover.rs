@@ -5,9 +5,9 @@ use api_types::v2::Member;
 use clap::Args;
 use client::Client;
 use model::format_time_span;
+use terminal::{confirm, format, output};
 
 use super::new_records;
-use crate::{confirm, format, output};
 
 /// Continue with this machine alone after most members were lost for good
 #[derive(Debug, Args)]

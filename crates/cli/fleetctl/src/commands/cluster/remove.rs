@@ -6,9 +6,9 @@ use anyhow::{Context, bail};
 use api_types::v2::{MachineSummary, Member};
 use clap::Args;
 use client::Client;
+use terminal::{format, output};
 
 use crate::machines::{self, NotFound};
-use crate::{format, output};
 
 /// Remove a machine from the cluster and revoke its certificate
 #[derive(Debug, Args)]

@@ -10,13 +10,13 @@ use client::{Client, ClientError};
 use identity::{KeyPair, UserFile};
 use model::ca_replacement::Phase;
 use nix::unistd::{AccessFlags, access};
+use terminal::{confirm, format, output};
 use tokio::time::{Instant, sleep};
 
 use super::user::add_command;
 use crate::args::GlobalOptions;
 use crate::connect::{connect, new_client};
 use crate::server_selection::Servers;
-use crate::{confirm, format, output};
 
 /// Replace the CA and the keys of all machines, after a backup or a disk has leaked
 #[derive(Debug, Args)]

@@ -10,10 +10,11 @@ use clap::Args;
 use client::{Client, ContentSource, UploadProgress};
 use model::content::Digest;
 use model::resources::format_size;
+use terminal::{confirm, format, output};
 
 use super::key_file::read_keys;
 use super::new_records;
-use crate::{confirm, format, output, timestamp};
+use crate::timestamp;
 
 /// Replace the cluster's store with a backup
 #[derive(Debug, Args)]

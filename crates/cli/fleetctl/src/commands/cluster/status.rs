@@ -4,10 +4,10 @@ use anyhow::Context;
 use api_types::v2::{ClusterStatus, Member, StoreRole};
 use clap::Args;
 use client::Client;
+use terminal::{format, output, table};
 
 use super::releases;
 use crate::args::OutputFormat;
-use crate::{format, output, table};
 
 /// Show the members, and which of them may fail
 #[derive(Debug, Args)]

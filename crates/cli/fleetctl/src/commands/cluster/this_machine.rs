@@ -11,11 +11,10 @@ use client::{Client, ClientError};
 use identity::{MachineIdentity, Subject};
 use model::MachineId;
 use nix::unistd::{AccessFlags, access};
+use terminal::format::short_id;
+use terminal::{format, output};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
-
-use crate::format::short_id;
-use crate::{format, output};
 
 /// Where fleetd keeps its files on this machine.
 #[derive(Debug, Args)]

@@ -6,9 +6,9 @@ use clap::Args;
 use client::Client;
 use identity::JoinToken;
 use model::format_time_span;
+use terminal::output;
 
 use crate::args::values;
-use crate::output;
 
 /// Print the command with which machines join
 #[derive(Debug, Args)]

@@ -7,9 +7,10 @@ use api_types::v2::{Role, User, UserRequest};
 use clap::{Args, Subcommand, ValueEnum};
 use client::{Client, ClientError};
 use identity::{KeyPair, UserFile, check_user_name};
+use terminal::{output, table};
 
 use crate::args::{OutputFormat, values};
-use crate::{output, table, timestamp};
+use crate::timestamp;
 
 /// Manage the people who may use the cluster from elsewhere
 #[derive(Debug, Args)]

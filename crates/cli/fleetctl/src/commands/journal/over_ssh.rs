@@ -4,13 +4,14 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use futures_util::future::try_join_all;
+use terminal::output;
 use unitfile::UnitName;
 
 use super::{Options, last_lines};
 use crate::args::PointInTime;
 use crate::connect::Connection;
 use crate::machines::{MachineRef, machines_of_unit};
-use crate::{output, remote};
+use crate::remote;
 
 pub(super) async fn run(
     cluster: &Connection,

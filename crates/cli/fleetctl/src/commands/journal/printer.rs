@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::io::IsTerminal;
 
 use jiff::tz::TimeZone;
+use terminal::{color, output};
 
 use super::Options;
 use crate::journal_format::Formatter;
-use crate::{color, output};
 
 /// Prints the entries of all machines.
 pub(super) struct Printer {

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use api_types::v2::{LostMachine, MachineSummary};
 use client::Client;
+use terminal::color::Color;
+use terminal::format::{machine_id, or_dash, short_id};
+use terminal::{output, terminal_table};
 
 use super::{cordon_state, describe_duplicate, explain_failure, metadata, retained_units};
-use crate::color::Color;
-use crate::format::{machine_id, or_dash, short_id};
 use crate::machines::add_lost;
-use crate::{output, terminal_table};
 
 /// Prints all machines, first those that need attention.
 ///

@@ -2,11 +2,12 @@
 
 use client::Client;
 use model::Activity;
+use terminal::output;
 
 use super::Options;
 use super::row::{PENDING, Row};
+use crate::machines;
 use crate::unit_argument::{UnitArgument, is_selected, parse_arguments};
-use crate::{machines, output};
 
 /// The load, active and sub states of systemd (`systemctl --state=help`).
 const SYSTEMD_STATES: &str = "loaded not-found bad-setting error masked stub merged \

@@ -4,12 +4,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::text::age;
 use model::{ActiveState, Activity};
+use terminal::color::Color;
+use terminal::format::{machine_id, or_dash};
+use terminal::terminal_table;
 
 use super::row::{PENDING, Row};
 use super::usage;
-use crate::color::Color;
-use crate::format::{machine_id, or_dash};
-use crate::terminal_table;
 
 /// Prints the rows, first those that need attention.
 pub(super) fn print(mut rows: Vec<Row>, full: bool) {

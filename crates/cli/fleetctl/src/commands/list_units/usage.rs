@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use api_types::v2::UnitUsage;
 use client::Client;
+use model::escape;
 use model::resources::format_size;
+use terminal::format::{duration, short_id};
+use terminal::output;
 
 use super::row::Row;
-use crate::format::{duration, short_id};
-use crate::{escape, output};
 
 /// Adds the usage to the rows, and names the machines that do not answer.
 pub(super) async fn add(client: &Client, rows: &mut [Row]) -> anyhow::Result<()> {

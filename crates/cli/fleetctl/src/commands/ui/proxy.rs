@@ -13,11 +13,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use terminal::output;
 use tokio::net::TcpListener;
 
 use super::peer::{self, User};
 use super::sessions::{Audience, Sessions};
-use crate::output;
 
 /// The beginning of the path of a link.
 const LINK: &str = "/enter/";

@@ -4,10 +4,11 @@ use anyhow::Context;
 use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
 use clap::Args;
 use client::Client;
+use terminal::{format, output, table};
 
 use crate::args::OutputFormat;
 use crate::unit_argument::{find_argument, find_arguments};
-use crate::{format, output, table, timestamp, volumes};
+use crate::{timestamp, volumes};
 
 /// Back up the volumes of units now
 #[derive(Debug, Args)]

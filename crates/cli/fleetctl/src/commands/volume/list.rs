@@ -4,12 +4,13 @@ use api_types::v2::Volume;
 use clap::Args;
 use client::Client;
 use model::resources::format_size;
+use terminal::format::{self, or_dash};
+use terminal::{output, table};
 
 use crate::args::OutputFormat;
-use crate::format::{self, or_dash};
 use crate::similar_units::require_unit;
 use crate::unit_argument::{UnitArgument, find_arguments, is_selected};
-use crate::{output, table, timestamp, volumes};
+use crate::{timestamp, volumes};
 
 /// List the volumes with their machines, sizes, replicas and backups
 #[derive(Debug, Default, Args)]

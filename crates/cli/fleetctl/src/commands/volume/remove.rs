@@ -7,8 +7,9 @@ use api_types::v2::{Volume, VolumeAction, VolumeState};
 use clap::Args;
 use client::Client;
 use model::resources::format_size;
+use terminal::{confirm, format, output};
 
-use crate::{confirm, format, machines, output, volumes};
+use crate::{machines, volumes};
 
 /// Delete a volume that no unit uses
 #[derive(Debug, Args)]

@@ -14,10 +14,11 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
 use model::DesiredState;
+use terminal::{confirm, format, output};
 use tokio::time::{sleep, timeout};
 
 use crate::unit_argument::find_argument;
-use crate::{confirm, format, output, volumes};
+use crate::volumes;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

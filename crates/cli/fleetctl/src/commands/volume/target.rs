@@ -7,8 +7,9 @@ use api_types::v2::BackupTarget;
 use clap::Args;
 use client::Client;
 use model::limits::CREDENTIAL;
+use terminal::output;
 
-use crate::{local_file, output};
+use crate::local_file;
 
 /// Send backups to a place outside of the cluster, or show that place and the key
 #[derive(Debug, Args)]

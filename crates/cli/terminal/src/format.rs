@@ -7,21 +7,20 @@ use std::sync::OnceLock;
 use api_types::v1;
 use api_types::v2::MachineSummary;
 use client::MachineNames;
-pub(crate) use model::text::{duration, names, unit_count};
-
-use crate::escape;
+use model::escape;
+pub use model::text::{duration, names, unit_count};
 
 /// People read these names instead of IDs.
 static MACHINE_NAMES: OnceLock<MachineNames> = OnceLock::new();
 
 /// Shows machines by their names from now on: in messages, and on stdout if that is a terminal. Scripts
 /// depend on the IDs.
-pub(crate) fn use_machine_names(machines: &[MachineSummary]) {
+pub fn use_machine_names(machines: &[MachineSummary]) {
     MACHINE_NAMES.get_or_init(|| MachineNames::new(machines));
 }
 
 /// Whether [`use_machine_names`] has been called.
-pub(crate) fn has_machine_names() -> bool {
+pub fn has_machine_names() -> bool {
     MACHINE_NAMES.get().is_some()
 }
 
@@ -35,7 +34,7 @@ fn machine_name(id: &str) -> Option<&'static str> {
 }
 
 /// A text for stdout that has reasons of the cluster, with names in place of IDs unless `full`.
-pub(crate) fn with_names(text: &str, full: bool) -> String {
+pub fn with_names(text: &str, full: bool) -> String {
     let names = names_for_stdout().filter(|_| !full);
     names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
 }
@@ -47,7 +46,7 @@ pub(crate) fn message_with_names(text: &str) -> String {
 }
 
 /// Formats a machine by its name or as `1f8dd964...`, or with the whole ID if `full`.
-pub(crate) fn machine_id(id: &str, full: bool) -> String {
+pub fn machine_id(id: &str, full: bool) -> String {
     match (full, machine_name(id)) {
         (true, _) => id.to_owned(),
         (false, Some(name)) => name.to_owned(),
@@ -56,7 +55,7 @@ pub(crate) fn machine_id(id: &str, full: bool) -> String {
 }
 
 /// Formats a machine by its name or as `1f8dd964.../10.99.0.11`. An empty address is left out.
-pub(crate) fn machine(id: &str, address: &str, full: bool) -> String {
+pub fn machine(id: &str, address: &str, full: bool) -> String {
     let is_named = !full && machine_name(id).is_some();
     let id = machine_id(id, full);
     match address {
@@ -67,12 +66,12 @@ pub(crate) fn machine(id: &str, address: &str, full: bool) -> String {
 }
 
 /// The name of a machine or the first characters of its ID, to be typed in a command.
-pub(crate) fn short_id(id: &str) -> &str {
+pub fn short_id(id: &str) -> &str {
     machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
 }
 
 /// The text, or `-` if it is empty.
-pub(crate) fn or_dash(text: &str) -> String {
+pub fn or_dash(text: &str) -> String {
     match text {
         "" => "-".to_owned(),
         _ => text.to_owned(),
@@ -81,11 +80,11 @@ pub(crate) fn or_dash(text: &str) -> String {
 
 /// The addresses of machines by machine ID.
 #[derive(Debug, Default)]
-pub(crate) struct MachineAddresses(HashMap<String, String>);
+pub struct MachineAddresses(HashMap<String, String>);
 
 impl MachineAddresses {
     /// The addresses of `machines`.
-    pub(crate) fn new(machines: Vec<v1::Machine>) -> Self {
+    pub fn new(machines: Vec<v1::Machine>) -> Self {
         let addresses = machines
             .into_iter()
             .map(|machine| (machine.id, machine.primary_ip));
@@ -93,13 +92,13 @@ impl MachineAddresses {
     }
 
     /// As [`Self::machine`], for stderr.
-    pub(crate) fn machine_in_message(&self, id: &str) -> String {
+    pub fn machine_in_message(&self, id: &str) -> String {
         let name = MACHINE_NAMES.get().and_then(|names| names.get(id));
         name.map_or_else(|| self.machine(id, false), str::to_owned)
     }
 
     /// Formats a machine with its address, or `-` for an empty ID.
-    pub(crate) fn machine(&self, id: &str, full: bool) -> String {
+    pub fn machine(&self, id: &str, full: bool) -> String {
         match id {
             "" => "-".to_owned(),
             _ => machine(id, self.0.get(id).map_or("", String::as_str), full),

@@ -8,7 +8,9 @@
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::{escape, format};
+use model::escape;
+
+use crate::format;
 
 /// Returns to the start of the line and clears it (ECMA-48: CR, EL).
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -23,31 +25,31 @@ const DEFAULT_SIZE: (u16, u16) = (80, 24);
 static STATUS_LINE: Mutex<String> = Mutex::new(String::new());
 
 /// Prints `text` on stdout, and a newline if it does not end in one.
-pub(crate) fn print(text: &str) {
+pub fn print(text: &str) {
     let escaped = escape::text(text);
     write_stdout(&with_newline(&escaped));
 }
 
 /// Prints a value on stdout as indented JSON.
-pub(crate) fn print_json(value: &impl serde::Serialize) -> serde_json::Result<()> {
+pub fn print_json(value: &impl serde::Serialize) -> serde_json::Result<()> {
     print(&serde_json::to_string_pretty(value)?);
     Ok(())
 }
 
 /// Prints `text` on stdout without adding a newline. Returns `false` if stdout has been closed.
-pub(crate) fn write_stdout(text: &str) -> bool {
+pub fn write_stdout(text: &str) -> bool {
     write_bytes(escape::text(text).as_bytes())
 }
 
 /// Prints bytes on stdout unchanged. Returns `false` if stdout has been closed.
-pub(crate) fn write_bytes(bytes: &[u8]) -> bool {
+pub fn write_bytes(bytes: &[u8]) -> bool {
     let mut is_open = true;
     without_status_line(|| is_open = std::io::stdout().write_all(bytes).is_ok());
     is_open
 }
 
 /// Prints a file on stdout: byte for byte, unless stdout is a terminal.
-pub(crate) fn print_file(text: &str) {
+pub fn print_file(text: &str) {
     if std::io::stdout().is_terminal() {
         print(text);
     } else {
@@ -56,14 +58,14 @@ pub(crate) fn print_file(text: &str) {
 }
 
 /// Prints a message on stderr, and a newline if it does not end in one.
-pub(crate) fn eprint(text: &str) {
+pub fn eprint(text: &str) {
     let message = format::message_with_names(text);
     let escaped = escape::text(&message);
     eprint_raw(&with_newline(&escaped));
 }
 
 /// Prints `text` on stderr unchanged: a prompt, or the output of ssh.
-pub(crate) fn eprint_raw(text: &str) {
+pub fn eprint_raw(text: &str) {
     without_status_line(|| {
         let _ = std::io::stderr().write_all(text.as_bytes());
     });
@@ -71,12 +73,12 @@ pub(crate) fn eprint_raw(text: &str) {
 
 /// Replaces the status line on the terminal; an empty `text` removes it. Prints nothing if stderr
 /// is not a terminal.
-pub(crate) fn set_status_line(text: &str) {
+pub fn set_status_line(text: &str) {
     set_status_lines(&[text.to_owned()]);
 }
 
 /// As [`set_status_line`], for as many lines as the terminal has room for.
-pub(crate) fn set_status_lines(lines: &[String]) {
+pub fn set_status_lines(lines: &[String]) {
     let Some((width, height)) = terminal_size() else {
         return;
     };
@@ -103,7 +105,7 @@ pub(crate) fn set_status_lines(lines: &[String]) {
 }
 
 /// Whether stdout and stderr are a terminal on which lines can change in place.
-pub(crate) fn can_redraw() -> bool {
+pub fn can_redraw() -> bool {
     std::io::stdout().is_terminal() && terminal_size().is_some()
 }
 
@@ -113,7 +115,7 @@ fn erasure(lines: &str) -> String {
 }
 
 /// An error and its causes in one line.
-pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
+pub fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let texts: Vec<String> = causes.map(ToString::to_string).collect();
     texts.join(": ")

@@ -10,7 +10,7 @@ use crate::output;
 ///
 /// # Errors
 /// If stdin is not a terminal, or the answer is not yes.
-pub(crate) fn ask(question: &str) -> anyhow::Result<()> {
+pub fn ask(question: &str) -> anyhow::Result<()> {
     let stdin = std::io::stdin();
     ensure!(
         stdin.is_terminal(),
@@ -26,7 +26,7 @@ pub(crate) fn ask(question: &str) -> anyhow::Result<()> {
 }
 
 /// Whether the answer is yes.
-pub(crate) fn is_yes(line: &str) -> bool {
+pub fn is_yes(line: &str) -> bool {
     matches!(line.trim().to_ascii_lowercase().as_str(), "yes" | "y")
 }
 

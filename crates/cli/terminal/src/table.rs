@@ -5,18 +5,18 @@
 
 use std::borrow::Cow;
 
-use crate::escape;
+use model::escape;
 
 /// Number of characters between tab stops.
 const TAB_WIDTH: usize = 8;
 
 /// Formats rows, one per line. All rows must have the same number of cells.
-pub(crate) fn render(rows: &[Vec<String>]) -> String {
+pub fn render(rows: &[Vec<String>]) -> String {
     GrowingTable::default().render(rows)
 }
 
 /// Formats rows below a header.
-pub(crate) fn with_header<const N: usize>(
+pub fn with_header<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
@@ -27,13 +27,13 @@ pub(crate) fn with_header<const N: usize>(
 
 /// A table that is printed row by row. A column is as wide as its longest cell so far.
 #[derive(Debug, Default)]
-pub(crate) struct GrowingTable {
+pub struct GrowingTable {
     widths: Vec<usize>,
 }
 
 impl GrowingTable {
     /// Formats more rows.
-    pub(crate) fn render(&mut self, rows: &[Vec<String>]) -> String {
+    pub fn render(&mut self, rows: &[Vec<String>]) -> String {
         let escaped = escape_cells(rows);
         let needed = column_widths(&escaped);
         self.widths.resize(needed.len().max(self.widths.len()), 0);

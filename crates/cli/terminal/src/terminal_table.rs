@@ -1,18 +1,20 @@
 //! Tables for people: aligned with spaces, and with colors.
 
+use model::escape;
+
 use crate::color::{self, Color};
-use crate::{escape, format, output};
+use crate::{format, output};
 
 /// A row: one text for each column, and the color of the row.
-pub(crate) struct Row {
+pub struct Row {
     /// The texts.
-    pub(crate) cells: Vec<String>,
+    pub cells: Vec<String>,
     /// `None` for the default color.
-    pub(crate) color: Option<Color>,
+    pub color: Option<Color>,
 }
 
 /// Prints a table. Columns without any text are left out.
-pub(crate) fn print(header: &[&str], rows: Vec<Row>) {
+pub fn print(header: &[&str], rows: Vec<Row>) {
     output::write_bytes(render(header, rows, color::is_enabled()).as_bytes());
 }
 

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 /// A color or emphasis (ECMA-48: SGR).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Color {
+pub enum Color {
     /// Something works.
     Green,
     /// Something has failed.
@@ -18,7 +18,7 @@ pub(crate) enum Color {
 }
 
 /// Whether stdout is a terminal that shows colors. `NO_COLOR` disables them (<https://no-color.org>).
-pub(crate) fn is_enabled() -> bool {
+pub fn is_enabled() -> bool {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let has_colors = variable("TERM").is_some_and(|terminal| terminal != "dumb");
     has_colors && variable("NO_COLOR").is_none() && std::io::stdout().is_terminal()
@@ -26,7 +26,7 @@ pub(crate) fn is_enabled() -> bool {
 
 impl Color {
     /// Colors a text, which must not have control characters.
-    pub(crate) fn paint(self, text: &str) -> String {
+    pub fn paint(self, text: &str) -> String {
         let parameters = match self {
             Color::Green => "1;32",
             Color::Red => "1;31",

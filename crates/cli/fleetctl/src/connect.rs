@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use client::{Client, ClientError, ClientOptions, Connector, Direct, TlsError};
+use ssh::Ssh;
 use terminal::{format, output};
 use tokio::time::timeout;
 
 use crate::args::GlobalOptions;
 use crate::known_members;
 use crate::server_selection::Servers;
-use crate::ssh::Ssh;
 
 /// Maximum time to read the names of the machines.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub(crate) async fn connect(global: &GlobalOptions) -> anyhow::Result<Connection
 
 async fn try_connect(global: &GlobalOptions) -> anyhow::Result<Connection> {
     check_driver(&global.legacy.driver)?;
-    let ssh = Arc::new(Ssh::new(&global.ssh)?);
+    let ssh = Arc::new(Ssh::new(global.ssh.to_login())?);
     let servers = Servers::select(global)?;
     let known_members = servers.known_members.clone();
     let client = new_client(global, servers, ssh.clone())?;

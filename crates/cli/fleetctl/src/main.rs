@@ -27,7 +27,6 @@ mod resolve;
 mod server_selection;
 mod similar_units;
 mod source_files;
-mod ssh;
 mod timestamp;
 mod transfer;
 mod unit_argument;

@@ -6,12 +6,12 @@ use std::process::{ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use ssh::{Destination, Ssh, quote};
 use terminal::output;
 use tokio::process::{Child, Command};
 
 use crate::interruption::Interruption;
 use crate::machines::MachineRef;
-use crate::ssh::{Destination, Ssh, quote};
 
 /// The exit code of ssh when it cannot connect.
 pub(crate) const SSH_FAILED: u8 = 255;

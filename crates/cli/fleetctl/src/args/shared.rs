@@ -1,6 +1,6 @@
 //! Options that several commands have.
 
-use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
@@ -39,15 +39,15 @@ pub(crate) struct SshOptions {
     pub(crate) tunnel: Option<String>,
     /// User to log in as
     #[arg(long, global = true, value_name = "USER", default_value = "core")]
-    pub(crate) ssh_username: String,
+    ssh_username: String,
     /// Timeout for connecting and logging in
     #[arg(long, global = true, value_name = "SECONDS", default_value = "10", value_parser = values::seconds)]
-    pub(crate) ssh_timeout: f64,
+    ssh_timeout: f64,
     /// Verify host keys, and ask about unknown ones
     #[arg(long, global = true, value_name = "BOOL", default_value = "true", default_missing_value = "true",
         action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, hide_possible_values = true,
         value_parser = BoolishValueParser::new())]
-    pub(crate) strict_host_key_checking: bool,
+    strict_host_key_checking: bool,
     /// File with known host keys
     #[arg(
         long,
@@ -59,9 +59,14 @@ pub(crate) struct SshOptions {
 }
 
 impl SshOptions {
-    /// The file with known host keys, with `~` expanded.
-    pub(crate) fn known_hosts_file(&self) -> PathBuf {
-        tilde::expand(&self.known_hosts_file)
+    pub(crate) fn to_login(&self) -> ssh::Options {
+        ssh::Options {
+            bastion: self.tunnel.clone(),
+            user: self.ssh_username.clone(),
+            timeout: Duration::from_secs_f64(self.ssh_timeout),
+            check_host_keys: self.strict_host_key_checking,
+            known_hosts: tilde::expand(&self.known_hosts_file),
+        }
     }
 }
 

@@ -6,12 +6,12 @@ use std::process::{ExitCode, Stdio};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use client::Client;
+use ssh::quote;
 
 use crate::args::SshPort;
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, NotFound, machines_of_unit};
 use crate::remote;
-use crate::ssh::quote;
 use crate::unit_argument::find_argument;
 
 /// Open a shell on a machine, or run a command there

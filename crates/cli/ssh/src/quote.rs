@@ -1,7 +1,7 @@
 //! Quoting for the shell of a remote machine.
 
 /// Joins words to a line that a shell splits into the same words.
-pub(crate) fn line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+pub fn line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     words
         .into_iter()
         .map(model::text::shell_word)
@@ -11,7 +11,7 @@ pub(crate) fn line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 
 /// A line that runs `command` in the user's shell, with exit code 128 + N if signal N ends it. The
 /// exit code of ssh(1) does not show signals.
-pub(crate) fn with_signals(command: &str) -> String {
+pub fn with_signals(command: &str) -> String {
     // stderr is closed for the outer shell, which would print a message about the signal
     const WAIT: &str =
         r#"exec 3>&2 2>/dev/null; (exec 2>&3 3>&-; exec "${SHELL:-sh}" -c "$1"); exit $?"#;

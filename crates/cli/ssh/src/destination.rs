@@ -2,7 +2,7 @@
 
 /// The address of an SSH server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Destination {
+pub struct Destination {
     /// The user to log in as. `None` for that of `--ssh-username`.
     pub(crate) user: Option<String>,
     /// Host name or IP address; an IPv6 address without brackets.
@@ -14,11 +14,11 @@ pub(crate) struct Destination {
 /// A text that is not the address of an SSH server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid SSH server {0:?}: use [USER@]HOST[:PORT], and [ADDRESS]:PORT for IPv6")]
-pub(crate) struct DestinationError(String);
+pub struct DestinationError(String);
 
 impl Destination {
     /// The SSH server of a machine.
-    pub(crate) fn new(address: &str, port: u16) -> Self {
+    pub fn new(address: &str, port: u16) -> Self {
         Destination {
             user: None,
             host: address.to_owned(),

@@ -8,7 +8,7 @@
 mod destination;
 mod host_key;
 mod known_hosts;
-pub(crate) mod quote;
+pub mod quote;
 mod reexec;
 mod socket_dir;
 mod stderr;
@@ -25,17 +25,29 @@ use tokio::process::{Child, Command};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use crate::args::SshOptions;
-
-pub(crate) use destination::{Destination, DestinationError};
-pub(crate) use reexec::run_helper;
+pub use destination::{Destination, DestinationError};
+pub use reexec::run_helper;
 use stderr::SshStderr;
 
 /// Interval of keep-alive messages on an idle connection. ssh gives up after three without a reply.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// How to log in.
+pub struct Options {
+    /// The bastion of all connections: `[USER@]HOST[:PORT]`.
+    pub bastion: Option<String>,
+    /// The user, unless a destination names one.
+    pub user: String,
+    /// Maximum time to connect and log in.
+    pub timeout: Duration,
+    /// Whether to verify host keys, and to ask about unknown ones.
+    pub check_host_keys: bool,
+    /// The file with the known host keys.
+    pub known_hosts: PathBuf,
+}
+
 /// Opens SSH connections, through the bastion of `--tunnel` if there is one.
-pub(crate) struct Ssh {
+pub struct Ssh {
     user: String,
     timeout: Duration,
     check_host_keys: bool,
@@ -49,7 +61,7 @@ pub(crate) struct Ssh {
 
 /// An SSH connection that could not be opened.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SshError {
+pub enum SshError {
     /// The value of `--tunnel` is invalid.
     #[error(transparent)]
     Bastion(#[from] DestinationError),
@@ -70,7 +82,7 @@ pub(crate) enum SshError {
 }
 
 /// An open connection. It is closed when this value is dropped.
-pub(crate) struct Connection {
+pub struct Connection {
     control_socket: PathBuf,
     host: String,
     forward_agent: bool,
@@ -83,13 +95,13 @@ impl Ssh {
     ///
     /// # Errors
     /// If the value of `--tunnel` is invalid.
-    pub(crate) fn new(options: &SshOptions) -> Result<Self, SshError> {
-        let tunnel = options.tunnel.as_deref().filter(|text| !text.is_empty());
+    pub fn new(options: Options) -> Result<Self, SshError> {
+        let tunnel = options.bastion.as_deref().filter(|text| !text.is_empty());
         Ok(Ssh {
-            user: options.ssh_username.clone(),
-            timeout: Duration::from_secs_f64(options.ssh_timeout),
-            check_host_keys: options.strict_host_key_checking,
-            known_hosts: options.known_hosts_file(),
+            user: options.user,
+            timeout: options.timeout,
+            check_host_keys: options.check_host_keys,
+            known_hosts: options.known_hosts,
             bastion: tunnel.map(Destination::parse).transpose()?,
             tunnel: OnceCell::new(),
             opened: AtomicUsize::new(0),
@@ -101,7 +113,7 @@ impl Ssh {
     ///
     /// # Errors
     /// If the connection cannot be opened.
-    pub(crate) async fn tunnel(&self) -> Result<Option<&Connection>, SshError> {
+    pub async fn tunnel(&self) -> Result<Option<&Connection>, SshError> {
         let Some(bastion) = &self.bastion else {
             return Ok(None);
         };
@@ -116,7 +128,7 @@ impl Ssh {
     ///
     /// # Errors
     /// If the login fails or takes longer than `--ssh-timeout`.
-    pub(crate) async fn connect(
+    pub async fn connect(
         &self,
         machine: &Destination,
         forward_agent: bool,
@@ -275,7 +287,7 @@ impl Ssh {
 impl Connection {
     /// The local command that runs `command_line` in the shell of the remote machine, or a login
     /// shell if there is none. `terminal`: whether to allocate a terminal.
-    pub(crate) fn command(&self, command_line: Option<&str>, terminal: bool) -> Command {
+    pub fn command(&self, command_line: Option<&str>, terminal: bool) -> Command {
         let mut command = self.ssh();
         command
             .arg(if self.forward_agent { "-A" } else { "-a" })

@@ -21,7 +21,7 @@ const MASTER: &str = "ssh-master";
 const ASKPASS: &str = "ssh-askpass";
 
 /// Runs a helper if the environment selects one, and returns its exit code.
-pub(crate) fn run_helper() -> Option<ExitCode> {
+pub fn run_helper() -> Option<ExitCode> {
     match std::env::var(HELPER_VARIABLE).ok()?.as_str() {
         MASTER => Some(exec_master()),
         ASKPASS => Some(ask_about_host_key()),

@@ -2,36 +2,29 @@
 
 mod activated;
 mod args;
-mod check;
 mod columns;
 mod commands;
 mod connect;
-mod credentials;
 mod deployment;
 mod earlier_release;
-mod files;
 mod handover;
 mod interruption;
 mod journal_format;
 mod known_members;
-mod local_file;
 mod machine_selection;
 mod machines;
 mod namespace;
 mod orders;
 mod orphans;
 mod overrides;
-mod quadlets;
 mod remote;
 mod resolve;
 mod server_selection;
 mod similar_units;
-mod source_files;
 mod timestamp;
 mod transfer;
 mod unit_argument;
 mod unit_changes;
-mod variables;
 mod volumes;
 mod wait;
 

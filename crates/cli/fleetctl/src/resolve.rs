@@ -10,18 +10,18 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use api_types::v2::UnitStatus;
 use client::{Client, UnitWatch, is_global, unit_file};
+use local_units::credentials::CredentialVersions;
+use local_units::files::LocalTrees;
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
+use local_units::quadlets::LocalQuadlets;
+use local_units::variables::check_replacement;
 use model::requirements::instance_file;
 use model::{DesiredState, requirements};
 use terminal::output;
 use unit_directory::Scope;
 use unitfile::{UnitFile, UnitName};
 
-use crate::credentials::CredentialVersions;
-use crate::files::LocalTrees;
-use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::quadlets::LocalQuadlets;
 use crate::unit_argument::UnitArgument;
-use crate::variables::check_replacement;
 
 /// A unit with what to do about its unit file.
 #[derive(Debug, Clone)]
@@ -69,7 +69,7 @@ pub(crate) async fn resolve(
     replace_up_to: Option<DesiredState>,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     let mut trees = LocalTrees::default();
-    let mut quadlets = LocalQuadlets::default();
+    let mut quadlets = LocalQuadlets::new(crate::namespace::current());
     let (mut units, watch) =
         find_units(client, arguments, replace_up_to, &mut trees, &mut quadlets).await?;
     let submitted = units.iter_mut().filter_map(|unit| match &mut unit.file {

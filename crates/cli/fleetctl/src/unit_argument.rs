@@ -1,6 +1,7 @@
 //! Unit arguments of commands: a unit name, a pattern, or the path of a unit file.
 
 mod former_names;
+mod quadlets;
 
 use std::path::PathBuf;
 
@@ -14,6 +15,7 @@ use crate::namespace;
 pub(crate) use former_names::{
     find_argument, find_arguments, possible_names, resolve_former_names,
 };
+pub(crate) use quadlets::{with_members, with_needed};
 
 /// The suffix of names without a type.
 const SERVICE: &str = ".service";

@@ -7,6 +7,11 @@ use anyhow::{Context, anyhow, bail, ensure};
 use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
+use local_units::check::check;
+use local_units::files::DirectoryFiles;
+use local_units::quadlets::{Pulls, Quadlets};
+use local_units::source_files::read_source_files;
+use local_units::variables::{UsedVariables, VariableOptions, remembered_variables};
 use model::limits;
 use model::requirements::VOLUME_BACKUP;
 use terminal::output;
@@ -14,11 +19,6 @@ use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
 use crate::args::Blocking;
-use crate::check::check;
-use crate::files::DirectoryFiles;
-use crate::quadlets::{Pulls, Quadlets};
-use crate::source_files::read_source_files;
-use crate::variables::{UsedVariables, VariableOptions, remembered_variables};
 use crate::{deployment, namespace, volumes};
 
 /// Make the cluster run what a directory of unit files describes
@@ -162,7 +162,7 @@ async fn checked_files(
         .await
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
-    let mut quadlets = Quadlets::translate(client, path, &mut files).await;
+    let mut quadlets = Quadlets::translate(client, namespace::current(), path, &mut files).await;
     let named = DirectoryFiles::pin(path, &mut files);
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);

@@ -8,6 +8,11 @@ use anyhow::bail;
 use api_types::v2::{ApplyRequest, DirectoryFile};
 use clap::Args;
 use client::Client;
+use local_units::check::check;
+use local_units::files::DirectoryFiles;
+use local_units::quadlets::{Quadlets, read_siblings};
+use local_units::source_files::{read_named_files, read_source_files};
+use local_units::variables::VariableOptions;
 use model::text::shell_word;
 use terminal::output;
 use unit_directory::{
@@ -16,11 +21,6 @@ use unit_directory::{
 };
 
 use super::exit_code;
-use crate::check::check;
-use crate::files::DirectoryFiles;
-use crate::quadlets::{Quadlets, read_siblings};
-use crate::source_files::{read_named_files, read_source_files};
-use crate::variables::VariableOptions;
 use crate::{deployment, namespace};
 
 /// Find mistakes in unit files, and change nothing
@@ -62,7 +62,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut is_clean = true;
     let mut unchecked = None;
     for (directory, mut files) in read_paths(options)? {
-        let mut quadlets = Quadlets::translate(client, directory, &mut files).await;
+        let mut quadlets =
+            Quadlets::translate(client, namespace::current(), directory, &mut files).await;
         if !options.paths.iter().any(|path| path == directory) {
             // single Quadlets were read with those beside them
             let is_named = |path: &Path| options.paths.contains(&directory.join(path));

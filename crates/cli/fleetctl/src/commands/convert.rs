@@ -9,9 +9,8 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 use compose::{Entry, Output, Problem, Project};
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use terminal::output;
-
-use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 /// Files that are left out of a copied directory. The variables have become credentials.
 const NOT_COPIED: [&str; 2] = [".git", ".env"];

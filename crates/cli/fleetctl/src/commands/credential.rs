@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use api_types::v2;
 use clap::{Args, Subcommand};
 use client::{Client, unit_file};
+use local_units::local_file;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::limits::CREDENTIAL;
 use terminal::format::or_dash;
@@ -17,8 +18,8 @@ use unitfile::UnitFile;
 
 use super::exit_code;
 use crate::args::{Blocking, OutputFormat};
+use crate::timestamp;
 use crate::unit_changes::replace_files;
-use crate::{local_file, timestamp};
 
 /// Manage the configuration files and secrets that units read
 #[derive(Debug, Args)]

@@ -53,7 +53,7 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
     };
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, |_| true).await?;
-    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
+    let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
     let names = arguments
         .iter()
         .filter(|argument| argument.has_valid_name())

@@ -6,10 +6,10 @@ use anyhow::Context;
 use api_types::v2::{Difference, SetDiff};
 use clap::Args;
 use client::Client;
+use local_units::files::describe_changes;
 use terminal::output;
 
 use crate::args::OutputFormat;
-use crate::files::describe_changes;
 
 /// Show the differences between two deployments of a set
 #[derive(Debug, Args)]

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use client::Client;
+use local_units::files::LocalTrees;
 use terminal::format::unit_count;
 use terminal::output;
 
 use super::exit_code;
-use crate::files::LocalTrees;
 use crate::transfer::{ImportCandidate, export_dir, export_files};
 
 /// Export all unit files and desired states to a directory

@@ -7,13 +7,13 @@ use anyhow::{Context, bail};
 use api_types::v1;
 use clap::{Args, ValueEnum};
 use client::{Client, put_error};
+use local_units::files::LocalTrees;
 use model::DesiredState;
 use terminal::{output, table};
 
 use super::exit_code;
 use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
-use crate::files::LocalTrees;
 use crate::orphans;
 use crate::server_selection::Servers;
 use crate::transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};

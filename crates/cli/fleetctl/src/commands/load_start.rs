@@ -11,9 +11,9 @@ use terminal::output;
 
 use super::{exit_code, unit_arguments};
 use crate::args::{Blocking, FileOptions};
-use crate::quadlets::{with_members, with_needed};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::{expand_patterns, is_template};
+use crate::unit_argument::{with_members, with_needed};
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{self, Goal};
 

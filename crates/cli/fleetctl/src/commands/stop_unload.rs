@@ -64,7 +64,7 @@ pub(crate) async fn run(
     };
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, is_scheduled).await?;
-    let arguments = crate::quadlets::with_members(client, arguments, false).await?;
+    let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
         return Ok(report_orphans(client, &arguments).await);

@@ -38,7 +38,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = resolve_former_names(client, arguments).await;
-    let arguments = crate::quadlets::with_needed(client, arguments).await;
+    let arguments = crate::unit_argument::with_needed(client, arguments).await;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, _) = resolve(client, &arguments, replace_up_to)
         .await

@@ -8,6 +8,9 @@ use api_types::v1;
 use api_types::v2::{Simulation, SimulationRequest};
 use clap::Args;
 use client::{Client, unit_file, unit_options};
+use local_units::files::LocalTrees;
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
+use local_units::quadlets::LocalQuadlets;
 use model::format_time_span;
 use terminal::format::{self, MachineAddresses};
 use terminal::{output, table};
@@ -15,8 +18,6 @@ use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
 use crate::args::OutputFormat;
-use crate::files::LocalTrees;
-use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::machines;
 use crate::resolve::{FileAction, find_units};
 use crate::unit_argument::{UnitArgument, find_arguments};
@@ -202,7 +203,7 @@ async fn find_file(
         std::slice::from_ref(argument),
         None,
         trees,
-        &mut Default::default(),
+        &mut LocalQuadlets::new(crate::namespace::current()),
     )
     .await?;
     match resolved.pop().map(|unit| unit.file) {

@@ -7,12 +7,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempPath};
 use unitfile::{UnitFile, UnitName};
 
 use super::{ImportCandidate, TransferredUnit, export_files};
-use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 /// Name of the manifest. It is not a valid unit name.
 const MANIFEST: &str = "fleet-export.json";

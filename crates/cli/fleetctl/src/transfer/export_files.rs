@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use client::Client;
+use local_units::files::{LocalTrees, download, upload};
 use model::content::Digest;
 use model::files::files_version;
 use tempfile::TempDir;
 use unitfile::UnitFile;
 
 use super::{ImportCandidate, TransferredUnit};
-use crate::files::{LocalTrees, download, upload};
 
 /// The directory within an export. Its name is not that of a unit.
 pub(super) const FILES: &str = "fleet-files";

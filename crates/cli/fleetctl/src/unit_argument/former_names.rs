@@ -100,7 +100,13 @@ async fn prefer_existing(client: &Client, argument: UnitArgument) -> UnitArgumen
     if former.is_in_cluster(client).await || (!argument.has_file() && former.has_file()) {
         return former;
     }
-    match crate::quadlets::find_service(client, argument.text.as_ref()).await {
+    match local_units::quadlets::find_service(
+        client,
+        crate::namespace::current(),
+        argument.text.as_ref(),
+    )
+    .await
+    {
         Some(service) => UnitArgument {
             text: argument.text.clone(),
             ..argument.for_sibling(service.as_str())

@@ -6,10 +6,9 @@ use anyhow::Context;
 use api_types::v2::BackupTarget;
 use clap::Args;
 use client::Client;
+use local_units::local_file;
 use model::limits::CREDENTIAL;
 use terminal::output;
-
-use crate::local_file;
 
 /// Send backups to a place outside of the cluster, or show that place and the key
 #[derive(Debug, Args)]
@@ -67,7 +66,7 @@ fn wanted(location: &str, options: &Options) -> anyhow::Result<BackupTarget> {
     }
     if let Some(path) = &options.env_file {
         let mut variables = unit_directory::Variables::default();
-        crate::variables::read_file(path, &mut variables)?;
+        local_units::variables::read_file(path, &mut variables)?;
         target.environment = variables.into_values();
     }
     Ok(target)

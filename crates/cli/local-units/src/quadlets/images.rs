@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use api_types::v2::{ImageRequest, PullState};
 use client::{Client, ClientError};
+use model::Namespace;
 use model::requirements::{NAMESPACE, SECTION};
 use quadlet::{Quadlet, with_pinned_image};
 use terminal::format::short_id;
@@ -13,7 +14,7 @@ use terminal::output;
 use unit_directory::PresentUnit;
 use unitfile::UnitName;
 
-use crate::namespace;
+use super::qualify;
 
 /// The status of the answer that no machine has podman.
 const NO_PODMAN: u16 = 409;
@@ -23,7 +24,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Which images are pulled to find their digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pulls {
+pub enum Pulls {
     /// None: a new image gets no digest.
     None,
     /// Those that the units do not have in the cluster.
@@ -34,7 +35,7 @@ pub(crate) enum Pulls {
 
 impl Pulls {
     /// A dry run pulls only on request: a viewer may make it.
-    pub(crate) fn new(is_requested: bool, is_dry_run: bool) -> Pulls {
+    pub fn new(is_requested: bool, is_dry_run: bool) -> Pulls {
         match (is_requested, is_dry_run) {
             (true, _) => Pulls::All,
             (false, true) => Pulls::None,
@@ -46,6 +47,7 @@ impl Pulls {
 /// Returns the names with digests, by the names with tags.
 pub(super) async fn resolve(
     client: &Client,
+    namespace: Option<&Namespace>,
     units: &[(UnitName, Quadlet)],
     present: &BTreeMap<UnitName, PresentUnit>,
     pulls: Pulls,
@@ -67,10 +69,9 @@ pub(super) async fn resolve(
             with_pinned_image(&quadlet.file, pin)
         });
         // the pull gets the credentials of the namespace
-        let in_namespace =
-            namespace::current().map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
+        let in_namespace = namespace.map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
         let request = ImageRequest {
-            unit: namespace::qualify(unit.as_str()),
+            unit: qualify(namespace, unit),
             text: file.to_string() + &in_namespace.unwrap_or_default(),
             login: login.clone(),
             machine_id: String::new(),

@@ -8,14 +8,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::credentials::used_credentials;
+use model::files::named_paths;
 use model::limits::CREDENTIAL;
+use model::requirements::FILES;
 use unit_directory::{
     CREDENTIALS, DirectoryError, FileKind, SourceFile, is_optional_credential, is_quadlet_source,
     resolve_enabling_links,
 };
 use unitfile::UnitName;
 
-use crate::files::{is_drop_in_directory, named_by_units};
+use crate::files::is_drop_in_directory;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 use crate::variables::{Substitution, UsedVariables, VariableOptions};
 
@@ -42,7 +44,7 @@ pub(crate) enum ReadError {
 ///
 /// # Errors
 /// A file cannot be read or has no valid name, or a variable has no value.
-pub(crate) fn read_named_files(
+pub fn read_named_files(
     directory: &Path,
     paths: &[&Path],
     variables: &VariableOptions,
@@ -71,7 +73,7 @@ pub(crate) fn read_named_files(
 ///
 /// # Errors
 /// A file cannot be read or has no valid name, or a variable has no value.
-pub(crate) fn read_source_files(
+pub fn read_source_files(
     root: &Path,
     variables: &VariableOptions,
 ) -> anyhow::Result<(Vec<SourceFile>, UsedVariables)> {
@@ -178,6 +180,39 @@ fn find_files(root: &Path, mut substitution: Substitution) -> Result<Vec<SourceF
         }
     }
     Ok(files)
+}
+
+/// Returns what `Files=` names in the unit files and drop-ins of one directory, as paths below `root`.
+/// Errors are reported when these files are read again.
+fn named_by_units(root: &Path, directory: &Path, substitution: &mut Substitution) -> Vec<PathBuf> {
+    let list = |below: &Path| {
+        let entries = fs::read_dir(root.join(below)).into_iter().flatten();
+        Vec::from_iter(entries.flatten().map(|it| below.join(it.file_name())))
+    };
+    let mut paths = list(directory);
+    let drop_ins = paths.extract_if(.., |path| is_drop_in_directory(path));
+    let drop_ins: Vec<PathBuf> = drop_ins.flat_map(|path| list(&path)).collect();
+    let read = |path: PathBuf| {
+        let mut file = SourceFile::new(path).ok()?;
+        let is_quadlet = unit_directory::is_quadlet_source(&file);
+        if !is_quadlet && !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
+            return None;
+        }
+        file.content = local_file::read_found(&root.join(&file.path), MAX_SOURCE_BYTES).ok()?;
+        if !is_quadlet && !unitfile::decode_lossy(&file.content).contains(FILES) {
+            return None;
+        }
+        substitution.apply_to(&mut file);
+        Some(
+            [
+                named_paths(&file.parse().ok()?),
+                crate::quadlets::mounted_paths(&file),
+            ]
+            .concat(),
+        )
+    };
+    let named = paths.into_iter().chain(drop_ins).filter_map(read).flatten();
+    named.map(|path| directory.join(path)).collect()
 }
 
 fn is_hidden(name: &OsStr) -> bool {

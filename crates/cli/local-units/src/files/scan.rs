@@ -7,12 +7,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::content::Digest;
-use model::files::{Entry, Manifest, ManifestError, PathError, check_link, check_path};
-use model::limits::{self, LimitExceeded};
+use model::files::{Entry, Manifest, PathError, check_link, check_path};
+use model::limits;
 use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
 
-use super::summary::Summaries;
+use super::error::{ScanError, read_error};
+use super::summary::{ListedFile, Summaries};
 use super::{Excludes, LocalTree};
 
 /// The set-user-ID and set-group-ID bits.
@@ -22,33 +23,6 @@ const OWNER_MAY_EXECUTE: u32 = 0o100;
 /// The bits that let the group and all other users read a file.
 const OTHERS_MAY_READ: u32 = 0o044;
 
-/// Why a unit cannot have the files that it names. Paths are relative to its unit file.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ScanError {
-    #[error("cannot read {path}")]
-    Io { path: String, source: io::Error },
-    #[error("{0} does not exist; Files= takes no patterns or specifiers, but whole directories")]
-    Pattern(String),
-    #[error("cannot use {0}")]
-    Excludes(String),
-    #[error("{0}: {1}")]
-    Path(String, PathError),
-    #[error("{0}: the name is not valid UTF-8")]
-    Name(String),
-    #[error("{0} is a device, socket or named pipe; only files, directories and links travel")]
-    Special(String),
-    #[error("{0} has the set-user-ID or set-group-ID bit; remove it with \"chmod ug-s\"")]
-    SetId(String),
-    #[error("{0} would publish credentials: every user can read files; use LoadCredential=")]
-    Credentials(String),
-    #[error("Files= names more than {} files, directories and links", limits::FILES.max)]
-    TooMany,
-    #[error(transparent)]
-    Limit(#[from] LimitExceeded),
-    #[error(transparent)]
-    Manifest(#[from] ManifestError),
-}
-
 /// The entries of a manifest, before the files are read.
 #[derive(Default)]
 struct Listing {
@@ -56,14 +30,6 @@ struct Listing {
     entries: BTreeMap<String, Entry>,
     files: Vec<ListedFile>,
     private: Vec<String>,
-}
-
-pub(super) struct ListedFile {
-    /// The path in the manifest.
-    pub(super) path: String,
-    /// The path on this computer.
-    pub(super) source: PathBuf,
-    executable: bool,
 }
 
 /// Reads valid `paths` below a directory. Whatever is refused is refused before any file is read.
@@ -228,11 +194,4 @@ fn children(path: &str, source: &Path) -> Result<Vec<(String, PathBuf)>, ScanErr
     }
     children.sort_unstable_by(|a, b| b.0.cmp(&a.0));
     Ok(children)
-}
-
-pub(super) fn read_error(path: &str) -> impl Fn(io::Error) -> ScanError + '_ {
-    move |source| ScanError::Io {
-        path: path.to_owned(),
-        source,
-    }
 }

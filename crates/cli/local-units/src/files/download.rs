@@ -26,7 +26,7 @@ pub(super) async fn read_manifest(client: &Client, digest: Digest) -> anyhow::Re
 ///
 /// # Errors
 /// The cluster does not have them, or they cannot be written.
-pub(crate) async fn download(
+pub async fn download(
     client: &Client,
     digest: Digest,
     directory: &Path,

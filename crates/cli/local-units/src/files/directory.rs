@@ -4,7 +4,6 @@
 //! as in systemd.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,14 +15,12 @@ use unit_directory::{FileKind, SourceFile, UnitDirectory};
 use unitfile::{UnitFile, UnitName};
 
 use super::{LocalTree, LocalTrees, ScanError};
-use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::variables::Substitution;
 
 const DROP_IN: &str = "~fleet-files.conf";
 
 /// The files that the units of a directory name.
 #[derive(Debug, Default)]
-pub(crate) struct DirectoryFiles {
+pub struct DirectoryFiles {
     /// The units that have a unit file or drop-ins of their own. Empty if none has to do with files.
     pub(crate) units: BTreeMap<UnitName, UnitFiles>,
 }
@@ -40,7 +37,7 @@ pub(crate) struct UnitFiles {
 impl DirectoryFiles {
     /// Reads the files that the units of a directory name, and takes them out of `sources`. Adds the
     /// drop-ins with their digests. [`check`](crate::check::check) reports the errors.
-    pub(crate) fn pin(root: &Path, sources: &mut Vec<SourceFile>) -> DirectoryFiles {
+    pub fn pin(root: &Path, sources: &mut Vec<SourceFile>) -> DirectoryFiles {
         let mut found = DirectoryFiles::default();
         let is_concerned = |source: &SourceFile| {
             let text = unitfile::decode_lossy(&source.content);
@@ -79,7 +76,7 @@ impl DirectoryFiles {
     ///
     /// # Errors
     /// The cluster refuses the files, or one has changed since it was read.
-    pub(crate) async fn upload(&self, client: &Client) -> anyhow::Result<()> {
+    pub async fn upload(&self, client: &Client) -> anyhow::Result<()> {
         let trees = self.units.values();
         let trees = trees.filter_map(|unit| unit.tree.as_ref()?.as_deref().ok());
         let by_digest: BTreeMap<Digest, &LocalTree> = trees.map(|it| (it.digest, it)).collect();
@@ -106,43 +103,6 @@ impl DirectoryFiles {
 /// Whether [`DirectoryFiles::pin`] has added a file.
 pub(crate) fn is_added_drop_in(source: &SourceFile) -> bool {
     source.path.ends_with(DROP_IN)
-}
-
-/// Returns what `Files=` names in the unit files and drop-ins of one directory, as paths below `root`.
-/// Errors are reported when these files are read again.
-pub(crate) fn named_by_units(
-    root: &Path,
-    directory: &Path,
-    substitution: &mut Substitution,
-) -> Vec<PathBuf> {
-    let list = |below: &Path| {
-        let entries = fs::read_dir(root.join(below)).into_iter().flatten();
-        Vec::from_iter(entries.flatten().map(|it| below.join(it.file_name())))
-    };
-    let mut paths = list(directory);
-    let drop_ins = paths.extract_if(.., |path| is_drop_in_directory(path));
-    let drop_ins: Vec<PathBuf> = drop_ins.flat_map(|path| list(&path)).collect();
-    let read = |path: PathBuf| {
-        let mut file = SourceFile::new(path).ok()?;
-        let is_quadlet = unit_directory::is_quadlet_source(&file);
-        if !is_quadlet && !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
-            return None;
-        }
-        file.content = local_file::read_found(&root.join(&file.path), MAX_SOURCE_BYTES).ok()?;
-        if !is_quadlet && !unitfile::decode_lossy(&file.content).contains(FILES) {
-            return None;
-        }
-        substitution.apply_to(&mut file);
-        Some(
-            [
-                named_paths(&file.parse().ok()?),
-                crate::quadlets::mounted_paths(&file),
-            ]
-            .concat(),
-        )
-    };
-    let named = paths.into_iter().chain(drop_ins).filter_map(read).flatten();
-    named.map(|path| directory.join(path)).collect()
 }
 
 /// Whether a path has the name of a directory with drop-ins.

@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: u64 = 256 << 10;
 ///
 /// # Errors
 /// The cluster does not have the files.
-pub(crate) async fn describe_changes(
+pub async fn describe_changes(
     client: &Client,
     unit: &str,
     [from, to]: [Option<Digest>; 2],

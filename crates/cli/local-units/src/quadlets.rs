@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `generator` | what podman's generator on a machine says about them |
 //! | `images` | pins their images to digests |
+//! | `image_volumes` | the data that podman deletes with a container |
 //! | `arguments` | Quadlets as arguments of commands, without a directory to apply |
 
 mod arguments;
@@ -19,6 +20,7 @@ use std::path::Path;
 use anyhow::Context;
 use api_types::v2::FileProblem;
 use client::{Client, ClientError, unit_file};
+use model::Namespace;
 use quadlet::{MountSource, Quadlet, QuadletName, REGISTRY_LOGIN, with_pinned_image};
 use terminal::output;
 use unit_directory::{
@@ -28,16 +30,17 @@ use unit_directory::{
 use unitfile::UnitName;
 
 use crate::local_file;
-pub(crate) use arguments::{LocalQuadlets, find_service, read_siblings, with_members, with_needed};
+pub use arguments::{LocalQuadlets, find_service, pod_members, read_siblings};
 pub(crate) use generator::for_systemd;
-pub(crate) use images::Pulls;
+pub use images::Pulls;
 
 /// Larger files are not searched for the cluster's names.
 const MAX_SEARCHED_BYTES: usize = 256 << 10;
 
 /// The Quadlets of one directory.
 #[derive(Default)]
-pub(crate) struct Quadlets {
+pub struct Quadlets {
+    namespace: Option<Namespace>,
     report: QuadletReport,
     /// The units of the cluster, if the directory has Quadlets.
     present: BTreeMap<UnitName, PresentUnit>,
@@ -47,18 +50,22 @@ pub(crate) struct Quadlets {
 
 impl Quadlets {
     /// Replaces the Quadlets among the files of a directory with the unit files of their services.
-    pub(crate) async fn translate(
+    pub async fn translate(
         client: &Client,
+        namespace: Option<&Namespace>,
         root: &Path,
         files: &mut Vec<SourceFile>,
     ) -> Quadlets {
-        let mut quadlets = Quadlets::default();
+        let mut quadlets = Quadlets {
+            namespace: namespace.cloned(),
+            ..Quadlets::default()
+        };
         if !files.iter().any(is_quadlet_source) {
             return quadlets;
         }
         let mut outside = BTreeMap::new();
         match all_units(client).await {
-            Ok(all) => (quadlets.present, outside) = split_by_namespace(all),
+            Ok(all) => (quadlets.present, outside) = split_by_namespace(all, namespace),
             Err(error) => quadlets.error = Some(error),
         }
         let around = Surroundings {
@@ -72,7 +79,7 @@ impl Quadlets {
     }
 
     /// The problems of the Quadlets among `files`, including those that podman finds.
-    pub(crate) async fn problems(&self, client: &Client, files: &[SourceFile]) -> Vec<FileProblem> {
+    pub async fn problems(&self, client: &Client, files: &[SourceFile]) -> Vec<FileProblem> {
         let mut problems = self.report.problems.clone();
         let is_refused = |file: &SourceFile| {
             let mut errors = problems.iter().filter(|problem| problem.error);
@@ -84,7 +91,7 @@ impl Quadlets {
     }
 
     /// Forgets the problems of other files than those for which `is_kept` is true, and their drop-ins.
-    pub(crate) fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
+    pub fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
         self.report.advice.retain(|it| is_kept(Path::new(&it.path)));
         self.report.problems.retain(|problem| {
             let owner = problem
@@ -96,7 +103,7 @@ impl Quadlets {
     }
 
     /// Prints on stderr what needs no change of the Quadlets in a directory.
-    pub(crate) fn print_advice(&self, directory: &Path) {
+    pub fn print_advice(&self, directory: &Path) {
         for advice in self.advice() {
             let place = directory.join(&advice.path);
             let line = match advice.line {
@@ -112,12 +119,12 @@ impl Quadlets {
     }
 
     /// Returns what needs no change of the Quadlets.
-    pub(crate) fn advice(&self) -> &[FileProblem] {
+    pub fn advice(&self) -> &[FileProblem] {
         &self.report.advice
     }
 
     /// Says which Quadlets run together, and which have become sticky.
-    pub(crate) fn print_notes(&self) {
+    pub fn print_notes(&self) {
         self.report
             .notes
             .iter()
@@ -128,7 +135,7 @@ impl Quadlets {
     ///
     /// # Errors
     /// An image cannot be pulled, or the cluster does not answer.
-    pub(crate) async fn pin_images(
+    pub async fn pin_images(
         &mut self,
         client: &Client,
         files: &mut [SourceFile],
@@ -140,7 +147,8 @@ impl Quadlets {
             .find(|it| it.kind == FileKind::Credential(REGISTRY_LOGIN.to_owned()));
         let login = login.map(|file| String::from_utf8_lossy(&file.content).into_owned());
         let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
-        let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
+        let namespace = self.namespace.as_ref();
+        let pins = images::resolve(client, namespace, &units, &self.present, pulls, login).await?;
         for file in files {
             if let Some((_, quadlet)) = quadlet_of(file)
                 && let Some(pin) = quadlet.moving_image().and_then(|image| pins.get(&image))
@@ -220,16 +228,24 @@ pub(crate) fn named_credentials(file: &SourceFile) -> Vec<String> {
     })
 }
 
+/// The cluster's name for a unit.
+fn qualify(namespace: Option<&Namespace>, unit: &UnitName) -> String {
+    namespace.map_or_else(|| unit.to_string(), |it| it.qualify(unit.as_str()))
+}
+
 type Units = BTreeMap<UnitName, PresentUnit>;
 
 /// The units of the namespace, with the names and files that their authors wrote.
-async fn present_units(client: &Client) -> Result<Units, ClientError> {
-    Ok(split_by_namespace(all_units(client).await?).0)
+async fn present_units(
+    client: &Client,
+    namespace: Option<&Namespace>,
+) -> Result<Units, ClientError> {
+    Ok(split_by_namespace(all_units(client).await?, namespace).0)
 }
 
 /// Returns the [`present_units`], and for a namespace also the units that are in none.
-fn split_by_namespace(mut all: Units) -> (Units, Units) {
-    let Some(namespace) = crate::namespace::current() else {
+fn split_by_namespace(mut all: Units, namespace: Option<&Namespace>) -> (Units, Units) {
+    let Some(namespace) = namespace else {
         return (all, Units::new());
     };
     let own = all
@@ -246,7 +262,7 @@ fn split_by_namespace(mut all: Units) -> (Units, Units) {
             },
         ))
     }));
-    all.retain(|_, unit| model::Namespace::of(&unit.file).is_none());
+    all.retain(|_, unit| Namespace::of(&unit.file).is_none());
     (own, all)
 }
 

@@ -15,6 +15,7 @@
 mod changes;
 mod directory;
 mod download;
+mod error;
 mod excludes;
 mod mounts;
 mod python;
@@ -38,13 +39,12 @@ use terminal::output;
 use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-pub(crate) use changes::describe_changes;
-pub(crate) use directory::{
-    DirectoryFiles, UnitFiles, is_added_drop_in, is_drop_in_directory, named_by_units,
-};
-pub(crate) use download::download;
+pub use changes::describe_changes;
+pub use directory::DirectoryFiles;
+pub(crate) use directory::{UnitFiles, is_added_drop_in, is_drop_in_directory};
+pub use download::download;
+pub(crate) use error::ScanError;
 pub(crate) use excludes::Excludes;
-pub(crate) use scan::ScanError;
 pub(crate) use summary::FileType;
 use summary::Summaries;
 
@@ -53,7 +53,7 @@ const BAR_WIDTH: u64 = 24;
 
 /// The files of one version, on this computer.
 #[derive(Debug)]
-pub(crate) struct LocalTree {
+pub struct LocalTree {
     pub(crate) manifest: Manifest,
     /// The digest of the manifest.
     pub(crate) digest: Digest,
@@ -69,7 +69,7 @@ pub(crate) struct LocalTree {
 
 /// The files that a command has read. It reads each of them once.
 #[derive(Debug, Default)]
-pub(crate) struct LocalTrees {
+pub struct LocalTrees {
     /// By the directory of the unit file, and the paths that `Files=` names.
     trees: BTreeMap<(PathBuf, Vec<String>, BuildContext), Arc<LocalTree>>,
     /// The directory that is applied. Its `.fleetignore` also counts for units in sub-directories.
@@ -110,11 +110,17 @@ impl LocalTrees {
         Ok(tree)
     }
 
+    /// Whether `directory` has the files of this version of a unit, unchanged.
+    pub fn has_version(&mut self, directory: &Path, file: &UnitFile) -> bool {
+        let found = self.read(directory, file);
+        found.is_ok_and(|tree| Some(tree.digest) == files_version(file))
+    }
+
     /// Returns a unit file of `directory` with the digest of its files, if it names any.
     ///
     /// # Errors
     /// `Files=` is invalid, or a file cannot be read or must not reach a machine.
-    pub(crate) fn pin(
+    pub fn pin(
         &mut self,
         unit: &UnitName,
         file: UnitFile,
@@ -130,7 +136,7 @@ impl LocalTrees {
     }
 
     /// As [`pin`](Self::pin), for the unit file at `path`.
-    pub(crate) fn pin_beside(
+    pub fn pin_beside(
         &mut self,
         unit: &UnitName,
         file: UnitFile,
@@ -143,7 +149,7 @@ impl LocalTrees {
     ///
     /// # Errors
     /// The cluster refuses the files, or one has changed since it was read.
-    pub(crate) async fn upload<'a>(
+    pub async fn upload<'a>(
         &self,
         client: &Client,
         units: impl IntoIterator<Item = &'a UnitFile>,
@@ -158,7 +164,7 @@ impl LocalTrees {
 ///
 /// # Errors
 /// The cluster refuses the files, or one has changed since it was read.
-pub(crate) async fn upload(client: &Client, trees: Vec<&LocalTree>) -> anyhow::Result<()> {
+pub async fn upload(client: &Client, trees: Vec<&LocalTree>) -> anyhow::Result<()> {
     let mut all_sent = 0;
     for tree in trees {
         let mut tree_sent = 0;

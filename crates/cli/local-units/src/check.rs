@@ -38,21 +38,21 @@ type Units = BTreeMap<UnitName, DesiredUnit>;
 
 /// The result of a check.
 #[derive(Debug, Default)]
-pub(crate) struct Check {
+pub struct Check {
     /// The problems, ordered by place. Their paths begin with that of the directory.
-    pub(crate) problems: BTreeSet<FileProblem>,
+    pub problems: BTreeSet<FileProblem>,
     /// Why systemd has not checked the files.
-    pub(crate) unchecked: Option<String>,
+    pub unchecked: Option<String>,
 }
 
 impl Check {
     /// Whether the cluster or systemd would refuse a unit.
-    pub(crate) fn has_errors(&self) -> bool {
+    pub fn has_errors(&self) -> bool {
         self.problems.iter().any(|problem| problem.error)
     }
 
     /// Adds problems whose paths are below a directory.
-    pub(crate) fn add(&mut self, directory: &Path, problems: Vec<FileProblem>) {
+    pub fn add(&mut self, directory: &Path, problems: Vec<FileProblem>) {
         self.problems
             .extend(problems.into_iter().map(|problem| FileProblem {
                 path: directory.join(&problem.path).display().to_string(),
@@ -61,13 +61,13 @@ impl Check {
     }
 
     /// The problems, one per line.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let lines = self.problems.iter().map(format_problem);
         lines.map(|line| line + "\n").collect()
     }
 
     /// Says on stderr why systemd has not checked the files.
-    pub(crate) fn warn_if_unchecked(&self) {
+    pub fn warn_if_unchecked(&self) {
         if let Some(reason) = &self.unchecked {
             output::eprint(&format!("Not checked by systemd: {reason}"));
         }
@@ -75,7 +75,7 @@ impl Check {
 }
 
 /// Checks the files of a directory, and those that its units name. The cluster stores nothing.
-pub(crate) async fn check(
+pub async fn check(
     client: &Client,
     directory: &Path,
     files: &[SourceFile],

@@ -6,20 +6,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use client::{Client, ClientError};
+use model::Namespace;
 use quadlet::{Quadlet, QuadletName, with_pinned_image};
 use terminal::output;
 use unit_directory::{FileKind, SourceFile, is_quadlet_source};
 use unitfile::{UnitFile, UnitName};
 
 use super::images::{self, Pulls};
-use super::{Quadlets, parse_source, present_units, quadlet_of};
+use super::{Quadlets, parse_source, present_units, quadlet_of, qualify};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
-use crate::namespace;
-use crate::unit_argument::UnitArgument;
 
 /// Reads the Quadlets of a directory and their drop-ins, without those of sub-directories.
-pub(crate) fn read_siblings(directory: &Path) -> Vec<SourceFile> {
+pub fn read_siblings(directory: &Path) -> Vec<SourceFile> {
     let root = Path::new(".").join(directory);
     let list = |below: &Path| {
         let entries = fs::read_dir(root.join(below))
@@ -47,18 +46,54 @@ pub(crate) fn read_siblings(directory: &Path) -> Vec<SourceFile> {
 }
 
 /// The Quadlets in the directories of one command's arguments.
-#[derive(Default)]
-pub(crate) struct LocalQuadlets(BTreeMap<PathBuf, (Quadlets, Vec<SourceFile>)>);
+pub struct LocalQuadlets {
+    namespace: Option<Namespace>,
+    directories: BTreeMap<PathBuf, (Quadlets, Vec<SourceFile>)>,
+}
 
 impl LocalQuadlets {
+    /// Reads nothing yet.
+    pub fn new(namespace: Option<&Namespace>) -> Self {
+        LocalQuadlets {
+            namespace: namespace.cloned(),
+            directories: BTreeMap::new(),
+        }
+    }
+
+    /// The Quadlets beside `path` that systemd would start with a unit: those that it needs, and the
+    /// members of a pod. All names are without the namespace.
+    pub async fn started_with(
+        &mut self,
+        client: &Client,
+        unit: &UnitName,
+        path: &Path,
+    ) -> Vec<UnitName> {
+        let (_, files) = self.beside(client, path).await;
+        let mut quadlets = BTreeMap::from_iter(files.iter().filter_map(quadlet_of));
+        let Some(own) = quadlets
+            .get(unit)
+            .or_else(|| quadlets.get(&unit.template()?))
+        else {
+            return Vec::new();
+        };
+        let required = model::UnitSpec::new(unit, &own.file).starts;
+        quadlets.retain(|other, quadlet| {
+            !other.is_template()
+                && (required.contains(other) || starts_with_pod(quadlet, unit.as_str()))
+        });
+        quadlets.into_keys().collect()
+    }
+
     async fn beside(&mut self, client: &Client, path: &Path) -> &mut (Quadlets, Vec<SourceFile>) {
         let directory = path.parent().unwrap_or(Path::new(""));
-        if !self.0.contains_key(directory) {
+        if !self.directories.contains_key(directory) {
             let mut files = read_siblings(directory);
-            let quadlets = Quadlets::translate(client, directory, &mut files).await;
-            self.0.insert(directory.to_owned(), (quadlets, files));
+            let quadlets =
+                Quadlets::translate(client, self.namespace.as_ref(), directory, &mut files).await;
+            self.directories
+                .insert(directory.to_owned(), (quadlets, files));
         }
-        self.0.entry(directory.to_owned()).or_default()
+        self.directories.entry(directory.to_owned()).or_default()
     }
 
     /// The unit file that a Quadlet gives in place of `path`, with the digest that its image has in the
@@ -66,7 +101,7 @@ impl LocalQuadlets {
     ///
     /// # Errors
     /// The Quadlet has an error, or the cluster does not answer.
-    pub(crate) async fn unit_file(
+    pub async fn unit_file(
         &mut self,
         client: &Client,
         path: &Path,
@@ -100,20 +135,21 @@ impl LocalQuadlets {
     ///
     /// # Errors
     /// podman rejects one, or an image cannot be pulled.
-    pub(crate) async fn prepare(
+    pub async fn prepare(
         &mut self,
         client: &Client,
         mut submitted: Vec<(&UnitName, &mut UnitFile)>,
     ) -> anyhow::Result<()> {
+        let namespace = self.namespace.as_ref();
         let is_submitted = |name: &UnitName| {
             let mut names = submitted.iter().map(|(name, _)| *name);
-            let name = namespace::qualify(name.as_str());
+            let name = qualify(namespace, name);
             names.any(|it| {
                 it.as_str() == name || it.template().is_some_and(|it| it.as_str() == name)
             })
         };
         let mut check = Check::default();
-        for (directory, (quadlets, files)) in &mut self.0 {
+        for (directory, (quadlets, files)) in &mut self.directories {
             files.retain(|file| matches!(&file.kind, FileKind::Unit(name) if is_submitted(name)));
             quadlets.keep_problems(|path| files.iter().any(|file| file.path == path));
             check.add(directory, quadlets.problems(client, files).await);
@@ -127,7 +163,8 @@ impl LocalQuadlets {
             .iter()
             .filter_map(|(name, file)| Some(((*name).clone(), Quadlet::of(file)?)));
         let new = Vec::from_iter(units.filter(|(_, quadlet)| quadlet.pinned_image().is_none()));
-        let pins = images::resolve(client, &new, &BTreeMap::new(), Pulls::New, None).await?;
+        let pins =
+            images::resolve(client, namespace, &new, &BTreeMap::new(), Pulls::New, None).await?;
         for (_, file) in &mut submitted {
             let image = Quadlet::of(file).and_then(|it| it.moving_image());
             if let Some(pin) = image.and_then(|image| pins.get(&image)) {
@@ -139,7 +176,11 @@ impl LocalQuadlets {
 }
 
 /// The service of a Quadlet with `ServiceName=`, by the local file or by the units of the cluster.
-pub(crate) async fn find_service(client: &Client, path: &Path) -> Option<UnitName> {
+pub async fn find_service(
+    client: &Client,
+    namespace: Option<&Namespace>,
+    path: &Path,
+) -> Option<UnitName> {
     let name = QuadletName::parse(path.file_name()?.to_str()?)?;
     if let Ok(content) = local_file::read_found(path, MAX_SOURCE_BYTES) {
         return parse_source(&SourceFile {
@@ -149,49 +190,10 @@ pub(crate) async fn find_service(client: &Client, path: &Path) -> Option<UnitNam
         .service()
         .ok();
     }
-    let mut units = present_units(client).await.ok()?.into_iter();
+    let mut units = present_units(client, namespace).await.ok()?.into_iter();
     let (service, _) =
         units.find(|(_, unit)| QuadletName::of(&unit.file).as_ref() == Some(&name))?;
     Some(service)
-}
-
-/// Adds the local Quadlets that those of the arguments need, and the members of pods, as systemd would
-/// start them.
-pub(crate) async fn with_needed(
-    client: &Client,
-    mut arguments: Vec<UnitArgument>,
-) -> Vec<UnitArgument> {
-    let mut local = LocalQuadlets::default();
-    let mut next = 0;
-    while let Some(argument) = arguments.get(next).cloned() {
-        next += 1;
-        let Ok(name) = UnitName::parse(namespace::plain(&argument.name)) else {
-            continue;
-        };
-        if argument.path.exists() {
-            continue;
-        }
-        let (_, files) = local.beside(client, &argument.path).await;
-        let quadlets = BTreeMap::from_iter(files.iter().filter_map(quadlet_of));
-        let Some(own) = quadlets
-            .get(&name)
-            .or_else(|| quadlets.get(&name.template()?))
-        else {
-            continue;
-        };
-        let required = model::UnitSpec::new(&name, &own.file).starts;
-        for (other, quadlet) in quadlets.iter().filter(|(other, _)| !other.is_template()) {
-            let is_needed = required.contains(other) || starts_with_pod(quadlet, name.as_str());
-            if is_needed
-                && arguments
-                    .iter()
-                    .all(|it| namespace::plain(&it.name) != other.as_str())
-            {
-                arguments.push(argument.for_sibling(other.as_str()));
-            }
-        }
-    }
-    arguments
 }
 
 fn starts_with_pod(member: &Quadlet, pod: &str) -> bool {
@@ -210,36 +212,22 @@ fn is_member(quadlet: &Quadlet, pod: &str) -> bool {
         .any(|used| Some(&used.name) == own.as_ref() && used.service.as_str() == pod)
 }
 
-/// Adds the units of the cluster that are members of the pods among the arguments. `is_start`: only those
-/// that start with their pod.
+/// The units of the cluster that are members of these pods, each with the position of its pod.
+/// `is_start`: only those that start with their pod. All names are without the namespace.
 ///
 /// # Errors
-/// There is a pod, and the request fails.
-pub(crate) async fn with_members(
+/// The request fails.
+pub async fn pod_members(
     client: &Client,
-    mut arguments: Vec<UnitArgument>,
+    namespace: Option<&Namespace>,
+    pods: &[&str],
     is_start: bool,
-) -> Result<Vec<UnitArgument>, ClientError> {
-    let may_be_pod =
-        |it: &&UnitArgument| it.name.ends_with("-pod.service") || it.text.ends_with(".pod");
-    let pods = Vec::from_iter(arguments.iter().filter(may_be_pod).cloned());
-    if pods.is_empty() {
-        return Ok(arguments);
-    }
+) -> Result<Vec<(usize, UnitName)>, ClientError> {
     let belongs_to = if is_start { starts_with_pod } else { is_member };
-    for (name, unit) in present_units(client).await? {
-        let quadlet = Quadlet::of(&unit.file).filter(|_| !name.is_template());
-        let pod = quadlet.and_then(|quadlet| {
-            pods.iter()
-                .find(|pod| belongs_to(&quadlet, namespace::plain(&pod.name)))
-        });
-        if let Some(pod) = pod.filter(|_| {
-            arguments
-                .iter()
-                .all(|it| namespace::plain(&it.name) != name.as_str())
-        }) {
-            arguments.push(pod.for_sibling(name.as_str()));
-        }
-    }
-    Ok(arguments)
+    let units = present_units(client, namespace).await?.into_iter();
+    let members = units.filter_map(|(name, unit)| {
+        let quadlet = Quadlet::of(&unit.file).filter(|_| !name.is_template())?;
+        Some((pods.iter().position(|pod| belongs_to(&quadlet, pod))?, name))
+    });
+    Ok(members.collect())
 }

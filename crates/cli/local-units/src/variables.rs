@@ -20,13 +20,13 @@ const GO_KEYWORDS: [&str; 2] = ["end", "else"];
 
 /// The values for `{{NAME}}` in the files of a directory.
 #[derive(Debug, Default, Args)]
-pub(crate) struct VariableOptions {
+pub struct VariableOptions {
     /// Replace {{NAME}} in unit files, drop-ins and credentials with VALUE
     #[arg(long = "var", value_name = "NAME=VALUE")]
     assignments: Vec<String>,
     /// Read variables from a file with one NAME=VALUE on each line; --var overrides them
     #[arg(long = "var-file", value_name = "FILE")]
-    pub(crate) variable_files: Vec<PathBuf>,
+    pub variable_files: Vec<PathBuf>,
 }
 
 /// Replaces the variables in the files of one directory.
@@ -46,8 +46,9 @@ pub(crate) struct Substitution {
 
 /// What has become of the placeholders of a directory.
 #[derive(Clone, Default)]
-pub(crate) struct UsedVariables {
-    pub(crate) names: VariableNames,
+pub struct UsedVariables {
+    /// The variables that got a value, empty or not.
+    pub names: VariableNames,
     /// The placeholders that stay, because no variables are given.
     literal: Vec<Placeholder>,
     /// The placeholders in credentials that got an empty value.
@@ -58,12 +59,12 @@ pub(crate) struct UsedVariables {
 
 impl UsedVariables {
     /// Whether a placeholder has no value, or an empty one.
-    pub(crate) fn has_gaps(&self) -> bool {
+    pub fn has_gaps(&self) -> bool {
         !(self.literal.is_empty() && self.emptied.is_empty() && self.emptied_in_units.is_empty())
     }
 
     /// Warns of the placeholders in unit files that the set has had a value for, and that are empty.
-    pub(crate) fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
+    pub fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
         let emptied = self.emptied_in_units.iter();
         for it in emptied.filter(|it| known.filled.contains(&it.name)) {
             let (place, name) = (place(directory, it), &it.name);
@@ -74,7 +75,7 @@ impl UsedVariables {
     }
 
     /// Returns an error for each gap that the set has had a value for.
-    pub(crate) fn forgotten(
+    pub fn forgotten(
         &self,
         known: &VariableNames,
         directory: &Path,
@@ -110,7 +111,7 @@ impl UsedVariables {
 }
 
 /// The variables that the selected sets were applied with.
-pub(crate) async fn remembered_variables(
+pub async fn remembered_variables(
     client: &Client,
     is_selected: impl Fn(&str) -> bool,
 ) -> anyhow::Result<VariableNames> {
@@ -125,7 +126,7 @@ pub(crate) async fn remembered_variables(
 }
 
 /// Refuses to replace a unit with a file whose placeholders `apply` has filled.
-pub(crate) async fn check_replacement(
+pub async fn check_replacement(
     client: &Client,
     unit: &UnitName,
     file: &UnitFile,
@@ -223,7 +224,7 @@ impl VariableOptions {
 ///
 /// # Errors
 /// The file cannot be read, or a line is invalid.
-pub(crate) fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
+pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
     let name = path.display();
     let bytes = local_file::read(path, MAX_SOURCE_BYTES);
     let bytes = bytes.with_context(|| format!("cannot read {name}"))?;

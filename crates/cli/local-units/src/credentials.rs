@@ -11,14 +11,15 @@ use unit_directory::missing_credential;
 use unitfile::UnitFile;
 
 /// The versions of the cluster's credentials. They are requested when a unit file names one.
-pub(crate) struct CredentialVersions<'a> {
+pub struct CredentialVersions<'a> {
     client: &'a Client,
     /// The credentials, once they were requested.
     credentials: Option<Vec<Credential>>,
 }
 
 impl<'a> CredentialVersions<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
+    /// Requests nothing yet.
+    pub fn new(client: &'a Client) -> Self {
         CredentialVersions {
             client,
             credentials: None,
@@ -26,7 +27,7 @@ impl<'a> CredentialVersions<'a> {
     }
 
     /// Returns the file with the latest versions of its credentials.
-    pub(crate) async fn add_to(&mut self, file: UnitFile) -> anyhow::Result<UnitFile> {
+    pub async fn add_to(&mut self, file: UnitFile) -> anyhow::Result<UnitFile> {
         let used = used_credentials(&file);
         if used.is_empty() {
             return Ok(file);

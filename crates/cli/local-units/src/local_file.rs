@@ -6,13 +6,13 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 /// Maximum size of a unit file with its comments, which the cluster does not store.
-pub(crate) const MAX_SOURCE_BYTES: usize = 16 << 20;
+pub const MAX_SOURCE_BYTES: usize = 16 << 20;
 
 /// Reads up to `max_bytes` from a path that the operator has named. It may be a pipe.
 ///
 /// # Errors
 /// It cannot be read, or is larger.
-pub(crate) fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+pub fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     read_up_to(max_bytes, File::open(path)?)
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn read(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// It cannot be read, is larger than `max_bytes`, or is something else than a file.
-pub(crate) fn read_found(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+pub fn read_found(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     let kind = fs::metadata(path)?.file_type();
     let is_null = fs::canonicalize(path).is_ok_and(|path| path == Path::new("/dev/null"));
     if !(kind.is_file() || kind.is_dir() || is_null) {
@@ -39,12 +39,12 @@ pub(crate) fn read_found(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// It cannot be read, or is larger.
-pub(crate) fn read_stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
+pub fn read_stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     read_up_to(max_bytes, io::stdin().lock())
 }
 
 /// Names standard input, with the file that it comes from.
-pub(crate) fn stdin_name() -> String {
+pub fn stdin_name() -> String {
     match fs::read_link("/proc/self/fd/0") {
         Ok(path) if path.is_absolute() => format!("standard input ({})", path.display()),
         _ => "standard input".to_owned(),

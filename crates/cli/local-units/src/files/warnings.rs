@@ -19,7 +19,7 @@ const SYSTEM_DIRECTORIES: [&str; 7] = [
 
 impl DirectoryFiles {
     /// Prints the warnings on stderr. `variable_files` are those of `--var-file`.
-    pub(crate) fn print_warnings(&self, variable_files: &[PathBuf]) {
+    pub fn print_warnings(&self, variable_files: &[PathBuf]) {
         let contents = variable_files
             .iter()
             .flat_map(|it| local_file::read_found(it, MAX_SOURCE_BYTES));

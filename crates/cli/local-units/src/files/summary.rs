@@ -13,8 +13,8 @@ use std::{panic, thread};
 use model::content::{Content, Hasher};
 use tempfile::TempPath;
 
+use super::error::{ScanError, read_error};
 use super::python;
-use super::scan::{ListedFile, ScanError, read_error};
 
 /// How much of a file is in memory at a time. Its type is told from the first part.
 const PART: u64 = 128 << 10;
@@ -47,6 +47,15 @@ pub(crate) enum FileType {
     Script(String),
     /// A compiled module of Python that is valid only for a source with a certain time.
     TimedModule,
+}
+
+/// A file that is to be read.
+pub(super) struct ListedFile {
+    /// The path in the manifest.
+    pub(super) path: String,
+    /// The path on this computer.
+    pub(super) source: PathBuf,
+    pub(super) executable: bool,
 }
 
 type Summary = (Content, Option<FileType>);

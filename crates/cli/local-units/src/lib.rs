@@ -1,0 +1,19 @@
+//! Reads unit files on this computer, checks them, and prepares them for a cluster.
+//!
+//! This crate does the reading and asks the cluster. [`unit_directory`] decides what the files mean.
+//!
+//! | step | module |
+//! |---|---|
+//! | read a directory, and replace `{{NAME}}` | [`source_files`], [`variables`] |
+//! | turn Quadlets into units, and pin their images | [`quadlets`] |
+//! | pin and send the files that `Files=` names | [`files`] |
+//! | pin the versions of credentials | [`credentials`] |
+//! | find mistakes | [`check`] |
+
+pub mod check;
+pub mod credentials;
+pub mod files;
+pub mod local_file;
+pub mod quadlets;
+pub mod source_files;
+pub mod variables;

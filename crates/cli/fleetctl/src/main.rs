@@ -22,7 +22,6 @@ mod resolve;
 mod server_selection;
 mod similar_units;
 mod timestamp;
-mod transfer;
 mod unit_argument;
 mod unit_changes;
 mod volumes;

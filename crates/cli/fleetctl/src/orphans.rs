@@ -6,8 +6,7 @@ use api_types::v1;
 use api_types::v2::Orphan;
 use model::DesiredState;
 use terminal::format;
-
-use crate::transfer::ImportCandidate;
+use transfer::ImportCandidate;
 
 /// Describes orphans and what to do about them. `None` if there are none.
 pub(crate) fn describe(orphans: &[Orphan]) -> Option<String> {

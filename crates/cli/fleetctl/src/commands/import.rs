@@ -10,13 +10,13 @@ use client::{Client, put_error};
 use local_units::files::LocalTrees;
 use model::DesiredState;
 use terminal::{output, table};
+use transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 
 use super::exit_code;
 use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
 use crate::orphans;
 use crate::server_selection::Servers;
-use crate::transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
 
 /// Import the units of another cluster or of an export

@@ -11,18 +11,18 @@ use super::{ImportCandidate, TransferredUnit};
 
 /// A unit with what the import does with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PlannedImport {
+pub struct PlannedImport {
     /// The unit.
-    pub(crate) name: String,
+    pub name: String,
     /// What the import does.
-    pub(crate) action: ImportAction,
+    pub action: ImportAction,
     /// The machine that a new unit is to be placed on.
     machine_id: Option<String>,
 }
 
 impl PlannedImport {
     /// The unit file that the cluster gets.
-    pub(crate) fn new_file(&self) -> Option<&UnitFile> {
+    pub fn new_file(&self) -> Option<&UnitFile> {
         match &self.action {
             ImportAction::Create(file, _) | ImportAction::Replace(file, _) => Some(file),
             _ => None,
@@ -30,7 +30,7 @@ impl PlannedImport {
     }
 
     /// The request that carries out the action. `None` if nothing changes.
-    pub(crate) fn request(&self) -> Option<v1::Unit> {
+    pub fn request(&self) -> Option<v1::Unit> {
         let (options, desired_state) = match &self.action {
             ImportAction::Create(file, desired_state)
             | ImportAction::Replace(file, desired_state) => (unit_options(file), desired_state),
@@ -49,7 +49,7 @@ impl PlannedImport {
 
 /// What an import does with a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ImportAction {
+pub enum ImportAction {
     /// Create the unit.
     Create(UnitFile, DesiredState),
     /// Replace the unit file and set the desired state.
@@ -73,7 +73,7 @@ pub(crate) enum ImportAction {
 
 impl ImportAction {
     /// Whether the action changes the cluster.
-    pub(crate) fn is_change(&self) -> bool {
+    pub fn is_change(&self) -> bool {
         matches!(
             self,
             ImportAction::Create(..) | ImportAction::Replace(..) | ImportAction::SetState(_)
@@ -81,12 +81,12 @@ impl ImportAction {
     }
 
     /// Whether the unit file of the source is not imported.
-    pub(crate) fn is_skipped(&self) -> bool {
+    pub fn is_skipped(&self) -> bool {
         matches!(self, ImportAction::KeepFile | ImportAction::Refuse(_))
     }
 
     /// Describes the action.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             ImportAction::Create(_, state) => format!("create ({state})"),
             ImportAction::Replace(_, state) => format!("replace unit file ({state})"),
@@ -107,7 +107,7 @@ impl ImportAction {
 ///
 /// `existing`: the units of this cluster. `replace`: whether to change them. `new_state`: the
 /// desired state of new units, if it is not that of the source.
-pub(crate) fn plan(
+pub fn plan(
     candidates: &[ImportCandidate],
     existing: &[v1::Unit],
     replace: bool,

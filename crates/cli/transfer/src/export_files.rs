@@ -23,7 +23,7 @@ pub(super) const FILES: &str = "fleet-files";
 ///
 /// # Errors
 /// The cluster does not have them, or they cannot be written.
-pub(crate) async fn write(
+pub async fn write(
     client: &Client,
     export: &Path,
     unit: &UnitFile,
@@ -33,8 +33,7 @@ pub(crate) async fn write(
         return Ok(());
     };
     let directory = directory_of(export, digest);
-    let found = present.read(&directory, unit);
-    if found.is_ok_and(|tree| tree.digest == digest) {
+    if present.has_version(&directory, unit) {
         return Ok(());
     }
     let parent = export.join(FILES);
@@ -67,7 +66,7 @@ pub(super) fn remove_others(export: &Path, units: &[TransferredUnit]) -> io::Res
 }
 
 /// Reads the files of the units of an export. Like the unit files, they may have been edited.
-pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
+pub fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
     let mut trees = LocalTrees::default();
     for candidate in candidates {
         if let Ok(unit) = &mut candidate.unit
@@ -87,7 +86,7 @@ pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTr
 ///
 /// # Errors
 /// The source does not have them, or the destination refuses them.
-pub(crate) async fn copy(source: &Client, destination: &Client, units: &[&UnitFile]) -> Result<()> {
+pub async fn copy(source: &Client, destination: &Client, units: &[&UnitFile]) -> Result<()> {
     let manifests: BTreeSet<Digest> = units.iter().filter_map(|it| files_version(it)).collect();
     for digest in manifests {
         let directory = TempDir::new().context("cannot create a temporary directory")?;

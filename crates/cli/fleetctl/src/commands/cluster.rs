@@ -1,20 +1,16 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod backup;
-mod fleet_conf;
 mod init;
-mod installation;
 mod join;
 mod key_file;
 mod new_records;
-mod probe;
 mod recover;
 mod releases;
 mod remove;
 mod replace_ca;
 mod restore;
 mod status;
-mod this_machine;
 mod token;
 mod user;
 

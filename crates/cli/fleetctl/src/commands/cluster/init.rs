@@ -1,14 +1,11 @@
 //! `fleetctl cluster init`: creates a cluster with this machine as its first member.
 
-use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
-use identity::{JoinToken, MachineIdentity};
-use terminal::output;
+use identity::JoinToken;
+use machine_setup::LocalPaths;
 
-use super::fleet_conf::FleetConf;
-use super::this_machine::{LocalPaths, ThisMachine};
-use super::{installation, token};
+use super::token;
 
 /// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]
@@ -41,36 +38,7 @@ Example:
   fleetctl cluster init";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let machine = ThisMachine::new(&options.paths)?;
-    let conf = FleetConf::load(&options.paths.config)?;
-    installation::complete(&options.paths.config).await?;
     let chosen = options.token.as_ref();
-    let directory = machine.identity_directory();
-    match machine.identity()? {
-        None => {
-            let identity = MachineIdentity::of_first_member(&machine.id, chosen)
-                .context("cannot create certificates")?;
-            identity.save(&directory)?;
-            output::eprint(&format!("Certificates created in {}", directory.display()));
-        }
-        // fleetd has not started since an interrupted `init`
-        Some(identity) if identity.new_authority_key.is_some() => {}
-        // an interrupted `init` may not have activated the token
-        Some(identity) if chosen.is_some_and(|token| token.is_for(&identity.ca)) => {}
-        Some(_) => bail!(
-            "this machine is a member of a cluster already: \"fleetctl cluster token\" prints the command \
-             with which other machines join"
-        ),
-    }
-    machine.start_fleetd(client).await?;
-    output::eprint("fleet.service enabled and started");
-    if !conf.etcd_servers.is_empty() {
-        output::eprint(&format!(
-            "The cluster's store stays the etcd at {} (etcd_servers in {})",
-            conf.etcd_servers,
-            options.paths.config.display()
-        ));
-    }
-    output::eprint(&format!("Cluster created with machine {}", machine.name()));
+    machine_setup::init(client, &options.paths, chosen).await?;
     token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

@@ -1,24 +1,13 @@
 //! `fleetctl cluster join ADDRESS TOKEN`: makes this machine a member of a cluster. Without a token, a
 //! member finds the others again at their new addresses.
 
-use std::io;
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail, ensure};
-use api_types::v2::{JoinRequest, JoinResponse, Member};
 use clap::Args;
-use client::{Client, ClientError, Credentials, Direct, Endpoint, HandshakeTimeout, HttpError};
-use identity::tls::AuthorityReplaced;
-use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
-use terminal::output;
-use tokio::time::{Instant, sleep};
+use client::{Client, Credentials, Direct, Endpoint};
+use machine_setup::{Clients, Join, LocalPaths};
 
-use super::fleet_conf::FleetConf;
-use super::installation;
-use super::probe::Probe;
-use super::this_machine::{LocalPaths, ThisMachine};
 use crate::args::{GlobalOptions, values};
 use crate::connect::{connect_to_this_machine, new_client};
 use crate::server_selection::Servers;
@@ -53,268 +42,33 @@ Examples:
   fleetctl cluster join --wait 1h n1 TOKEN     while this machine is set up, perhaps before n1 is on
   fleetctl cluster join 10.1.0.2,10.1.0.3      where the other members are now";
 
-/// Maximum number of addresses that are saved.
-const MAX_ADDRESSES: usize = 32;
-
-/// Interval between requests to members that do not answer.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
 /// Whether the machine can join: with a token, or with the certificate that it has.
 pub(super) fn has_token_or_identity(options: &Options) -> bool {
-    options.token.is_some() || options.paths.state_directory.join("identity").exists()
+    options.token.is_some() || options.paths.has_identity()
 }
 
 pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
-    let token: Option<JoinToken> = options.token.as_deref().map(str::parse).transpose()?;
-    let addresses = options.address.split(',').map(str::trim);
-    let members: Vec<Endpoint> = addresses
-        .map(Endpoint::of_member)
-        .collect::<Result<_, _>>()?;
-    let machine = ThisMachine::new(&options.paths)?;
-    let conf = FleetConf::load(&options.paths.config)?;
-    installation::complete(&options.paths.config).await?;
-    let directory = machine.identity_directory();
-    let is_member = match machine.identity()? {
-        Some(identity) => reconnect(global, &members, identity, token.as_ref(), &machine).await?,
-        None => false,
+    let join = Join {
+        addresses: &options.address,
+        token: options.token.as_deref(),
+        wait: options.wait,
+        paths: &options.paths,
     };
-    if !is_member {
-        let Some(token) = &token else {
-            bail!(
-                "{} refuses this machine's certificate: the machine was removed from the cluster, is a copy of a \
-                 member, or was off when the CA was replaced. To join, run \"fleetctl cluster token\" there, and the command that it prints here",
-                names(&members)
-            );
+    join.run(global).await
+}
+
+impl Clients for GlobalOptions {
+    fn of_this_machine(&self) -> anyhow::Result<Client> {
+        connect_to_this_machine(self)
+    }
+
+    fn of_members(&self, members: &[Endpoint], credentials: Credentials) -> anyhow::Result<Client> {
+        let servers = Servers {
+            endpoints: members.to_vec(),
+            known_members: None,
+            user_file: None,
+            credentials,
         };
-        if directory.exists() {
-            // an interrupted command may have left the key of the refused certificate there
-            _ = std::fs::remove_file(machine.join_file());
-        }
-        machine.discard_identity().await?;
-        let identity = request_identity(
-            global,
-            &members,
-            token,
-            &machine,
-            conf.cluster_port,
-            options.wait,
-        );
-        identity.await?.save(&directory)?;
-        output::eprint(&format!("Certificate saved in {}", directory.display()));
-    }
-    machine
-        .start_fleetd(&connect_to_this_machine(global)?)
-        .await?;
-    // a machine that was removed and joins again needs another key
-    let _ = std::fs::remove_file(machine.join_file());
-    output::eprint("fleet.service enabled and started");
-    output::print(&format!("Machine {} joined the cluster", machine.name()));
-    Ok(())
-}
-
-/// Saves where the members are now, for the next start of fleetd. Returns `false` if a member does not
-/// accept the identity that an earlier `join` has saved.
-async fn reconnect(
-    global: &GlobalOptions,
-    members: &[Endpoint],
-    mut identity: MachineIdentity,
-    token: Option<&JoinToken>,
-    machine: &ThisMachine,
-) -> anyhow::Result<bool> {
-    let has_other_ca = token.is_some_and(|token| !token.is_for(&identity.ca));
-    for member in members {
-        let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
-        let config = tls::client_config(&identity.ca, certificate_and_key, &[])?;
-        let client = client(global, slice::from_ref(member), config)?;
-        match client.cluster_status().await {
-            Err(ClientError::Http(HttpError::Unreachable { source, .. }))
-                if AuthorityReplaced::has_caused(&source) =>
-            {
-                ensure!(
-                    has_other_ca || token.is_none(),
-                    "the cluster has replaced its CA, and the token is older: run \"fleetctl cluster token\" \
-                     on {member}"
-                );
-                return Ok(false);
-            }
-            Err(error) if has_other_ca && is_unanswered(&error) => {
-                return Err(explain(error, slice::from_ref(member)));
-            }
-            _ if has_other_ca && has_left_this_machine(global, member).await => return Ok(false),
-            _ if has_other_ca => bail!(
-                "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
-                 /var/lib/fleet/identity && systemctl restart fleet\" here"
-            ),
-            Ok(_) => {}
-            // the machine has been removed, or the member does not know of it yet
-            Err(ClientError::Api {
-                code: 401 | 403, ..
-            }) => return Ok(false),
-            Err(error) => return Err(explain(error, slice::from_ref(member))),
-        }
-        // an earlier fleetd does not have it
-        if let Ok(list) = client.access_list().await {
-            machine.save_access_list(&list)?;
-        }
-    }
-    identity.members = with_given(members, identity.members);
-    MachineIdentity::save_members(&machine.identity_directory(), &identity.members)?;
-    MachineIdentity::remove_copy_mark(&machine.identity_directory())?;
-    Ok(true)
-}
-
-/// Whether a member with another CA was one of this machine's cluster, which no longer works: a backup
-/// of another cluster was restored there.
-async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
-    let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
-    let is_member = |it: &Member| {
-        [&it.address, &it.hostname].into_iter().any(|name| {
-            Endpoint::of_member(name).is_ok_and(|it| it.host_and_port() == member.host_and_port())
-        })
-    };
-    status()
-        .await
-        .is_ok_and(|it| !it.writable && it.members.iter().any(is_member))
-}
-
-/// The addresses of the command line, and then the others. A name stays a name, because its address may
-/// change.
-fn with_given(given: &[Endpoint], others: Vec<String>) -> Vec<String> {
-    let mut addresses: Vec<String> = given.iter().map(Endpoint::host_and_port).collect();
-    for other in others {
-        if !addresses.contains(&other) {
-            addresses.push(other);
-        }
-    }
-    addresses.truncate(MAX_ADDRESSES);
-    addresses
-}
-
-fn names(members: &[Endpoint]) -> String {
-    let names: Vec<String> = members.iter().map(ToString::to_string).collect();
-    names.join(", ")
-}
-
-/// Asks a member for a certificate.
-async fn request_identity(
-    global: &GlobalOptions,
-    members: &[Endpoint],
-    token: &JoinToken,
-    machine: &ThisMachine,
-    port: u16,
-    wait: Duration,
-) -> anyhow::Result<MachineIdentity> {
-    let key_pair = KeyPair::load_or_generate(&machine.join_file())?;
-    // no other machine knows this text
-    let text = secret_hash(&key_pair.key);
-    let request = JoinRequest {
-        secret: token.secret.clone(),
-        machine_id: machine.id.to_string(),
-        certificate_request: key_pair.certificate_request,
-        port,
-        probe: text.clone(),
-    };
-    let client = client(global, members, tls::join_config(token)?)?;
-    let probe = Probe::open(port, text).await?;
-    output::set_status_line(&format!("Requesting a certificate from {}", names(members)));
-    let response = send(&client, &request, token, members, wait).await;
-    output::set_status_line("");
-    probe.close().await;
-    let response = response.map_err(|error| explain(error, members))?;
-    ensure!(
-        token.is_for(&response.ca),
-        "{} returned the certificate of another CA",
-        names(members)
-    );
-    Ok(MachineIdentity {
-        ca: response.ca,
-        certificate: response.certificate,
-        key: key_pair.key,
-        members: with_given(members, response.members),
-        new_authority_key: None,
-        is_new_member: true,
-    })
-}
-
-/// Sends the request. If no member answers, repeats it for up to `wait`: the members may start at the same
-/// time as this machine.
-async fn send(
-    client: &Client,
-    request: &JoinRequest,
-    token: &JoinToken,
-    members: &[Endpoint],
-    wait: Duration,
-) -> Result<JoinResponse, ClientError> {
-    let deadline = Instant::now() + wait;
-    let mut is_announced = false;
-    loop {
-        let error = match client.join(request).await {
-            Err(error) if is_temporary(&error, token) && Instant::now() < deadline => error,
-            response => return response,
-        };
-        if !is_announced {
-            let cause = output::error_chain(&error);
-            output::eprint(&format!("Waiting for {}: {cause}", names(members)));
-            is_announced = true;
-        }
-        sleep(RETRY_INTERVAL).await;
-    }
-}
-
-/// Whether a member that starts may cause the error.
-fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
-    match error {
-        ClientError::Http(HttpError::Unreachable { source, .. }) => tls_error(source).is_none(),
-        ClientError::Http(_) => true,
-        // `cluster init` activates a chosen token after fleetd has started
-        ClientError::Api { code: 403, .. } => token.ca.is_none(),
-        ClientError::Api { code, .. } => *code >= 500,
-        _ => false,
-    }
-}
-
-/// Whether no server has shown a certificate.
-fn is_unanswered(error: &ClientError) -> bool {
-    matches!(error, ClientError::Http(HttpError::Unreachable { source, .. }) if tls_error(source).is_none())
-}
-
-fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
-    error.get_ref()?.downcast_ref()
-}
-
-fn client(
-    global: &GlobalOptions,
-    members: &[Endpoint],
-    config: rustls::ClientConfig,
-) -> anyhow::Result<Client> {
-    let servers = Servers {
-        endpoints: members.to_vec(),
-        known_members: None,
-        user_file: None,
-        credentials: Credentials::Cluster(Arc::new(config)),
-    };
-    Ok(new_client(global, servers, Arc::new(Direct))?)
-}
-
-/// Explains why a member has not answered, or has refused.
-fn explain(error: ClientError, members: &[Endpoint]) -> anyhow::Error {
-    let member = names(members);
-    match error {
-        ClientError::Http(HttpError::Unreachable { source, .. }) => match tls_error(&source) {
-            Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
-                anyhow!("the token is for another cluster than that of {member}")
-            }
-            _ if source
-                .get_ref()
-                .is_some_and(|it| it.is::<HandshakeTimeout>()) =>
-            {
-                anyhow!("cannot reach {member}: {source}")
-            }
-            _ => anyhow!(
-                "cannot reach {member}: {source}; check the address, and that the member's firewall \
-                     allows the port"
-            ),
-        },
-        other => anyhow::Error::new(other).context("Unable to join"),
+        Ok(new_client(self, servers, Arc::new(Direct))?)
     }
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 /// Where fleetd keeps its files on this machine.
 #[derive(Debug, Args)]
-pub(crate) struct LocalPaths {
+pub struct LocalPaths {
     /// Directory of fleetd's state
     #[arg(
         long,
@@ -26,7 +26,7 @@ pub(crate) struct LocalPaths {
         default_value = "/var/lib/fleet",
         hide = true
     )]
-    pub(super) state_directory: PathBuf,
+    pub(crate) state_directory: PathBuf,
     /// Configuration of fleetd
     #[arg(
         long,
@@ -34,7 +34,7 @@ pub(crate) struct LocalPaths {
         default_value = "/etc/fleet/fleet.conf",
         hide = true
     )]
-    pub(super) config: PathBuf,
+    pub(crate) config: PathBuf,
     /// File with the ID of the machine
     #[arg(
         long,
@@ -42,7 +42,14 @@ pub(crate) struct LocalPaths {
         default_value = "/etc/machine-id",
         hide = true
     )]
-    pub(super) machine_id: PathBuf,
+    pub(crate) machine_id: PathBuf,
+}
+
+impl LocalPaths {
+    /// Whether the machine has a certificate, valid or not.
+    pub fn has_identity(&self) -> bool {
+        self.state_directory.join("identity").exists()
+    }
 }
 
 /// Interval between checks whether the machine is a member.
@@ -54,9 +61,9 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The machine on which fleetctl runs.
-pub(super) struct ThisMachine {
+pub(crate) struct ThisMachine {
     /// The machine's ID.
-    pub(super) id: MachineId,
+    pub(crate) id: MachineId,
     state_directory: PathBuf,
 }
 
@@ -65,7 +72,7 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If the machine has no valid ID, or fleetctl does not run as root.
-    pub(super) fn new(paths: &LocalPaths) -> anyhow::Result<Self> {
+    pub(crate) fn new(paths: &LocalPaths) -> anyhow::Result<Self> {
         let state_directory = paths.state_directory.clone();
         let is_writable = std::fs::create_dir_all(&state_directory).is_ok()
             && access(&state_directory, AccessFlags::W_OK).is_ok();
@@ -86,7 +93,7 @@ impl ThisMachine {
     }
 
     /// The host name on a terminal, and otherwise the beginning of the ID.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         format::use_machine_names(&[MachineSummary {
             machine_id: self.id.to_string(),
@@ -97,7 +104,7 @@ impl ThisMachine {
     }
 
     /// The directory with the machine's certificate and key.
-    pub(super) fn identity_directory(&self) -> PathBuf {
+    pub(crate) fn identity_directory(&self) -> PathBuf {
         self.state_directory.join("identity")
     }
 
@@ -106,7 +113,7 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If the identity cannot be read.
-    pub(super) fn identity(&self) -> Result<Option<MachineIdentity>, identity::Error> {
+    pub(crate) fn identity(&self) -> Result<Option<MachineIdentity>, identity::Error> {
         let Some(identity) = MachineIdentity::load(&self.identity_directory())? else {
             return Ok(None);
         };
@@ -118,7 +125,7 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If the identity cannot be deleted, or fleetd does not restart.
-    pub(super) async fn discard_identity(&self) -> anyhow::Result<()> {
+    pub(crate) async fn discard_identity(&self) -> anyhow::Result<()> {
         let directory = self.identity_directory();
         if !directory.exists() {
             return Ok(());
@@ -133,7 +140,7 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub(super) fn save_access_list(&self, list: &[u8]) -> Result<(), identity::Error> {
+    pub(crate) fn save_access_list(&self, list: &[u8]) -> Result<(), identity::Error> {
         let revision = |list: &[u8]| {
             let list: Option<serde_json::Value> = serde_json::from_slice(list).ok();
             list.and_then(|list| list["revision"].as_i64())
@@ -147,7 +154,7 @@ impl ThisMachine {
     }
 
     /// The file with the machine's key and certificate request while it joins.
-    pub(super) fn join_file(&self) -> PathBuf {
+    pub(crate) fn join_file(&self) -> PathBuf {
         self.state_directory.join("join.pem")
     }
 
@@ -156,7 +163,7 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If fleetd does not start, or the machine is not a member in time.
-    pub(super) async fn start_fleetd(&self, client: &Client) -> anyhow::Result<()> {
+    pub(crate) async fn start_fleetd(&self, client: &Client) -> anyhow::Result<()> {
         output::set_status_line("Starting fleetd");
         systemctl(&["enable", "fleet.socket", "fleet.service"]).await?;
         systemctl(&["restart", "fleet.service"]).await?;
@@ -210,7 +217,7 @@ impl ThisMachine {
     }
 }
 
-pub(super) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+pub(crate) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
     run("systemctl", arguments).await.map(drop)
 }
 
@@ -218,7 +225,7 @@ pub(super) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If the program cannot be started, or fails.
-pub(super) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Result<String> {
+pub(crate) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Result<String> {
     let name = program.as_ref().display();
     let output = Command::new(&program)
         .args(arguments)

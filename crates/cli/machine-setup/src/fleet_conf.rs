@@ -8,11 +8,11 @@ use api_types::v2::DEFAULT_CLUSTER_PORT;
 
 /// Some settings of fleet.conf. fleetd checks the whole file when it starts.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct FleetConf {
+pub(crate) struct FleetConf {
     /// The port on which the machine accepts the other members.
-    pub(super) cluster_port: u16,
+    pub(crate) cluster_port: u16,
     /// The servers of an external etcd, as in the file. Empty if the members store the records.
-    pub(super) etcd_servers: String,
+    pub(crate) etcd_servers: String,
 }
 
 impl FleetConf {
@@ -20,7 +20,7 @@ impl FleetConf {
     ///
     /// # Errors
     /// If the file cannot be read, or `cluster_port` is invalid.
-    pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
         let failed = || format!("cannot read {}", path.display());
         match std::fs::read(path).map(|bytes| unitfile::decode_lossy(&bytes)) {
             Err(error) if error.kind() == ErrorKind::NotFound => FleetConf::parse(""),

@@ -13,7 +13,7 @@ use nix::unistd::{AccessFlags, access};
 use tempfile::NamedTempFile;
 use terminal::output;
 
-use super::this_machine::{run, systemctl};
+use crate::this_machine::{run, systemctl};
 
 /// The text of a file in `unitfiles`.
 macro_rules! unitfile {
@@ -64,7 +64,7 @@ impl Layout {
 ///
 /// # Errors
 /// If there is no fleetd of this version, or a file cannot be written. Another call continues.
-pub(super) async fn complete(config: &Path) -> anyhow::Result<()> {
+pub(crate) async fn complete(config: &Path) -> anyhow::Result<()> {
     let show = ["show", "--property=LoadState", "--value", "fleet.service"];
     if run("systemctl", &show).await? != "not-found" {
         return Ok(());

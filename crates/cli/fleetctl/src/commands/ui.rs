@@ -1,9 +1,5 @@
 //! `fleetctl ui`: passes the web page of the cluster on to a browser, at a port on the loopback interface.
 
-mod peer;
-mod proxy;
-mod sessions;
-
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::process::{ExitCode, Stdio};
@@ -16,9 +12,7 @@ use hyper::{StatusCode, Uri};
 use terminal::output;
 use tokio::net::TcpListener;
 use tokio::process::Command;
-
-use proxy::Proxy;
-use sessions::Audience;
+use web_proxy::{Audience, Proxy};
 
 /// All users have the same port if possible, so that they can send each other the addresses of views.
 const DEFAULT_PORT: u16 = 7480;
@@ -63,7 +57,7 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
         && let Some(browser) = browser()
     {
         // other users can read the arguments of a program
-        let link = proxy.link(Audience::User(peer::this_user()));
+        let link = proxy.link(Audience::User(web_proxy::this_user()));
         tokio::spawn(open(browser, link));
     }
     tokio::select! {
@@ -82,7 +76,7 @@ fn parse_view(text: &str) -> Result<String, &'static str> {
     };
     let address: Option<Uri> = address.replace('\\', "%5C").parse().ok();
     let view = address.and_then(|address| Some(address.path_and_query()?.to_string()));
-    view.filter(|view| proxy::is_local_path(view))
+    view.filter(|view| web_proxy::is_local_path(view))
         .ok_or("expected a unit, or a path such as /machines/n1")
 }
 

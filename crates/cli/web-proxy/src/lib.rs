@@ -1,4 +1,9 @@
 //! Checks the requests of browsers, and passes them on to fleetd.
+//!
+//! The proxy listens on the loopback interface, and uses the permissions of the person who runs it.
+
+mod peer;
+mod sessions;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -16,8 +21,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use terminal::output;
 use tokio::net::TcpListener;
 
-use super::peer::{self, User};
-use super::sessions::{Audience, Sessions};
+pub use peer::{User, this_user};
+pub use sessions::Audience;
+use sessions::Sessions;
 
 /// The beginning of the path of a link.
 const LINK: &str = "/enter/";
@@ -30,7 +36,8 @@ type Response = hyper::Response<Either<Full<Bytes>, Incoming>>;
 /// Why a request is not passed on.
 type Refusal = (StatusCode, String);
 
-pub(super) struct Proxy {
+/// The server that browsers connect to.
+pub struct Proxy {
     client: Client,
     address: SocketAddr,
     /// The view that links lead to.
@@ -39,7 +46,8 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
-    pub(super) fn new(client: Client, address: SocketAddr, first_view: String) -> Self {
+    /// Creates a proxy that is reached at `address`. Its links lead to `first_view`.
+    pub fn new(client: Client, address: SocketAddr, first_view: String) -> Self {
         Proxy {
             client,
             address,
@@ -49,7 +57,7 @@ impl Proxy {
     }
 
     /// Creates a link that admits one browser.
-    pub(super) fn link(&self, audience: Audience) -> String {
+    pub fn link(&self, audience: Audience) -> String {
         format!(
             "http://{}{LINK}{}",
             self.address,
@@ -58,7 +66,7 @@ impl Proxy {
     }
 
     /// Serves connections without end.
-    pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) {
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -205,7 +213,7 @@ fn cookie_prefix(port: u16) -> String {
 }
 
 /// Whether a browser reads an address as a path of the same site.
-pub(super) fn is_local_path(address: &str) -> bool {
+pub fn is_local_path(address: &str) -> bool {
     address.starts_with('/') && !address.starts_with("//") && !address.contains(['\\', '\t'])
 }
 

@@ -28,7 +28,7 @@ mod list_unit_files;
 mod list_units;
 mod load_start;
 mod man;
-pub(crate) mod move_unit;
+mod move_unit;
 mod promote;
 mod rebalance;
 mod reboot;
@@ -57,7 +57,8 @@ use api_types::v1;
 use clap::Subcommand;
 use terminal::output;
 
-use crate::args::{Cli, Ignored};
+use crate::args::Ignored;
+use crate::cli::Cli;
 use crate::connect::connect;
 use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
 use crate::wait::Goal;

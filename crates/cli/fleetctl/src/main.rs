@@ -2,6 +2,7 @@
 
 mod activated;
 mod args;
+mod cli;
 mod columns;
 mod commands;
 mod connect;
@@ -13,6 +14,7 @@ mod journal_format;
 mod known_members;
 mod machine_selection;
 mod machines;
+mod moves;
 mod namespace;
 mod orders;
 mod orphans;
@@ -31,7 +33,7 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use api_types::{v1, v2};
-use args::{Cli, usage_error};
+use cli::{Cli, usage_error};
 use client::ClientError;
 use terminal::output;
 

@@ -20,7 +20,8 @@ use clap::{Args, Subcommand};
 use terminal::output;
 
 use crate::USAGE_ERROR;
-use crate::args::{Cli, GlobalOptions};
+use crate::args::GlobalOptions;
+use crate::cli::Cli;
 use crate::connect::{connect, connect_to_this_machine};
 
 /// Create a cluster; manage its members, users and backups

@@ -6,7 +6,7 @@ use clap::Args;
 use clap_complete::Shell;
 use terminal::output;
 
-use crate::args::Cli;
+use crate::cli::Cli;
 
 /// Print shell completions
 #[derive(Debug, Args)]

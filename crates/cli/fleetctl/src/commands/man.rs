@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 
-use crate::args::Cli;
+use crate::cli::Cli;
 
 /// Write manual pages to a directory
 #[derive(Debug, Args)]

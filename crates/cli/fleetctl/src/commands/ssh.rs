@@ -142,7 +142,7 @@ async fn find_by_unit(client: &Client, text: &str) -> anyhow::Result<MachineRef>
 #[cfg(test)]
 mod tests {
     use super::after_dashes;
-    use crate::args::Cli;
+    use crate::cli::Cli;
     use crate::commands::Command;
 
     /// The words of `fleetctl ssh LINE` that are not options.

@@ -9,7 +9,7 @@ use unitfile::UnitName;
 
 use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::args::Blocking;
-use crate::commands::move_unit::move_and_wait;
+use crate::moves::move_and_wait;
 
 /// Starts and removes instances. Returns whether that has succeeded, and `Instances=` of the template.
 pub(crate) async fn scale(

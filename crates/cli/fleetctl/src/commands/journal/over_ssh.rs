@@ -122,7 +122,7 @@ fn first_failure(exit_codes: Vec<u8>) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::journalctl;
-    use crate::args::Cli;
+    use crate::cli::Cli;
     use crate::commands::Command;
 
     fn command_line(words: &[&str]) -> Vec<String> {

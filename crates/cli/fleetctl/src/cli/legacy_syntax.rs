@@ -208,7 +208,7 @@ fn has_required_value(arg: &Arg) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{command_path, normalize};
-    use crate::args::Cli;
+    use crate::cli::Cli;
 
     fn normalized(line: &str) -> String {
         let args = line.split(' ').map(Into::into);

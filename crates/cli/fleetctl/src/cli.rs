@@ -1,0 +1,129 @@
+//! The syntax of the whole command line: the global options, and one of the [commands](crate::commands).
+
+mod environment;
+mod legacy_syntax;
+pub(crate) mod usage_error;
+
+use std::ffi::OsString;
+
+use clap::builder::BoolishValueParser;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
+
+use crate::args::GlobalOptions;
+use crate::commands::Command;
+use crate::namespace;
+use environment::with_environment;
+
+const EXAMPLES: &str = "\
+Examples:
+  fleetctl start hello.service                 submit ./hello.service and start it
+  fleetctl start web@{1..5}                    start five instances of ./web@.service
+  fleetctl list-units --fields=unit,machine    show where the units run
+  fleetctl destroy hello.service               stop and delete a unit
+  fleetctl --endpoint http://10.0.0.1:49153 list-machines
+
+Every global option has an environment variable, such as FLEETCTL_ENDPOINT for --endpoint.
+Commands can be abbreviated if they remain unique: `fleetctl list-m`.";
+
+/// The layout of the help of a command.
+const COMMAND_HELP: &str = "\
+{about-with-newline}
+{usage-heading} {usage}
+
+{all-args}
+
+Every command also accepts the global options; see fleetctl --help.{after-help}";
+
+/// The command line.
+#[derive(Debug, Parser)]
+#[command(
+    name = "fleetctl",
+    about = concat!("Runs systemd units on a cluster of machines (version ", env!("CARGO_PKG_VERSION"), ")"),
+    after_help = EXAMPLES,
+    infer_subcommands = true,
+    args_override_self = true,
+    max_term_width = 100
+)]
+pub(crate) struct Cli {
+    /// Global options.
+    #[command(flatten)]
+    pub(crate) global: GlobalOptions,
+    /// The command. Without one, fleetctl prints its help.
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+}
+
+impl Cli {
+    /// Parses the command line and the environment.
+    ///
+    /// # Errors
+    /// A usage error, or the help that was asked for.
+    pub(crate) fn parse_args(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let mut definition = Self::definition();
+        let normalized = legacy_syntax::normalize(args, &definition);
+        let mut matches = definition.try_get_matches_from_mut(&normalized)?;
+        let choice = matches.get_one::<namespace::Choice>("namespace");
+        if choice.is_some_and(namespace::Choice::enter) {
+            // the parsers of sets and credentials add the prefix
+            matches = definition.try_get_matches_from_mut(&normalized)?;
+        }
+        let mut cli = Cli::from_arg_matches(&matches)?;
+        let is_on_command_line =
+            |option| matches.value_source(option) == Some(ValueSource::CommandLine);
+        if is_on_command_line("cluster") && !is_on_command_line("endpoint") {
+            // --cluster overrides FLEETCTL_ENDPOINT
+            cli.global.endpoint = None;
+        }
+        Ok(cli)
+    }
+
+    /// The definition of the command line. The help of a command leaves out the global options.
+    pub(crate) fn definition() -> clap::Command {
+        let mut definition = Cli::plain_definition();
+        // adds the global options to the commands, where they can then be hidden
+        definition.build();
+        definition.mut_subcommands(with_short_help)
+    }
+
+    /// The definition for manual pages and completions.
+    pub(crate) fn plain_definition() -> clap::Command {
+        Cli::command()
+            .mut_args(|arg| with_environment(with_bool_value(arg)))
+            .mut_subcommands(with_bool_values)
+    }
+}
+
+/// Leaves the global options out of the help of a command.
+fn with_short_help(command: clap::Command) -> clap::Command {
+    command
+        .help_template(COMMAND_HELP)
+        .mut_args(|arg| {
+            let is_hidden = arg.is_hide_set() || arg.is_global_set();
+            arg.hide(is_hidden)
+        })
+        .mut_subcommands(with_short_help)
+}
+
+/// Applies [`with_bool_value`] to the options of a command.
+fn with_bool_values(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(with_bool_value)
+        .mut_subcommands(with_bool_values)
+}
+
+/// Lets a boolean option take a value, as in fleet 1.0: `--full`, `--full=true`, `--full=false`.
+fn with_bool_value(arg: Arg) -> Arg {
+    if !matches!(arg.get_action(), ArgAction::SetTrue) || arg.get_id() == "version" {
+        return arg;
+    }
+    arg.action(ArgAction::Set)
+        .num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
+        .default_value("false")
+        .hide_default_value(true)
+        .hide_possible_values(true)
+        .value_name("BOOL")
+        .value_parser(BoolishValueParser::new())
+}

@@ -1,0 +1,147 @@
+//! The lines by which machines report the states of units.
+
+use model::activity::Ending;
+use model::{DesiredState, RecordChange, UnitState};
+use unitfile::Hash;
+
+use crate::{TestCluster, machine_id, unit};
+
+impl TestCluster {
+    /// A machine reports that it runs a unit.
+    pub(crate) fn runs(&mut self, machine: &str, name: &str) {
+        let state = self.running(name);
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports a running job (`Type=oneshot`).
+    pub(crate) fn runs_job(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "activating".into(),
+            sub: "start".into(),
+            starting: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that systemd keeps restarting a unit, whose health check has no verdict.
+    pub(crate) fn crashes(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "activating".into(),
+            sub: "auto-restart".into(),
+            health: Some(model::Health {
+                status: model::HealthStatus::Starting,
+                ..model::Health::default()
+            }),
+            ..self.running(name)
+        };
+        let (name, machine) = (unit(name), machine_id(machine));
+        self.apply(RecordChange::UnitState(name, machine, Some(state)));
+    }
+
+    /// A machine reports that systemd has skipped a unit.
+    pub(crate) fn skips(&mut self, machine: &str, name: &str, condition: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            sub: "dead".into(),
+            ending: Some(Ending::Skipped(condition.into())),
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot start a unit before another machine has stopped it.
+    pub(crate) fn waits_to_start(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            sub: "dead".into(),
+            current_state: DesiredState::Loaded,
+            starting: true,
+            problem: "another machine has not stopped it yet".into(),
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot write a unit's file.
+    pub(crate) fn unwritable(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            load: "not-found".into(),
+            active: "inactive".into(),
+            sub: "dead".into(),
+            current_state: DesiredState::Inactive,
+            problem: "No space left on device".into(),
+            unwritable: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    /// A machine reports that it cannot fetch the files of a unit that it does not have yet.
+    pub(crate) fn cannot_fetch(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            current_state: DesiredState::Inactive,
+            problem: "No space left on device".into(),
+            fetch_failed: true,
+            ..self.running(name)
+        };
+        self.apply(RecordChange::UnitState(
+            unit(name),
+            machine_id(machine),
+            Some(state),
+        ));
+    }
+
+    pub(crate) fn running(&self, name: &str) -> UnitState {
+        UnitState {
+            load: "loaded".into(),
+            active: "active".into(),
+            sub: "running".into(),
+            hash: self
+                .cluster
+                .units
+                .get(name)
+                .map_or(Hash::of(""), |unit| unit.hash),
+            current_state: DesiredState::Launched,
+            starting: false,
+            problem: String::new(),
+            failures: 0,
+            unwritable: false,
+            fetch_failed: false,
+            rejected_hash: None,
+            crash: String::new(),
+            withdrawn: false,
+            start_failed: false,
+            health: None,
+            will_not_elapse: false,
+            ports: Default::default(),
+            start_request: 0,
+            since: 0,
+            ending: None,
+            restarts: 0,
+            wait: String::new(),
+            order: model::OrderResult::default(),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Connects each component of the daemon with those that it needs, and starts its tasks.
+
+use std::sync::Arc;
+
+use api::{Api, EtcdProblems, Listener};
+use fencing::{FenceAgent, Fencer};
+use file_store::Contents;
+use futures_util::FutureExt;
+use members::{ClusterHandle, detect_failures, follow_ca_replacements, follow_identity_records};
+use records::Membership;
+use systemd::{Systemd, Tools};
+use tokio::sync::watch;
+
+use super::agent::run_agent;
+use super::engine::EngineRunner;
+use super::membership::MembershipKeeper;
+use super::{ClusterParts, Daemon};
+use crate::config::Config;
+use crate::external_etcd::EtcdMonitor;
+use crate::metrics::ComponentMetrics;
+
+impl<S: Systemd> Daemon<S> {
+    pub(super) fn api(&self, config: &Config, tools: Tools, cluster: Option<&ClusterParts>) -> Api {
+        let machine_id = self.registration.borrow().machine.id.clone();
+        let memberships = self.memberships.clone();
+        let engine = self.engine_status.subscribe();
+        let metrics = ComponentMetrics {
+            agent: self.agent.clone(),
+            engine: self.engine_status.subscribe(),
+            memberships: self.memberships.clone(),
+            registry: self.registry.clone(),
+        };
+        Api::new(
+            self.registry.clone(),
+            config.token_limit,
+            move || memberships.borrow().is_some(),
+            self.components.api.closing(),
+        )
+        .with_brake_percent(config.brake_percent)
+        .with_web_url(config.web_url.clone())
+        .with_cluster(cluster.map(|parts| parts.cluster.clone()))
+        .with_tools(machine_id, tools, self.agent.unit_history())
+        .with_containers(self.agent.containers().clone())
+        .with_executor(self.agent.clone())
+        .with_volumes(self.volumes.clone())
+        .with_leadership(move || engine.borrow().leader_since_time.is_some())
+        .with_metrics(move |page| metrics.write(page))
+    }
+
+    pub(super) fn serve_api(
+        &self,
+        api: &Api,
+        listeners: Vec<Listener>,
+        cluster: Option<&ClusterParts>,
+    ) {
+        // a simulated machine has no sockets, and no load of its own
+        if !listeners.is_empty() {
+            let api = api.clone();
+            let record = move || api.clone().record_load();
+            self.components.api.spawn_supervised("load history", record);
+        }
+        for listener in listeners {
+            self.components
+                .api
+                .spawn("API", api.clone().serve(listener));
+        }
+        if let Some(parts) = cluster {
+            parts.port.serve_api(api.clone().router());
+            parts.port.serve_gateway(Arc::new(api.clone()));
+        }
+    }
+
+    /// Tries again while the address is in use, or the machine does not have it yet.
+    pub(super) fn serve_web_page(&self, api: Api, config: &Config) {
+        if let Some(address) = config.web_listen {
+            let serve = move || api.clone().serve_web_page(address);
+            self.components.api.spawn_supervised("web page", serve);
+        }
+    }
+
+    /// Watches over an external etcd. Returns what is wrong with it.
+    pub(super) fn start_etcd_monitor(&self, config: &Config) -> watch::Receiver<EtcdProblems> {
+        let problems = watch::Sender::default();
+        let receiver = problems.subscribe();
+        if self.registry.is_external() {
+            let monitor = EtcdMonitor {
+                registry: self.registry.clone(),
+                servers: config.etcd_servers.clone(),
+                retention: config.etcd_compaction_retention,
+                engine_status: self.engine_status.subscribe(),
+                problems,
+            };
+            self.components
+                .membership
+                .spawn_supervised("etcd monitor", move || monitor.clone().run());
+        }
+        receiver
+    }
+
+    /// Keeps the records of members and users in agreement with this machine.
+    pub(super) fn follow_identity_records(&self, parts: ClusterParts) {
+        let (cluster, registry) = (parts.cluster.clone(), self.registry.clone());
+        let replace =
+            move || follow_ca_replacements(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("CA replacement", replace);
+        let (parts, memberships) = (Arc::new(parts), self.memberships.clone());
+        let run = move || {
+            let (parts, memberships) = (parts.clone(), memberships.clone());
+            async move {
+                follow_identity_records(
+                    &parts.cluster,
+                    &parts.directory,
+                    &parts.address,
+                    &memberships,
+                )
+                .await
+                .map(|never| match never {})
+            }
+        };
+        self.components.membership.spawn_supervised("identity", run);
+    }
+
+    pub(super) fn start_membership(
+        &self,
+        config: &Config,
+        membership: watch::Sender<Option<Membership>>,
+    ) {
+        let (servers, remedy) = if config.embedded_store {
+            (
+                "the embedded store".to_owned(),
+                "run \"fleetctl cluster status\" to see which machines must be online",
+            )
+        } else {
+            (
+                format!("etcd at {}", config.etcd_servers.join(", ")),
+                "run \"fleetctl cluster init\" or \"join\", or start etcd there, or set etcd_servers",
+            )
+        };
+        let keeper = MembershipKeeper {
+            registry: self.registry.clone(),
+            servers,
+            remedy,
+            may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
+            registration: self.registration.subscribe(),
+            own_units: self.agent.own_units(),
+            podman: self.agent.containers().version(),
+            membership,
+        };
+        self.components
+            .membership
+            .spawn_supervised("membership", move || keeper.clone().run());
+    }
+
+    pub(super) fn start_failure_detector(&self, cluster: ClusterHandle) {
+        let registry = self.registry.clone();
+        let run = move || detect_failures(cluster.clone(), registry.clone()).map(Err::<(), _>);
+        self.components
+            .membership
+            .spawn_supervised("failure detector", run);
+    }
+
+    /// Maintains this machine's copies of files, for as long as it is a member.
+    pub(super) fn start_contents(&self, contents: Contents) {
+        let memberships = self.memberships.clone();
+        let run = move || contents.clone().run(memberships.clone()).map(Err::<(), _>);
+        self.components.membership.spawn_supervised("contents", run);
+    }
+
+    /// The volumes outlast the agent: a machine that leaves hands them over after its units have stopped.
+    pub(super) fn start_volumes(&self) {
+        if let Some(volumes) = self.volumes.clone() {
+            self.components
+                .membership
+                .spawn_supervised("volumes", move || volumes.clone().run());
+        }
+    }
+
+    pub(super) fn start_agent(&self) {
+        let (agent, memberships) = (self.agent.clone(), self.memberships.clone());
+        let machine = self.registration.borrow().machine.id.clone();
+        self.components.agent.spawn_supervised("agent", move || {
+            run_agent(agent.clone(), machine.clone(), memberships.clone())
+        });
+    }
+
+    /// Switches lost machines off if `fence_command` is set. Returns the fence agent.
+    pub(super) fn start_fencer(
+        &self,
+        config: &Config,
+        cluster: Option<&ClusterParts>,
+    ) -> Option<Arc<FenceAgent>> {
+        let program = config.fence_command.clone()?;
+        let directory = config.fence_directory.clone();
+        let cluster = cluster.map(|parts| parts.cluster.clone());
+        let agent = Arc::new(FenceAgent::new(
+            program,
+            directory,
+            config.fence_timeout,
+            cluster,
+        ));
+        let fencer = Fencer {
+            registry: self.registry.clone(),
+            memberships: self.memberships.clone(),
+            agent: agent.clone(),
+        };
+        let run = move || fencer.clone().run();
+        self.components.agent.spawn_supervised("fencer", run);
+        Some(agent)
+    }
+
+    pub(super) fn start_engine(&self, config: &Config, cluster: Option<ClusterHandle>) {
+        if config.disable_engine {
+            // the text of fleet 1.0, which operators' alerts look for
+            tracing::info!("Not starting engine; disable-engine is set");
+            return;
+        }
+        let runner = EngineRunner {
+            registry: self.registry.clone(),
+            memberships: self.memberships.clone(),
+            options: ::leader::Options {
+                reconcile_interval: config.engine_reconcile_interval,
+                brake_percent: config.brake_percent,
+                can_lose_machine: Arc::new(move || {
+                    cluster.as_ref().is_none_or(api::can_lose_machine)
+                }),
+            },
+            status: self.engine_status.clone(),
+            resign: self.resign.clone(),
+        };
+        self.components
+            .engine
+            .spawn_supervised("engine", move || runner.clone().run());
+    }
+}

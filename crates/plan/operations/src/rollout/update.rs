@@ -1,5 +1,7 @@
 //! The update of one service: which targets get another version in the next step.
 
+mod withdraw;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -241,30 +243,6 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// Withdraws the new version together with that of a tied service, which has failed.
-    pub(super) fn withdraw_with(&mut self, failure: &RolloutFailure) {
-        let (unit, reason) = (&failure.unit, &failure.reason);
-        let reason = format!("{unit}: {reason}; the previous version is restored");
-        self.report(EventKind::RolloutFailed, reason);
-        self.rollout.failure = Some(failure.clone());
-        self.rollout.phase = RolloutPhase::Restoring;
-    }
-
-    fn withdraw(&mut self, failure: RolloutFailure) {
-        let event = Event::new(EventKind::RolloutFailed)
-            .for_unit(&failure.unit)
-            .with_reason(format!(
-                "{}; the previous version is restored",
-                failure.reason
-            ));
-        self.events.push(Event {
-            machine: failure.machine.clone(),
-            ..event
-        });
-        self.rollout.failure = Some(failure);
-        self.rollout.phase = RolloutPhase::Restoring;
-    }
-
     /// The targets that have not had their turn. Those come first that lose nothing: they are not
     /// ready, or have a version that was replaced.
     fn waiting_targets(&self, slots: &BTreeSet<Slot>) -> Vec<TargetId> {
@@ -380,48 +358,6 @@ impl<'a> Update<'a> {
         is_recorded && !matches!(retention, Some(Retention::MassFailure(_)))
     }
 
-    /// Gives the previous version back: first to the targets that got the new one last, then to those
-    /// that are not ready.
-    fn restore_next_targets(&mut self, turns: &mut Turns) {
-        let mut restoring = self.targets_in(TargetState::Restoring).len();
-        let order = [
-            TargetState::Updating,
-            TargetState::Pending,
-            TargetState::Waiting,
-            TargetState::Updated,
-        ];
-        let mut targets = Vec::from_iter(order.into_iter().flat_map(|it| self.targets_in(it)));
-        targets.sort_by_cached_key(|id| {
-            let is_later = self.rollout.targets[id].state != TargetState::Updating;
-            (is_later, readiness(self.cluster, id) == Readiness::Ready)
-        });
-        for id in targets {
-            let TargetUpdate {
-                from,
-                current,
-                state,
-                ..
-            } = self.rollout.targets[&id];
-            if current == from {
-                if state != TargetState::Waiting {
-                    self.set_state(&id, TargetState::Restored);
-                }
-            } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
-                || !has_machine(self.cluster, &id)
-            {
-                self.set_version(&id, from, TargetState::Restored);
-            } else if state == TargetState::Updating || restoring < self.max_updates() {
-                if turns.admit(self.cluster, &self.rollout, &id) {
-                    restoring += 1;
-                    self.set_version(&id, from, TargetState::Restoring);
-                } else if state == TargetState::Updating {
-                    // it serves, and leaves its turn to a target that does not
-                    self.set_state(&id, TargetState::Updated);
-                }
-            }
-        }
-    }
-
     /// Whether all targets have the new version, apart from those that cannot run now.
     pub(super) fn is_updated(&self) -> bool {
         let is_done = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
@@ -469,18 +405,6 @@ impl<'a> Update<'a> {
                 .insert(unit, VersionChange::Replace { from, to });
         }
         is_last_step
-    }
-
-    fn finish_if_restored(&mut self) {
-        let is_done = |target: &TargetUpdate| {
-            target.state == TargetState::Skipped
-                || (target.current == target.from && target.state != TargetState::Restoring)
-        };
-        if self.rollout.targets.values().all(is_done) {
-            self.rollout.phase = RolloutPhase::Failed;
-            let restored = self.count_units(TargetState::Restored);
-            self.report(EventKind::RolloutRestored, format!("{restored} restored"));
-        }
     }
 
     fn report(&mut self, kind: EventKind, reason: String) {

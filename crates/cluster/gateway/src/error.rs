@@ -1,14 +1,13 @@
 //! Errors with etcd's codes. Clients recognize those that begin with `etcdserver:` by their text.
 
+use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::Code;
 
-use crate::keyspace::QUOTA_BYTES;
-use crate::login::MAX_WATCHES;
-use crate::session::MAX_LEASE_SECONDS;
-use crate::{ShortPassword, response};
+use crate::ShortPassword;
+use crate::limits::{MAX_LEASE_SECONDS, MAX_WATCHES, QUOTA_BYTES};
 
 /// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +103,6 @@ impl IntoResponse for Error {
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         let body = json!({"error": message, "message": message, "code": i32::from(code)});
-        (status, response::json(&body)).into_response()
+        (status, Json(body)).into_response()
     }
 }

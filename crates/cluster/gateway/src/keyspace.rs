@@ -10,10 +10,8 @@ use std::collections::BTreeMap;
 use etcd_client::{Compare, CompareOp, DeleteOptions, KeyValue, PutOptions, Txn, TxnOp};
 
 use crate::error::Error;
+use crate::limits::QUOTA_BYTES;
 use crate::request::{Binary, Comparison, Op, Put, Relation, Target, Transaction};
-
-/// The space of a login. Each machine may exceed it by the one write that it has in progress.
-pub(crate) const QUOTA_BYTES: usize = 1 << 20;
 
 /// What the store needs for a key or a lease, apart from its text.
 const OVERHEAD_BYTES: usize = 256;

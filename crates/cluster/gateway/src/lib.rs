@@ -18,6 +18,7 @@
 
 mod error;
 mod keyspace;
+mod limits;
 mod login;
 mod logins;
 mod request;

@@ -8,9 +8,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
+use crate::limits::MAX_WATCHES;
 
 const MAX_CONNECTIONS: usize = 64;
-pub(crate) const MAX_WATCHES: usize = 8;
 /// Maximum size of the events that the clients have not read.
 const MAX_UNREAD_BYTES: usize = 4 << 20;
 

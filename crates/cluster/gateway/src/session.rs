@@ -9,10 +9,8 @@ use crate::Login;
 use crate::error::Error;
 use crate::keyspace::Usage;
 use crate::request::{Binary, Call, Comparison, Op, Range, Relation, Target, Transaction};
+use crate::limits::MAX_LEASE_SECONDS;
 use crate::response::{self, header, integer, object};
-
-/// The leases of a deleted login end after this time.
-pub(crate) const MAX_LEASE_SECONDS: i64 = 3600;
 
 /// A login with its connection to the store.
 pub(crate) struct Session {

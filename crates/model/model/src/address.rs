@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
 use crate::Refusal;
-use crate::fence::MAX_CLOCK_DRIFT;
+use crate::clock::MAX_CLOCK_DRIFT;
 
 mod conflicts;
 

@@ -19,13 +19,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
+pub use crate::clock::MAX_CLOCK_DRIFT;
 use crate::encoding::{is_default, seconds};
 use crate::quadlet::{QuadletKind, QuadletName};
 use crate::time_span::parse_time_span;
 use crate::{Machine, MachineId};
-
-/// How much faster than another a clock may run, in percent.
-pub const MAX_CLOCK_DRIFT: u32 = 1;
 
 /// The default `DefaultTimeoutStopSec=` of systemd. fleet sets it for fenced units that have no
 /// stop timeout, in case the machine is configured otherwise.

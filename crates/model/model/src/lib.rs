@@ -38,6 +38,7 @@ pub mod ca_replacement;
 pub mod change;
 mod change_set;
 mod claim_expiry;
+mod clock;
 pub mod cluster;
 pub mod content;
 pub mod credentials;

@@ -4,6 +4,7 @@
 //! `parse`, and check its values in `validate`. The README of the crate `scheduler` continues with
 //! the rule itself.
 
+mod error;
 mod expression;
 mod files;
 mod health_check;
@@ -30,6 +31,7 @@ use crate::quadlet::PodmanVersion;
 use crate::volume::{VolumeMode, VolumeName, Volumes};
 use crate::{MachineId, Namespace, Resources};
 
+pub use error::RequirementsError;
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
 pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
@@ -48,7 +50,7 @@ pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
 pub use update_policy::{UpdatePolicy, later_update_option};
-pub use validate::{RequirementsError, validate};
+pub use validate::validate;
 pub use volumes::VolumeError;
 pub(crate) use volumes::is_replicated;
 

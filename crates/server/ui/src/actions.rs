@@ -1,6 +1,7 @@
 //! What operators can do. A `GET` shows the consequences and the equivalent command; only a `POST` to the
 //! same address changes the cluster.
 
+mod desired_state;
 pub(crate) mod machine;
 pub(crate) mod promote;
 mod restart;

@@ -1,8 +1,8 @@
 //! Validates the `[X-Fleet]` section of a unit that is being submitted.
 
-use unitfile::quote::quoted;
 use unitfile::{UnitFile, UnitName, UnitType};
 
+use super::error::{RequirementsError, check_values};
 use super::option_names::{
     self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
     FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
@@ -14,14 +14,12 @@ use super::parse::{MAX_EXPRESSIONS, START_FIRST};
 use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
 use super::update_action::{RELOAD, can_reload, reloads};
 use super::update_policy::parse_limit;
-use super::{
-    Expression, ExpressionError, Peer, Port, Requirements, SECTION, health_check, instances, port,
-};
+use super::{Expression, Peer, Port, Requirements, SECTION, health_check, instances, port};
 use crate::address::{self, UnitAddress};
 use crate::credentials::split_version;
-use crate::fence::{FenceError, max_stop_time};
+use crate::fence::max_stop_time;
 use crate::glob::Pattern;
-use crate::limits::{self, LimitExceeded};
+use crate::limits;
 use crate::namespace::{self, Namespace};
 use crate::resources::{parse_cpu, parse_memory};
 use crate::rollout::MAX_SETTLE_TIME;
@@ -77,94 +75,6 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
         max_stop_time(unit, file)?;
     }
     Ok(())
-}
-
-/// Why an `[X-Fleet]` section is invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RequirementsError {
-    /// The unit file is too large.
-    #[error(transparent)]
-    TooLarge(#[from] LimitExceeded),
-    /// A unit in `MachineOf=` matches a pattern in `Conflicts=`.
-    #[error(
-        "unresolvable requirements: peer {} matches conflict {}",
-        quoted(_0),
-        quoted(_1)
-    )]
-    PeerConflicts(String, String),
-    /// A unit in `MachineOf=` matches a pattern in `Replaces=`.
-    #[error(
-        "unresolvable requirements: peer {} matches replace {}",
-        quoted(_0),
-        quoted(_1)
-    )]
-    PeerReplaced(String, String),
-    /// Two options that exclude each other.
-    #[error("{0} cannot be used with {1}")]
-    Combination(&'static str, &'static str),
-    /// An option that does not exist.
-    #[error("unrecognized requirement in [X-Fleet] section: {}", quoted(_0))]
-    UnknownOption(String),
-    /// An item of `MachineMetadata=` that is not `key=value`.
-    #[error("invalid MachineMetadata {}: expected key=value", quoted(_0))]
-    Metadata(String),
-    /// A malformed pattern.
-    #[error("invalid pattern {}: syntax error", quoted(_0))]
-    Pattern(String),
-    /// A malformed expression in `Constraint=`, `Prefer=` or `Avoid=`.
-    #[error("invalid {option} {}: {error}", quoted(value))]
-    Expression {
-        /// The option.
-        option: &'static str,
-        /// The value of the option.
-        value: String,
-        /// The syntax error.
-        error: ExpressionError,
-    },
-    /// Too many values or expressions.
-    #[error("[X-Fleet] section has {count} {what}: at most {limit} are allowed")]
-    TooMany {
-        /// What there are too many of.
-        what: &'static str,
-        /// The number of them.
-        count: usize,
-        /// The maximum number.
-        limit: usize,
-    },
-    /// An option of templates in another unit.
-    #[error("{0} can only be used in a template such as web@.service")]
-    NotTemplate(&'static str),
-    /// `UpdateMode=reload` in a unit that systemd cannot reload.
-    #[error("UpdateMode=reload needs ExecReload= or Type=notify-reload in [Service]")]
-    NoReloadCommand,
-    /// An option of services in a job, or in a unit of another type.
-    #[error("{0} can only be used in a service that keeps running")]
-    NotService(&'static str),
-    /// `Port=auto` in a unit that has no environment.
-    #[error("only a service can have Port=auto: it gets the number in its environment")]
-    AutoPort,
-    /// `Namespace=` in a unit whose name lacks the prefix.
-    #[error("Namespace={0} is written by \"fleetctl --namespace {0}\": remove it from the file")]
-    Namespace(Namespace),
-    /// `Fence=` in a unit that cannot be fenced.
-    #[error(transparent)]
-    Fence(#[from] FenceError),
-    /// `Files=` that the unit cannot have.
-    #[error(transparent)]
-    Files(#[from] super::FilesError),
-    /// Options about volumes that do not fit the unit.
-    #[error(transparent)]
-    Volume(#[from] super::VolumeError),
-    /// A value that the option does not accept.
-    #[error("invalid {option} {}: expected {expected}", quoted(value))]
-    Value {
-        /// The option.
-        option: &'static str,
-        /// The value of the option.
-        value: String,
-        /// What the option accepts.
-        expected: &'static str,
-    },
 }
 
 fn check_value_count(file: &UnitFile) -> Result<(), RequirementsError> {
@@ -381,20 +291,4 @@ fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
     check(UPDATE_SETTLE, &is_settle_time, "a time span of up to 10min")?;
     let is_credential_version = |value: &str| split_version(value).is_some();
     check(CREDENTIAL_VERSION, &is_credential_version, "NAME:VERSION")
-}
-
-pub(super) fn check_values(
-    values: impl IntoIterator<Item = String>,
-    option: &'static str,
-    is_valid: impl Fn(&str) -> bool,
-    expected: &'static str,
-) -> Result<(), RequirementsError> {
-    match values.into_iter().find(|value| !is_valid(value)) {
-        Some(value) => Err(RequirementsError::Value {
-            option,
-            value,
-            expected,
-        }),
-        None => Ok(()),
-    }
 }

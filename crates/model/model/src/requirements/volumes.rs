@@ -217,7 +217,7 @@ fn check_values(section: &Section<'_>) -> Result<(), RequirementsError> {
         let has_specifier = |value: &String| section.unit.is_none() && value.contains('%');
         let values = section.values(option);
         let values = values.filter(|value| !value.is_empty() && !has_specifier(value));
-        super::validate::check_values(values, option, is_valid, expected)
+        super::error::check_values(values, option, is_valid, expected)
     };
     let is_mode = |value: &str| ["local", "scratch", "follow", REPLICATE].contains(&value);
     check(VOLUME_MODE, &is_mode, "local, scratch, follow or replicate")?;

@@ -8,7 +8,7 @@ use client::{Client, ClientError, UnitWatch};
 use model::DesiredState;
 use tokio::time::{sleep, timeout};
 
-use super::unit::set_state;
+use super::desired_state::set_state;
 use crate::error::Error;
 
 /// How long the unit may take to stop. It is then launched anyway, and starts when it has stopped.

@@ -1,9 +1,7 @@
 //! `/units/NAME/ACTION`: start, stop, restart, move and undo.
 
 use api_types::v1;
-use api_types::v2::{
-    MachineFit, PutUnits, SimulationRequest, StickyUnit, UnitUndo, UnitUndoRequest,
-};
+use api_types::v2::{MachineFit, SimulationRequest, StickyUnit, UnitUndo, UnitUndoRequest};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
@@ -12,6 +10,7 @@ use maud::{Markup, Render, html};
 use model::text::names;
 use model::{DesiredState, Verb};
 
+use super::desired_state::set_state;
 use super::{Action, Fields, check_role, confirmation, restart};
 use crate::Visit;
 use crate::diff::{Change, submission};
@@ -255,23 +254,6 @@ async fn order(
     }
 }
 
-pub(super) async fn set_state(client: &Client, name: &str, desired: DesiredState) -> Result<()> {
-    let unit = v1::Unit {
-        name: name.to_owned(),
-        desired_state: desired.to_string(),
-        ..v1::Unit::default()
-    };
-    put(
-        client,
-        &PutUnits {
-            units: vec![unit],
-            start: desired == DesiredState::Launched,
-            ..PutUnits::default()
-        },
-    )
-    .await
-}
-
 /// Returns to the version that the operator has `confirmed`, or only plans that. A form that is sent twice
 /// does not undo the undo.
 async fn undo(client: &Client, unit: &UnitView, confirmed: Option<&str>) -> Result<UnitUndo> {
@@ -291,12 +273,4 @@ async fn undo(client: &Client, unit: &UnitView, confirmed: Option<&str>) -> Resu
         .flat_map(|it| &it.result)
         .find_map(put_error);
     refusal.map_or(Ok(undo), |error| Err(error.into()))
-}
-
-async fn put(client: &Client, request: &PutUnits) -> Result<()> {
-    let results = client.put_units_with(request).await?;
-    results
-        .iter()
-        .find_map(put_error)
-        .map_or(Ok(()), |error| Err(error.into()))
 }

@@ -3,7 +3,7 @@
 use model::escape;
 
 use crate::color::{self, Color};
-use crate::{format, output};
+use crate::output;
 
 /// A row: one text for each column, and the color of the row.
 pub struct Row {
@@ -26,7 +26,7 @@ fn render(header: &[&str], rows: Vec<Row>, has_colors: bool) -> String {
     lines.extend(rows);
     for line in &mut lines {
         for cell in &mut line.cells {
-            *cell = format::with_names(&escape::cell(cell), false);
+            *cell = escape::cell(cell).into_owned();
         }
     }
     let widths: Vec<usize> = (0..header.len())

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use model::text::age;
 use model::{ActiveState, Activity};
 use terminal::color::Color;
-use terminal::format::{machine_id, or_dash};
+use terminal::format::{machine_id, or_dash, with_names};
 use terminal::terminal_table;
 
 use super::row::{PENDING, Row};
@@ -42,7 +42,7 @@ pub(super) fn print(mut rows: Vec<Row>, full: bool) {
             row.addresses.join(","),
             usage::memory(&row),
             usage::cpu(&row),
-            row.reason,
+            with_names(&row.reason, full),
         ],
     });
     terminal_table::print(

@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::Login;
 use crate::error::Error;
 use crate::keyspace::Usage;
-use crate::request::{Binary, Call, Comparison, Op, Range, Relation, Target, Transaction};
 use crate::limits::MAX_LEASE_SECONDS;
+use crate::request::{Binary, Call, Comparison, Op, Range, Relation, Target, Transaction};
 use crate::response::{self, header, integer, object};
 
 /// A login with its connection to the store.

@@ -34,7 +34,7 @@ pub(crate) fn run(options: &Options, etcd: bool) -> Result<()> {
     let Options { small, large, .. } = options;
     let parallelism = options.parallelism.map(|it| format!("--parallelism {it}"));
     build::cargo(&format!(
-        "run --profile bench --package sim -- scale --store {store} --small {small} --large {large} {}",
+        "run --release --package sim -- scale --store {store} --small {small} --large {large} {}",
         parallelism.unwrap_or_default()
     ))
 }

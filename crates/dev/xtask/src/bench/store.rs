@@ -1,9 +1,8 @@
 //! `cargo xtask bench store`: three replicated stores beside three etcds, on this host.
 
-use std::process::Command;
+use anyhow::Result;
 
-use anyhow::{Context, Result, ensure};
-
+use crate::build::cargo;
 use crate::deps;
 
 /// Builds and runs the benchmark of the crate `store`.
@@ -12,24 +11,6 @@ use crate::deps;
 /// The build or the benchmark fails.
 pub(super) fn run() -> Result<()> {
     deps::ensure()?;
-    let build = ["build", "--profile", "bench", "-p", "store", "--examples"];
-    cargo(&build)?;
-    cargo(&[
-        "run",
-        "--profile",
-        "bench",
-        "-p",
-        "store",
-        "--example",
-        "bench",
-    ])
-}
-
-fn cargo(arguments: &[&str]) -> Result<()> {
-    let status = Command::new("cargo")
-        .args(arguments)
-        .status()
-        .context("running cargo")?;
-    ensure!(status.success(), "cargo {}: {status}", arguments.join(" "));
-    Ok(())
+    cargo("build --release --package store --examples")?;
+    cargo("run --release --package store --example bench")
 }

@@ -10,17 +10,11 @@ use model::content::Digest;
 use model::credentials::{used_credentials, without_credential_versions};
 use model::files::{Manifest, files_version, without_files_version};
 use model::requirements::FILES_VERSION;
-use similar::{ChangeTag, TextDiff};
 use tokio::time::timeout;
+use unit_directory::hunks;
 
 use crate::paging::more;
 use crate::widgets;
-
-/// Lines that are shown before and after each change.
-const CONTEXT: usize = 2;
-
-/// Time after which a longer difference than the shortest one is accepted. Files have up to 1 MiB.
-const TIME_LIMIT: Duration = Duration::from_millis(20);
 
 /// How long a view waits for the lists of files, which may be on another machine.
 const FILES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,19 +45,7 @@ pub(crate) async fn of_set(client: &Client, changes: &SetDiff) -> Markup {
         @for (unit, files) in units.iter().zip(&files) {
             p { b { (unit.name) } " " (verb(unit)) }
             (list(files))
-            @let lines = Vec::from_iter(unit.lines.lines().filter(|line| !has_files_version(line)));
-            @if lines.iter().any(|line| line.starts_with(['-', '+'])) {
-                pre.diff {
-                    @for line in lines {
-                        @match line.split_at_checked(1) {
-                            Some(("-", text)) => del.bad { "- " (text) },
-                            Some(("+", text)) => ins.good { "+ " (text) },
-                            Some((" ", text)) => span { "  " (text) },
-                            _ => span { "  …" },
-                        }
-                    }
-                }
-            }
+            (changed_lines(&unit.lines))
         }
         (more(changes.units.len(), LISTED, None))
         @for credential in changes.credentials.iter().take(LISTED) { p { "Credential " b { (credential.name) } " " (verb(credential)) } }
@@ -109,7 +91,7 @@ impl Change {
             }
         }
         let written = |file| without_files_version(&without_credential_versions(file)).to_string();
-        let lines = changed_lines(&written(&old), &written(&new));
+        let lines = changed_lines(&hunks(&written(&old), &written(&new)));
         Change { others, lines }
     }
 }
@@ -157,22 +139,19 @@ async fn manifest(client: &Client, digest: Option<Digest>) -> Option<Manifest> {
     }
 }
 
-fn changed_lines(old: &str, new: &str) -> Markup {
-    if old == new {
-        return html! {};
-    }
-    let diff = TextDiff::configure()
-        .timeout(TIME_LIMIT)
-        .diff_lines(old, new);
+/// Draws the hunks of a unified diff. An ellipsis stands between two hunks.
+fn changed_lines(hunks: &str) -> Markup {
+    let after_header = hunks.lines().skip(1);
+    let lines = Vec::from_iter(after_header.filter(|line| !has_files_version(line)));
     html! {
-        pre.diff {
-            @for (index, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {
-                @if index > 0 { span { "  …" } }
-                @for change in group.iter().flat_map(|operation| diff.iter_changes(operation)) {
-                    @match change.tag() {
-                        ChangeTag::Equal => span { "  " (change.value()) },
-                        ChangeTag::Delete => del.bad { "- " (change.value()) },
-                        ChangeTag::Insert => ins.good { "+ " (change.value()) },
+        @if lines.iter().any(|line| line.starts_with(['-', '+'])) {
+            pre.diff {
+                @for line in lines {
+                    @match line.split_at_checked(1) {
+                        Some(("-", text)) => del.bad { "- " (text) },
+                        Some(("+", text)) => ins.good { "+ " (text) },
+                        Some((" ", text)) => span { "  " (text) },
+                        _ => span { "  …" },
                     }
                 }
             }

@@ -1,5 +1,7 @@
 //! Rollouts and the versions of a unit.
 
+use std::ops::Not;
+
 use serde::{Deserialize, Serialize};
 
 use super::Extensible;
@@ -34,6 +36,9 @@ pub struct Rollout {
     /// Whether the units are restarted or reloaded; absent if they get a new version.
     #[serde(skip_serializing_if = "Extensible::is_absent")]
     pub verb: Extensible<Verb>,
+    /// Whether the canary runs, and the other units wait until its deployment is promoted.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub paused: bool,
 }
 
 /// The update of a unit.
@@ -120,6 +125,7 @@ impl Rollout {
             units: units.collect(),
             failure: rollout.failure.as_ref().map(RolloutFailure::from),
             verb: rollout.order.map(|it| it.verb.into()).unwrap_or_default(),
+            paused: rollout.is_paused() && rollout.pause == Some(model::rollout::Pause::Reached),
         }
     }
 }

@@ -69,8 +69,9 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
         }
         (_, Some(verb)) => Health::Busy.badge(&format!("{verb}ing")),
         (Some(RolloutPhase::Succeeded), None) => Health::Good.badge("rolled out"),
-        (Some(RolloutPhase::Failed), None) => Health::Warning.badge("withdrawn"),
-        (Some(RolloutPhase::Restoring), None) => Health::Warning.badge("restoring"),
+        (Some(RolloutPhase::Failed), None) => Health::Warning.badge("rolled back"),
+        (Some(RolloutPhase::Restoring), None) => Health::Warning.badge("rolling back"),
+        _ if rollout.paused => Health::Warning.badge("paused"),
         _ => Health::Busy.badge("rolling out"),
     };
     let targets = targets(rollout);
@@ -92,7 +93,9 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
         } @else if is_active(rollout) {
             progress max=(targets.len()) value=(updated) aria-label="Updated units" {}
             p.reason {
-                (updated) " of " (targets.len()) " " (verb.map_or("updated", Verb::participle)) "; each must run for " (format_time_span(rollout.settle_seconds))
+                (updated) " of " (targets.len()) " " (verb.map_or("updated", Verb::participle))
+                @if rollout.paused { "; the others wait until the deployment is promoted" }
+                @else { "; each must run for " (format_time_span(rollout.settle_seconds)) }
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api_types::v2::FileProblem;
-use model::requirements::{FilesError, SECTION};
+use model::requirements::{FilesError, RequirementsError, SECTION, VolumeError};
 use terminal::output::error_chain;
 use unit_directory::{
     DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
@@ -53,8 +53,10 @@ fn all_problems(
 /// Fails with the first problem of each file. `is_complete`: nothing has been removed from the files.
 fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<FileProblem>> {
     match UnitDirectory::new(files) {
-        Ok(directory) => desired_units(&directory)
-            .map_err(|errors| errors.iter().map(|it| unit_problem(it, files)).collect()),
+        Ok(directory) => desired_units(&directory).map_err(|errors| {
+            let real = errors.iter().filter(|it| is_complete || !lacks_option(it));
+            real.map(|it| unit_problem(it, files)).collect()
+        }),
         Err(errors) => {
             let follows_from_removal = |error: &&DirectoryError| {
                 matches!(
@@ -68,6 +70,17 @@ fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<
             Err(real.map(directory_problem).collect())
         }
     }
+}
+
+/// Whether an option needs another one, whose line may have been removed.
+fn lacks_option(error: &DesiredUnitError) -> bool {
+    matches!(
+        error,
+        DesiredUnitError::Requirements {
+            source: RequirementsError::Volume(VolumeError::Needs(..) | VolumeError::NoVolume(_)),
+            ..
+        }
+    )
 }
 
 /// Empties a line, so that the others keep their numbers.

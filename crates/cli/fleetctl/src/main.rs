@@ -99,6 +99,7 @@ fn fail(error: &anyhow::Error) -> ExitCode {
     });
     if is_outage && std::io::stderr().is_terminal() {
         // only scripts need the message of fleet 1.0, which names etcd whatever the store is
+        let message = message.replace("googleapi: Error 503: ", "");
         let message = message.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE);
         output::eprint(&format!("{message}; \"fleetctl cluster status\" says why"));
     } else {

@@ -29,9 +29,12 @@ pub(crate) fn read(root: &Path) -> Vec<Disk> {
             used_bytes: bytes(disk.blocks().saturating_sub(disk.blocks_free())),
             free_bytes: bytes(disk.blocks_available()),
         };
+        let inodes = disk.files().saturating_sub(disk.files_available());
+        let inodes_percent = inodes.saturating_mul(100).checked_div(disk.files());
         Some(Disk {
             path,
             current,
+            inodes_percent: inodes_percent.unwrap_or(0),
             history: Vec::new(),
         })
     });

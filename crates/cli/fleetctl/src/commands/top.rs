@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_types::v2::{Figures, Load, MachineLoad, UnitLoad};
+use api_types::v2::{Disk, Figures, Load, MachineLoad, UnitLoad};
 use clap::{Args, ValueEnum};
 use client::{Client, ClientError, MachineNames};
 use model::escape;
@@ -95,7 +95,7 @@ fn print_machines(load: &Load, name: impl Fn(&str) -> String) {
     let row = |machine: &MachineLoad| {
         let disk = machine.fullest_disk();
         let free = disk.map(|it| format!("{} on {}", it.current.free_text(), it.path));
-        let is_short = disk.is_some_and(|it| it.current.is_nearly_full());
+        let is_short = disk.is_some_and(Disk::is_nearly_full);
         Row {
             cells: vec![
                 name(&machine.machine_id),
@@ -168,8 +168,8 @@ fn pressure(figures: Figures) -> String {
 
 fn warnings(load: &Load, name: impl Fn(&str) -> String) -> Vec<String> {
     let disks = load.nearly_full_disks().map(|(machine, disk)| {
-        let (machine, free) = (name(machine), disk.current.free_text());
-        format!("{} on {machine} is nearly full: {free} free", disk.path)
+        let (machine, room) = (name(machine), disk.room_text());
+        format!("{} on {machine} is nearly full: {room}", disk.path)
     });
     let units = load.units().filter(|(_, unit)| unit.is_at_memory_limit());
     let units = units.map(|(machine, unit)| {

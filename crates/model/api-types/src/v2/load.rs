@@ -100,6 +100,9 @@ pub struct Disk {
     pub path: String,
     /// Its space now.
     pub current: Space,
+    /// The share of its inodes that are in use; 0 if it has no fixed number of them.
+    #[serde(rename = "inodesPercent")]
+    pub inodes_percent: u64,
     /// Its space in the past, oldest first. Only on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Sample<Space>>,
@@ -139,7 +142,7 @@ impl Load {
             let id = machine.machine_id.as_str();
             machine.disks.iter().map(move |disk| (id, disk))
         });
-        disks.filter(|(_, disk)| disk.current.is_nearly_full())
+        disks.filter(|(_, disk)| disk.is_nearly_full())
     }
 }
 
@@ -168,7 +171,7 @@ impl MachineLoad {
     /// The disk that needs attention first.
     pub fn fullest_disk(&self) -> Option<&Disk> {
         let disks = self.disks.iter().rev();
-        disks.max_by_key(|it| (it.current.is_nearly_full(), it.current.used_percent()))
+        disks.max_by_key(|it| (it.is_nearly_full(), it.current.used_percent()))
     }
 }
 
@@ -212,6 +215,29 @@ impl fmt::Display for Pressure {
     }
 }
 
+impl Disk {
+    /// Whether an operator should make room.
+    pub fn is_nearly_full(&self) -> bool {
+        let space = self.current;
+        let lacks_space =
+            space.used_percent() >= NEARLY_FULL_PERCENT && space.free_bytes < AMPLE_BYTES;
+        lacks_space || self.lacks_inodes()
+    }
+
+    /// What is left: `12G of 100G free`, followed by the inodes if few of them remain.
+    pub fn room_text(&self) -> String {
+        let free = format!("{} free", self.current.free_text());
+        if self.lacks_inodes() {
+            return format!("{free}, and {}% of its inodes in use", self.inodes_percent);
+        }
+        free
+    }
+
+    fn lacks_inodes(&self) -> bool {
+        self.inodes_percent >= NEARLY_FULL_PERCENT
+    }
+}
+
 impl Space {
     /// The space that users can fill in all.
     pub fn size_bytes(self) -> u64 {
@@ -221,11 +247,6 @@ impl Space {
     /// The share in use.
     pub fn used_percent(self) -> u64 {
         percent(self.used_bytes, self.size_bytes())
-    }
-
-    /// Whether an operator should make room.
-    pub fn is_nearly_full(self) -> bool {
-        self.used_percent() >= NEARLY_FULL_PERCENT && self.free_bytes < AMPLE_BYTES
     }
 
     /// The free space: `12G of 100G`.
@@ -255,8 +276,19 @@ mod tests {
         Disk {
             path: path.to_owned(),
             current,
-            history: Vec::new(),
+            ..Disk::default()
         }
+    }
+
+    #[test]
+    fn a_disk_with_space_and_few_inodes_is_nearly_full() {
+        let disk = Disk {
+            inodes_percent: 97,
+            ..disk("/", 1, 99)
+        };
+        assert!(disk.is_nearly_full());
+        let text = "99G of 100G free, and 97% of its inodes in use";
+        assert_eq!(disk.room_text(), text);
     }
 
     #[test]

@@ -259,7 +259,7 @@ fn add_shortages(problems: &mut Findings, load: &Load, machines: &MachineIndex) 
     problems.add(load.nearly_full_disks(), None, |(machine, disk)| {
         html! {
             (Health::Warning.badge("disk nearly full")) " " b { (machines.link(machine)) }
-            p.reason { code { (disk.path) } " has " (disk.current.free_text()) " free." }
+            p.reason { code { (disk.path) } " has " (disk.room_text()) "." }
         }
     });
     let units = load.units().filter(|(_, unit)| unit.is_at_memory_limit());

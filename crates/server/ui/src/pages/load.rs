@@ -95,7 +95,7 @@ fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
     ];
     graphs.extend(machine.disks.iter().map(|disk| Graph {
         title: format!("Disk {}", disk.path),
-        current: format!("{} free", disk.current.free_text()),
+        current: disk.room_text(),
         lines: vec![line("", &disk.history, disk.current, |it| {
             Some(it.used_percent())
         })],

@@ -6,10 +6,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Backing, Cluster};
 
-use crate::eventually::wait_for_text;
+use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{
     copy_unit_files, edit, ensure_failed_with, run_story, stderr_of, wait_until_moved,
 };
@@ -117,6 +117,7 @@ fn caddy_serves_several_applications_through_changes_and_a_power_cut() -> Result
         for instance in ["web@1", "web@2"] {
             wait_for_text(&[instance], || get(cluster, "http://www.shop.example.com"))?;
         }
+        cluster.fleetctl("restart certificates")?;
         let home = cluster.machine(&cluster.wait_active(FRONT)?)?;
         let process = home.main_pid(FRONT)?;
 
@@ -149,8 +150,34 @@ fn caddy_serves_several_applications_through_changes_and_a_power_cut() -> Result
     })
 }
 
+/// The server keeps connections open, which the one of busybox does not.
+fn caddy_leaves_a_machine_without_power_at_once() -> Result<()> {
+    const SERVER: &str = "[Service]\nExecStart=/usr/bin/python3 -m http.server --protocol HTTP/1.1 8080\n\
+        [X-Fleet]\nGlobal=true\nPort=http:8080\nHealthCheck=http://localhost:8080/\n";
+    run_story("https-cut-s", 3, Backing::EmbeddedStore, |cluster| {
+        prepare_example(cluster, ADDRESS)?;
+        cluster.write_unit("web.service", SERVER)?;
+        cluster.fleetctl("start web")?;
+        cluster.fleetctl(APPLY)?;
+        wait_for_output(cluster, "resolve web", "3 of 3 ready")?;
+        let shop = || get(cluster, "https://shop.example.com");
+        wait_for_text(&["Directory listing"], shop)?;
+        let ask_every_instance = || (0..12).try_for_each(|_| shop().map(drop));
+        ask_every_instance()?;
+
+        let front = cluster.wait_active(FRONT)?;
+        // the front gives its address up if the store has no leader for long
+        let leader = crate::leader_changes::leader(cluster)?;
+        let mut machines = cluster.lab.machines().iter();
+        let other = machines.find(|it| it.name() != front && it.name() != leader.name());
+        other.context("no third machine")?.kill()?;
+        ask_every_instance()
+    })
+}
+
 mod long {
     crate::support::tests! {
+        caddy_leaves_a_machine_without_power_at_once,
         caddy_serves_several_applications_through_changes_and_a_power_cut,
     }
 }

@@ -186,6 +186,24 @@ mod long {
     }
 
     #[test]
+    fn postgres() -> Result<()> {
+        const LABEL: &str =
+            "echo metadata=postgres=yes >>/etc/fleet/fleet.conf; systemctl reload fleet";
+        let cluster = boot("guide-postgres")?;
+        copy_unit_files(&cluster, "examples/postgres-ha")?;
+        for machine in cluster.lab.machines() {
+            machine.read(["sh", "-ec", LABEL])?;
+        }
+        let sections = ["Deploy it", "Move the primary", "Create a database"];
+        follow(&cluster, "postgres", &sections)?;
+        wait_for_output(&cluster, "resolve pg", "3 of 3 ready")?;
+        let hang = ["systemctl", "kill", "--signal=STOP", "pg"];
+        cluster.machine("m3")?.read(hang)?;
+        wait_for_output(&cluster, "resolve pg", "2 of 3 ready")?;
+        follow(&cluster, "postgres", &["When a standby is down"])
+    }
+
+    #[test]
     fn machine_loss() -> Result<()> {
         let cluster = boot("guide-loss")?;
         follow(&cluster, "monitoring", &["Health of fleetd"])?;

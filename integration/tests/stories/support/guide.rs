@@ -19,11 +19,12 @@ use anyhow::{Context, Result, bail, ensure};
 use integration::{Cluster, Lab, Machine, wait_for};
 
 /// Commands that change nothing. They are repeated until the cluster has come as far as the guide.
-const OBSERVERS: [&str; 13] = [
+const OBSERVERS: [&str; 14] = [
     "curl",
     "dig",
     "fleetctl cluster status",
     "fleetctl events",
+    "fleetctl exec --machine n1 pg patronictl list",
     "fleetctl fence test",
     "fleetctl journal",
     "fleetctl list-",

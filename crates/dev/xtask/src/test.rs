@@ -36,7 +36,7 @@ const LONG_CHAOS_MINUTES: u64 = 5;
 
 /// The number of clusters to simulate for ten minutes each.
 ///
-/// `cargo xtask sim` simulates longer runs, with an optimized build.
+/// `cargo xtask sim` simulates longer runs.
 const SEEDS: u32 = 20;
 const SEEDS_WITH_ALL: u32 = 1_000;
 
@@ -87,19 +87,34 @@ pub(crate) fn run(&Options { all, quick }: &Options) -> Result<()> {
 }
 
 /// The tests of the crates and the stories do not run together: both depend on time limits of the
-/// product.
+/// product. A failed check does not keep the later ones from running.
 fn run_all_tests(programs: Vec<TestProgram>, all: bool) -> Result<()> {
     let beside_tests = || {
         step("demo", demo::run_built)?;
         step("chaos", || run_chaos(all))
     };
-    both(beside_tests, || {
-        step("tests", || crates::run(programs, all))
-    })?;
-    step("tests on real machines", || run_stories(all))?;
+    let tests = || step("tests", || crates::run(programs, all));
+    let mut results = vec![both(beside_tests, tests)];
+    // upgrades need the released programs, which only `--all` builds; `compatibility` has recordings
+    let skipped = if all {
+        "--skip ::virtual_machine::"
+    } else {
+        "--skip ::long:: --skip upgrades::"
+    };
+    results.push(run_stories("tests on real machines", skipped, None));
     if all {
-        step("packages", || package::run(&package::WITH_TESTS))?;
+        // an emulated machine needs a processor of its own
+        results.push(run_stories("virtual machine", "::virtual_machine::", None));
+        for release in RELEASES {
+            let name = format!("the systemd of Debian {release}");
+            let filters = format!("--skip ::on_etcd {SYSTEMD_STORIES}");
+            results.push(run_stories(&name, &filters, Some(release)));
+        }
+        results.push(step("packages", || package::run(&package::WITH_TESTS)));
     }
+    let failures = results.into_iter().filter_map(Result::err);
+    let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
@@ -134,11 +149,20 @@ fn processors() -> usize {
 }
 
 fn run_simulation(all: bool) -> Result<()> {
-    let seeds = if all { SEEDS_WITH_ALL } else { SEEDS };
-    let arguments = format!("seeds --seeds {seeds} --minutes 10");
-    let mut simulation = Command::new("nice");
-    simulation.arg(target_dir().join("debug/sim"));
-    run_in_workspace(simulation.args(arguments.split(' ')))
+    let simulate = |profile: &str, seeds: u32| {
+        let arguments = format!("seeds --seeds {seeds} --minutes 10");
+        let mut simulation = Command::new("nice");
+        simulation.arg(target_dir().join(profile).join("sim"));
+        run_in_workspace(simulation.args(arguments.split(' ')))
+    };
+    simulate("debug", SEEDS)?;
+    if !all {
+        return Ok(());
+    }
+    // without optimization, these seeds would take two hours of processor time
+    let mut build = integration::cargo_command(&["nice"]);
+    run_in_workspace(build.args(["build", "--quiet", "--release", "--package", "sim"]))?;
+    simulate("release", SEEDS_WITH_ALL)
 }
 
 fn run_chaos(all: bool) -> Result<()> {
@@ -179,32 +203,14 @@ fn prepare_labs(all: bool) -> Result<()> {
     Ok(())
 }
 
-/// Runs the stories: the tests on real machines. Those in modules named `long` need `all`.
-fn run_stories(all: bool) -> Result<()> {
-    let stories = |filters: &str| {
-        let threads = STORIES_PER_PROCESSOR * processors();
-        let mut command = cargo_test();
-        command.args([
-            "--test=machines",
-            "--",
-            &format!("--test-threads={threads}"),
-        ]);
-        command.args(filters.split_whitespace());
-        command
-    };
-    if !all {
-        // upgrades need the released programs, which only `--all` builds; `compatibility` has recordings
-        return run_in_workspace(&mut stories("--skip ::long:: --skip upgrades::"));
-    }
-    // an emulated machine needs a processor of its own
-    run_in_workspace(&mut stories("--skip ::virtual_machine::"))?;
-    run_in_workspace(&mut stories("::virtual_machine::"))?;
-    for release in RELEASES {
-        println!("== the systemd of Debian {release}");
-        let mut stories = stories(&format!("--skip ::on_etcd {SYSTEMD_STORIES}"));
-        run_in_workspace(stories.env("FLOTILLA_RELEASE", release))?;
-    }
-    Ok(())
+/// Runs some of the stories: the tests on real machines, with the host's system or a Debian release.
+fn run_stories(name: &str, filters: &str, release: Option<&str>) -> Result<()> {
+    let threads = format!("--test-threads={}", STORIES_PER_PROCESSOR * processors());
+    let mut command = cargo_test();
+    command.args(["--test=machines", "--", &threads]);
+    command.args(filters.split_whitespace());
+    command.envs(release.map(|release| ("FLOTILLA_RELEASE", release)));
+    step(name, || run_in_workspace(&mut command))
 }
 
 fn validate_vagrantfile() -> Result<()> {

@@ -1,6 +1,6 @@
 //! All routes: one row for each, with what it does, who may use it and what serves it.
 //!
-//! `docs/reference/api.md` has the same rows; a test compares them.
+//! `docs/reference/api.md` and `docs/internals/protocols.md` have the same rows; a test compares them.
 
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ fn v2() -> Vec<Route> {
         PUT "/units" Operator => v2::units::put;
         /// the present unit file and the earlier ones, with time, author and the `message` of their deployment
         GET "/units/{name}/versions" Viewer => versions::get;
-        /// [returns](#undo-of-a-unit) a unit, or a template with its instances, to an earlier version
+        /// [returns](../internals/protocols.md#undo-of-a-unit) a unit, or a template with its instances, to an earlier version
         POST "/units/{name}/undo" Operator => v2::undo::post;
         /// where the unit is, or what keeps it from each machine; `stickyUnits` are those whose data a move would leave behind
         GET "/units/{name}/why" Viewer => why::get;
@@ -103,7 +103,7 @@ fn v2() -> Vec<Route> {
         PUT "/units/{name}/machine" Operator => v2::units::put_machine;
         /// sets the number of instances of a template: `{"count":5}`; its [operation](#operations)
         POST "/units/{name}/scale" Operator => v2::scale::post;
-        /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](#commands-in-units)
+        /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](../internals/protocols.md#commands-in-units)
         POST "/units/{name}/exec" Operator => v2::exec::post;
         /// restarts, reloads or stops units: `{"verb":"restart","units":["web@1.service"]}`; a status for each
         POST "/orders" Operator => v2::orders::post;
@@ -220,7 +220,7 @@ fn v2() -> Vec<Route> {
         POST "/machines/{id}/powered-off" Operator => v2::fencing::powered_off;
         /// the state of the machine's power, as the fence agent of each other machine reports it
         POST "/machines/{id}/fence-test" Operator => v2::fencing::test;
-        /// machines that are kept out because another has the same machine ID, including copies of members
+        /// machines that are kept out because another has the same machine ID, including clones of members
         GET "/duplicates" Viewer => duplicates::list;
 
         /// moves that would even out the load, up to `max=N`
@@ -230,7 +230,7 @@ fn v2() -> Vec<Route> {
         /// what the scheduler would do after a change; nothing is changed
         POST "/simulate" Viewer => simulate::post;
 
-        /// the members, their health, their copies, and whether writes succeed; also without a leader
+        /// the members, their health, their roles, and whether writes succeed; also without a leader
         GET "/cluster" Viewer => cluster::status::get;
         /// tests this machine's disk and its links to members: `{"members":["ID"]}`
         POST "/cluster/reports" Admin => cluster::reports::post;
@@ -240,7 +240,7 @@ fn v2() -> Vec<Route> {
         GET "/cluster/access-list" Admin => cluster::members::access_list;
         /// a join token: `{"validSeconds":3600}`
         POST "/cluster/tokens" Admin => cluster::tokens::post;
-        /// withdraws all join tokens
+        /// revokes all join tokens
         DELETE "/cluster/tokens" Admin => cluster::tokens::delete;
         /// removes a machine and revokes its certificate; `force=1` also if it is online
         DELETE "/cluster/members/{id}" Admin => cluster::members::delete;
@@ -286,7 +286,7 @@ mod tests {
 
     use super::*;
 
-    /// Compares the rows with the tables of `docs/reference/api.md`.
+    /// Compares the rows with the tables of the manual.
     #[test]
     fn every_route_is_documented() {
         let row = |prefix: &str, route: &Route| {
@@ -302,8 +302,11 @@ mod tests {
         let rows: BTreeSet<String> = documented_routes
             .flat_map(|(prefix, routes)| routes.into_iter().map(move |it| row(prefix, &it)))
             .collect();
-        let page = include_str!("../../../../docs/reference/api.md");
-        let documented: BTreeSet<String> = page
+        let pages = concat!(
+            include_str!("../../../../docs/reference/api.md"),
+            include_str!("../../../../docs/internals/protocols.md")
+        );
+        let documented: BTreeSet<String> = pages
             .lines()
             .filter(|line| line.contains("` | "))
             .filter(|line| line.contains(" /fleet/v"))

@@ -104,10 +104,10 @@ options! {
     store_dir: PathBuf = directory("/var/lib/fleet/store"), RESTART;
 
     /// Maximum number of machines that vote in the embedded store: 3, or 5 to survive the loss of
-    /// two at once. Two more machines have a copy, and replace voters that fail.
+    /// two at once. Two more machines have a replica of the store, and replace voters that fail.
     store_voters: usize = voters("3"), RESTART;
 
-    /// Key of the option metadata over whose values the votes and copies of the store are spread.
+    /// Key of the option metadata over whose values the votes and replicas of the store are spread.
     store_zone_key: String = text("zone"), RELOAD;
 
     /// Maximum size of the data in the embedded store, in bytes. Above it, the store refuses

@@ -56,7 +56,7 @@ fn put_changes(write: &WriteTransaction, changes: &[Change]) -> Result<(), BoxEr
             Change::RecordAdded(record) => {
                 records.insert(row_key(record), record.kv.to_bytes().as_slice())?;
             }
-            Change::RecordRemoved(record) => _ = records.remove(row_key(record))?,
+            Change::RecordRemoved(id) => _ = records.remove((id.revision, id.sub))?,
             Change::LeaseGranted { id, ttl } => _ = leases.insert(id, ttl)?,
             Change::LeaseRevoked(id) => _ = leases.remove(id)?,
             Change::Compacted(_) => {}

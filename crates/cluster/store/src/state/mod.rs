@@ -32,7 +32,7 @@ use crate::proto::etcdserverpb::*;
 use crate::proto::mvccpb::KeyValue;
 use crate::proto::storepb::command::Op;
 use lessor::Lessor;
-use mvcc::MvccStore;
+use mvcc::{MvccStore, RecordId};
 use txn::ReadBudget;
 use write_txn::WriteTxn;
 
@@ -59,8 +59,9 @@ pub(crate) enum Reply {
 pub(crate) enum Change {
     /// A key was written or deleted.
     RecordAdded(Arc<Record>),
-    /// A compaction removed this record.
-    RecordRemoved(Arc<Record>),
+    /// A compaction removed this record. The change stays in memory until the next checkpoint, which
+    /// an idle store does not reach.
+    RecordRemoved(RecordId),
     /// Revisions below this one were compacted.
     Compacted(i64),
     /// A lease was granted; the TTL is in seconds.
@@ -112,7 +113,7 @@ impl State {
     pub(crate) fn restore(&mut self, change: Change) {
         match change {
             Change::RecordAdded(record) => self.record(record),
-            Change::RecordRemoved(record) => self.mvcc.forget(&record),
+            Change::RecordRemoved(id) => self.mvcc.forget(&id),
             Change::Compacted(revision) => self.mvcc.set_compacted(revision),
             Change::LeaseGranted { id, ttl } => self.leases.grant(id, ttl),
             Change::LeaseRevoked(id) => self.leases.remove(id),
@@ -220,7 +221,7 @@ impl State {
             return Err(RequestError::FutureRevision);
         }
         let removed = self.mvcc.compact(request.revision);
-        changes.extend(removed.into_iter().map(Change::RecordRemoved));
+        changes.extend(removed.iter().map(|it| Change::RecordRemoved(it.id())));
         changes.push(Change::Compacted(request.revision));
         Ok(CompactionResponse {
             header: self.header(),

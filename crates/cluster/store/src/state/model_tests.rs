@@ -324,3 +324,26 @@ fn left(state: &State) -> Vec<Change> {
     let records = state.mvcc.records().into_iter().map(Change::RecordAdded);
     compacted.chain(leases).chain(records).collect()
 }
+
+/// The raft loop keeps the changes until its next checkpoint.
+#[test]
+fn the_changes_of_a_compaction_keep_no_record_in_memory() {
+    let mut state = State::default();
+    let put = Op::Put(PutRequest {
+        key: "a".into(),
+        ..Default::default()
+    });
+    let first = match state.apply(&put).changes.as_slice() {
+        [Change::RecordAdded(record)] => std::sync::Arc::downgrade(record),
+        other => panic!("{other:?}"),
+    };
+    state.apply(&put);
+    assert!(first.upgrade().is_some());
+
+    let compaction = state.apply(&Op::Compact(CompactionRequest {
+        revision: state.revision(),
+        physical: false,
+    }));
+    assert!(matches!(compaction.changes[0], Change::RecordRemoved(_)));
+    assert!(first.upgrade().is_none());
+}

@@ -39,7 +39,23 @@ pub(crate) struct Record {
     pub(crate) sub: u32,
 }
 
+/// Identifies a [`Record`] without keeping its value in memory.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct RecordId {
+    key: Bytes,
+    pub(crate) revision: i64,
+    pub(crate) sub: u32,
+}
+
 impl Record {
+    pub(crate) fn id(&self) -> RecordId {
+        RecordId {
+            key: self.kv.key.clone(),
+            revision: self.kv.mod_revision,
+            sub: self.sub,
+        }
+    }
+
     pub(crate) fn is_tombstone(&self) -> bool {
         self.kv.version == 0
     }
@@ -177,12 +193,11 @@ impl MvccStore {
     }
 
     /// Removes a record that a compaction has removed, when a state is restored.
-    pub(crate) fn forget(&mut self, record: &Record) {
-        if let Some(versions) = self.keys.get_mut(&record.kv.key) {
-            let before = versions.len();
-            versions.retain(|known| known.kv.mod_revision != record.kv.mod_revision);
-            self.bytes -= (before - versions.len()) * record.size();
-            self.remove_if_empty(&record.kv.key);
+    pub(crate) fn forget(&mut self, id: &RecordId) {
+        if let Some(versions) = self.keys.get_mut(&id.key) {
+            let removed = versions.extract_if(.., |known| known.kv.mod_revision == id.revision);
+            self.bytes -= removed.map(|record| record.size()).sum::<usize>();
+            self.remove_if_empty(&id.key);
         }
     }
 

@@ -43,12 +43,13 @@ impl Returns {
             if has_restarted(cluster, machine) {
                 self.restarted.insert(machine.clone());
             }
-            // the scheduler writes `lost/` when it has seen the departure, a machine if there is no leader
+            // The scheduler writes `lost/` when it has seen a failure. A machine that leaves writes it
+            // itself, possibly before the leader has seen anything else of its shutdown.
             let is_news =
                 !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
             let is_down = !is_present(cluster, machine)
-                && (self.is_starting(now) || has_left(cluster, machine));
-            if is_news && is_down && step.displaced.len() < MAX_WRITES {
+                && (has_left(cluster, machine) || (is_news && self.is_starting(now)));
+            if is_down && step.displaced.len() < MAX_WRITES {
                 remember(&mut step, cluster, machine, now);
             }
         }

@@ -1,6 +1,7 @@
 //! A cluster whose machines go down and come back, changed by the lines of [`TestCluster`] and these:
 //!
 //! - `shutdown MACHINE` hands its units over and switches it off, `power-cut MACHINE` only does the latter,
+//! - `quick-shutdown MACHINE` ends before the leader plans,
 //! - `boot MACHINE` registers it with a new boot, and `new-leader` forgets what the planner has seen,
 //! - `reboot MACHINE...` requests a reboot, and `cancel` its end; `force` adds that option,
 //! - `remove MACHINE` removes it from the cluster, and `check UNIT STATUS` is the verdict of a health check,
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::maintenance::{MaintenanceStep, REBOOT_JOB, Reboot};
-use model::{ChangeSet, DesiredState, FileRecord, RecordChange, UnitRecord};
+use model::{ChangeSet, DesiredState, FileRecord, LostMachine, RecordChange, UnitRecord};
 use operations::MaintenancePlanner;
 
 use test_cluster::{TestCluster, machine_id};
@@ -42,6 +43,16 @@ impl TestMaintenance {
                 let output = self.run();
                 self.line(&format!("power-cut {machine}"));
                 return output;
+            }
+            ["quick-shutdown", machine] => {
+                let lost = LostMachine {
+                    since: self.test.context.now,
+                    announced: true,
+                    ..LostMachine::default()
+                };
+                self.test
+                    .apply(RecordChange::Lost(machine_id(machine), Some(lost)));
+                self.line(&format!("power-cut {machine}"));
             }
             ["power-cut", machine] => {
                 self.test.line(&format!("lose {machine}"));

@@ -84,6 +84,9 @@ impl Manager {
         let notifier = self.subscribe(name);
         let after = match (event, after) {
             (Event::ProcessEnded(_), Some(Duration::ZERO)) => Some((self.latency)(name)),
+            (Event::RestartDue, Some(after)) => {
+                Some(after.mul_f64(self.clock_scale) + (self.latency)(name))
+            }
             _ => after.map(|after| after.mul_f64(self.clock_scale)),
         };
         match after {

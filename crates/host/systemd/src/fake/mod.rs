@@ -66,7 +66,8 @@ impl FakeSystemd {
         self
     }
 
-    /// Lets the processes of each unit take some time to fail at once, or to end after SIGTERM.
+    /// Lets the processes of each unit take some time to fail at once, or to end after SIGTERM. Its
+    /// restarts are late by the same time.
     #[must_use]
     pub fn with_latency(self, latency: fn(&UnitName) -> Duration) -> FakeSystemd {
         self.manager().latency = latency;

@@ -2,7 +2,7 @@
 //!
 //! No process ends before an operation ends it, so the real systemd comes to rest after each
 //! operation, however busy the machine is. Operations whose outcome depends on which of two
-//! processes is faster are left out.
+//! processes or timers is faster are left out.
 //!
 //! `SYSTEMD_SEQUENCES=200` compares more sequences, and `SYSTEMD_SEQUENCE_FROM=N` begins with
 //! another seed.

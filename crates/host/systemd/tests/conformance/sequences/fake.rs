@@ -9,8 +9,8 @@ use unitfile::UnitName;
 use super::generate::{Operation, Sequence};
 use super::observe::{Client, Step};
 
-/// How long the processes of each unit take to end: no time, longer than the timers of the units,
-/// and in both orders of their names.
+/// How long the processes of each unit take to end, and how late its restarts are: no time, longer
+/// than the timers of the units, and in both orders of their names.
 const LATENCIES: [fn(&UnitName) -> Duration; 4] = [
     |_| Duration::ZERO,
     |unit| Duration::from_millis(4_u64.pow(number(unit))),

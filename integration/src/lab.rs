@@ -1,9 +1,11 @@
 //! A lab: machines, their network, and programs in that network.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -46,14 +48,26 @@ impl Lab {
         Self::create_seeded(name, name)
     }
 
-    /// Like [`create`](Self::create), under a name that no other process uses: `stem-PID`.
+    /// Like [`create`](Self::create), under a name that no other lab has: `stem-PID`, with a number
+    /// after it if this process has used the stem before.
     ///
     /// The machine ids depend on the stem alone, so they are the same in every run.
     ///
     /// # Errors
     /// As [`create`](Self::create).
     pub fn unique(stem: &str) -> Result<Lab> {
-        Self::create_seeded(&format!("{stem}-{}", std::process::id()), stem)
+        static USES: Mutex<BTreeMap<String, u32>> = Mutex::new(BTreeMap::new());
+        let mut uses = USES.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = *uses
+            .entry(stem.into())
+            .and_modify(|it| *it += 1)
+            .or_insert(1);
+        drop(uses);
+        let name = match count {
+            1 => format!("{stem}-{}", std::process::id()),
+            _ => format!("{stem}-{}-{count}", std::process::id()),
+        };
+        Self::create_seeded(&name, stem)
     }
 
     fn create_seeded(name: &str, seed: &str) -> Result<Lab> {

@@ -243,7 +243,8 @@ stories! {
             cluster.write_unit(&format!("{name}.service"), &checked(check))?;
             ensure_failed_with(&cluster.try_fleetctl(&format!("start {name}"))?, output)?;
         }
-        let sleeping: u32 = shell(machine, "cat /proc/[0-9]*/cmdline | tr '\\0' '\\n' | grep -cx 777; true")?.trim().parse()?;
+        // the brackets keep grep from counting itself
+        let sleeping: u32 = shell(machine, "cat /proc/[0-9]*/cmdline | tr '\\0' '\\n' | grep -cx '77[7]'; true")?.trim().parse()?;
         ensure!(sleeping <= 1, "{sleeping} commands have outlasted their time limit");
         Ok(())
     }

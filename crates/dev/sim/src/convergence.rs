@@ -24,11 +24,12 @@ impl SimCluster {
     /// [`TIMEOUT`].
     pub(crate) async fn wait_until_converged(&mut self) {
         let start = Instant::now();
-        let (mut last_revision, mut last_write) = (0, start);
+        let (mut last_count, mut last_write) = (0, start);
         while self.trace.violation().is_none() {
-            let revision = self.catch_up().await;
-            if revision != last_revision {
-                (last_revision, last_write) = (revision, Instant::now());
+            // the leader forgets the losses of each machine minutes later, with a write that does not count
+            let count = self.catch_up().await + self.records().losses.len() as i64;
+            if count != last_count {
+                (last_count, last_write) = (count, Instant::now());
             }
             // a lease that was not renewed in time may still expire
             let is_quiet = last_write.elapsed() > self.ttl * 2;

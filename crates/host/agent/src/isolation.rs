@@ -9,6 +9,7 @@ use systemd::Systemd;
 use crate::agent::{Agent, AgentError};
 use crate::driver::Driver;
 use crate::last_schedule::LastSchedule;
+use crate::unit_files::ProvisionalUnits;
 
 impl<S: Systemd> Agent<S> {
     /// Starts the units of the last schedule that can run on no other machine than this one, apart from
@@ -36,6 +37,7 @@ impl<S: Systemd> Agent<S> {
                 ?units,
                 "cannot reach the cluster's store: starting the units that can run on no other machine"
             );
+            ProvisionalUnits::read(&self.files.directories).add(units, self.registry.epoch());
         }
         while !driver.act(&intents) {
             let news = driver.wait().await;

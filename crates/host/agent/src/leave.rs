@@ -14,6 +14,7 @@ use unitfile::UnitName;
 
 use crate::agent::{Agent, AgentError};
 use crate::driver::Driver;
+use crate::unit_files::ProvisionalUnits;
 
 /// Time for releasing the claims of a unit that is down. If they are not released, they end some time
 /// after the lease.
@@ -39,8 +40,8 @@ impl<S: Systemd> Agent<S> {
     /// has started them. The latter needs the id of this machine; it is none if the machine is not a
     /// member of the cluster. `on_stopped` is called for each unit as soon as it is down.
     ///
-    /// Returns the units that did not stop in time. Their files stay, and the next agent deals with
-    /// them.
+    /// Returns the units that did not stop in time. Their files stay, and the next agent removes them
+    /// unless its schedule has them.
     ///
     /// # Errors
     /// The receipts of the unit files cannot be read.
@@ -58,7 +59,9 @@ impl<S: Systemd> Agent<S> {
             () = self.addresses.renew_granted() => {}
         }
         let left = self.files.scan()?.into_keys();
-        Ok(left.filter(|name| !name.is_template()).collect())
+        let left = BTreeSet::from_iter(left.filter(|name| !name.is_template()));
+        ProvisionalUnits::read(&self.files.directories).add(&left, self.registry.epoch());
+        Ok(left)
     }
 
     async fn remove_all_units(

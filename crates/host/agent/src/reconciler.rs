@@ -21,6 +21,7 @@ use crate::event_queue::Cause;
 use crate::failure::with_causes;
 use crate::last_schedule::UnitsToSave;
 use crate::task_result::TaskResult;
+use crate::unit_files::ProvisionalUnits;
 
 /// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
 /// does not keep a processor busy.
@@ -38,6 +39,7 @@ pub(crate) struct Reconciler<S> {
     intents: Intents,
     /// What is saved for a boot without the cluster.
     units_to_save: watch::Sender<UnitsToSave>,
+    provisional: ProvisionalUnits,
     /// Orphaned units that were logged.
     orphans: BTreeSet<UnitName>,
     /// Whether the lease had not been renewed in time at the last reconciliation.
@@ -62,6 +64,7 @@ impl<S: Systemd> Reconciler<S> {
             memberships,
             intents: Intents::default(),
             units_to_save: watch::Sender::default(),
+            provisional: ProvisionalUnits::read(&agent.files.directories),
             orphans: BTreeSet::new(),
             lease_overdue: false,
         };
@@ -116,6 +119,7 @@ impl<S: Systemd> Reconciler<S> {
         };
         if is_confirmed {
             self.agent.registry.follow_epoch(self.schedule.epoch);
+            self.settle_provisional_units();
         }
         self.handle_rollback();
         self.driver.act(&self.intents);
@@ -160,6 +164,14 @@ impl<S: Systemd> Reconciler<S> {
         let assigned = self.schedule.assignments.iter();
         let orders = assigned.filter_map(|(name, it)| Some((name.clone(), it.order?)));
         self.intents.orders = orders.collect();
+    }
+
+    fn settle_provisional_units(&mut self) {
+        let (machine, assignments) = (&self.driver.machine, &self.schedule.assignments);
+        let is_unassigned = |name: &UnitName| machine.has(name) && !assignments.contains_key(name);
+        for name in self.provisional.settle(self.schedule.epoch, is_unassigned) {
+            self.intents.units.insert(name.clone(), Intent::Remove);
+        }
     }
 
     /// Publishes the states that may have changed.

@@ -15,6 +15,7 @@ mod history;
 mod launch_marks;
 mod names;
 mod ports;
+mod provisional;
 mod quadlets;
 mod receipts;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;
 pub use history::UnitHistory;
+pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
 pub(crate) use trees::Reservation;
 use trees::Trees;

@@ -101,6 +101,61 @@ async fn units_that_have_left_the_machine_do_not_start() {
     assert_eq!(running(&machine), ["global.service"]);
 }
 
+/// Returns a machine that has started `sticky.service` alone, and whose schedule no longer has it.
+async fn machine_with_unassigned_unit() -> TestMachine {
+    let mut machine = machine_with_units().await;
+    machine.boot_alone().await;
+    machine.rejoin().await;
+    machine.lose_assignment("sticky.service").await;
+    machine
+}
+
+/// A machine that has left gets no order when one of its units is destroyed.
+#[tokio::test(start_paused = true)]
+async fn a_unit_that_started_alone_is_removed_if_the_schedule_lacks_it() {
+    let mut machine = machine_with_unassigned_unit().await;
+    machine.confirm_schedule().await;
+    machine.start_agent();
+    wait_until_saved().await;
+    let others = ["fenced.service", "global.service", "web.service"];
+    assert_eq!(running(&machine), others);
+    assert!(!machine.unit_path("sticky.service").exists());
+
+    // the schedule had this one, so it is an ordinary unit again
+    machine.lose_assignment("global.service").await;
+    machine.restart_agent().await;
+    wait_until_saved().await;
+    assert_eq!(running(&machine), others);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unit_that_started_alone_survives_the_loss_of_its_records() {
+    let mut machine = machine_with_unassigned_unit().await;
+    machine.roll_back_etcd().await;
+    machine.start_agent();
+    machine.begin_epoch().await;
+    machine.wait_until_up("web.service").await;
+    wait_until_saved().await;
+    assert!(running(&machine).contains(&"sticky.service".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unit_that_was_left_behind_is_removed_if_the_schedule_lacks_it() {
+    let mut machine = machine_with_units().await;
+    machine.kill_agent().await;
+    machine.systemd.set_unreachable(true);
+    let limits = agent::LeaveLimits::within(Duration::from_secs(90));
+    let left = machine.agent.leave(None, limits, |_| ()).await.unwrap();
+    assert!(left.contains("web.service"));
+
+    machine.systemd.set_unreachable(false);
+    machine.lose_assignment("web.service").await;
+    machine.restart_agent().await;
+    wait_until_saved().await;
+    assert!(!running(&machine).contains(&"web.service".to_owned()));
+    assert!(running(&machine).contains(&"sticky.service".to_owned()));
+}
+
 #[tokio::test(start_paused = true)]
 async fn damaged_or_foreign_schedule_starts_nothing() {
     let mut machine = machine_with_units().await;

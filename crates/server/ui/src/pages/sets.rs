@@ -69,7 +69,7 @@ pub(crate) fn units(set: &Set) -> Markup {
 pub(crate) fn health(deployment: &Deployment) -> Health {
     match deployment.state.known() {
         Some(Phase::Succeeded) => Health::Good,
-        Some(Phase::Failed) => Health::Warning,
+        Some(Phase::Failed | Phase::Paused) => Health::Warning,
         _ if deployment.has_ended() => Health::Idle,
         _ => Health::Busy,
     }

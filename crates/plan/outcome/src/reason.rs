@@ -189,6 +189,12 @@ impl SystemdState {
 impl Success {
     /// What has become of a unit that has not failed.
     pub fn of(status: &UnitStatus) -> Self {
+        Success::judged(status, &status.current_state)
+    }
+
+    /// What has become of a unit that the cluster has found to be `reached`. The status may have another
+    /// state: a machine reports a running process before it has seen the end of the start.
+    pub fn judged(status: &UnitStatus, reached: &Extensible<DesiredState>) -> Self {
         let is_skipped = |state: &&MachineUnitState| state.activity() == Activity::Skipped;
         if status.global {
             let skipped = status.states.iter().filter(is_skipped).count();
@@ -198,7 +204,7 @@ impl Success {
         match current_state(status).filter(is_skipped) {
             Some(state) => Success::Skipped(state.ending.clone(), machine),
             None if status.skipped => Success::Skipped(status.pending_reason.clone(), machine),
-            None => Success::Reached(status.current_state.clone(), machine),
+            None => Success::Reached(reached.clone(), machine),
         }
     }
 
@@ -242,5 +248,21 @@ fn explained(text: String, explanation: &str) -> String {
     match explanation {
         "" => text,
         _ => format!("{text}: {explanation}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_judgement_outranks_a_late_report() {
+        let status = UnitStatus {
+            current_state: DesiredState::Loaded.into(),
+            ..UnitStatus::default()
+        };
+        let success = Success::judged(&status, &DesiredState::Launched.into());
+        let line = success.describe("a.service", |it| it.id.clone());
+        assert_eq!(line, "Unit a.service launched");
     }
 }

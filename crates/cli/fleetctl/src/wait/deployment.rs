@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
 use super::progress::{self, STALL_TIME};
-use super::{Goal, services, statuses, success_message, wait_limit};
+use super::{Goal, services, statuses, wait_limit};
 use crate::connect::read_machine_names;
 use crate::unit_argument::{is_template, service_of};
 
@@ -207,17 +207,19 @@ impl<'a> Report<'a> {
         let statuses = statuses(self.client, units.iter().map(|unit| &*unit.name)).await;
         for unit in units {
             let status = statuses.get(&unit.name).filter(|status| status.exists);
-            let without_status = || format!("Unit {} {}", unit.name, unit.desired_state);
-            let line = status.map_or_else(without_status, success_message);
+            let success = status.map_or_else(
+                || Success::Reached(unit.desired_state.clone(), None),
+                |status| Success::judged(status, &unit.desired_state),
+            );
             match (&mut self.machines, status) {
-                (Some(machines), Some(status)) if !Success::of(status).is_skipped() => {
+                (Some(machines), Some(status)) if !success.is_skipped() => {
                     let place = match status.machine_id.as_str() {
                         "" => machine_count(status.states.len()),
                         id => format::machine_id(id, false),
                     };
                     machines.insert(&unit.name, place);
                 }
-                _ => self.once(line, output::print),
+                _ => self.once(success.describe(&unit.name, super::name), output::print),
             }
         }
     }

@@ -18,6 +18,21 @@ pub(crate) async fn unit_not_found(client: &Client, name: &str) -> anyhow::Error
     with_similar_units(client, name, &format!("Unit {name} does not exist.")).await
 }
 
+/// As [`unit_not_found`], for a command that also has `--set`.
+pub(crate) async fn unit_or_set_not_found(client: &Client, name: &str) -> anyhow::Error {
+    let sets = client.brief_sets().await.unwrap_or_default();
+    let typed = name.strip_suffix(".service");
+    match sets.iter().find(|set| typed == Some(&set.name)) {
+        Some(set) if !is_read_by_script() => {
+            anyhow!(
+                "Unit {name} does not exist. Did you mean --set {}?",
+                set.name
+            )
+        }
+        _ => unit_not_found(client, name).await,
+    }
+}
+
 /// Returns the names of unit arguments. Fails if a unit does not exist; templates and patterns may
 /// match nothing.
 pub(crate) async fn checked_names(

@@ -12,7 +12,7 @@ use terminal::{output, table};
 use unitfile::UnitName;
 
 use crate::args::OutputFormat;
-use crate::similar_units::unit_not_found;
+use crate::similar_units::unit_or_set_not_found;
 use crate::timestamp;
 use crate::unit_argument::find_argument;
 
@@ -105,7 +105,7 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
     let name = find_argument(client, unit).await.name;
     let response = client.unit_versions(&name).await;
     if let Err(ClientError::Api { code: 404, .. }) = response {
-        return Err(unit_not_found(client, &name).await);
+        return Err(unit_or_set_not_found(client, &name).await);
     }
     let versions = response.with_context(|| format!("Error retrieving the versions of {name}"))?;
     if format == OutputFormat::Json {

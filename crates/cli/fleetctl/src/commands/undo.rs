@@ -14,7 +14,7 @@ use unitfile::UnitName;
 use super::exit_code;
 use super::history::{Subject, submitted};
 use crate::args::Blocking;
-use crate::similar_units::unit_not_found;
+use crate::similar_units::unit_or_set_not_found;
 use crate::unit_argument::find_argument;
 use crate::unit_changes::{follow_replacements, replace_files};
 use crate::{deployment, earlier_release};
@@ -105,11 +105,13 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
     let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
         Ok(Some(undo)) => (undo, None),
         Ok(None) => match earlier_release::undo::plan(client, &name, &request).await? {
-            Err(UndoError::NoSuchUnit) => return Err(unit_not_found(client, &argument).await),
+            Err(UndoError::NoSuchUnit) => {
+                return Err(unit_or_set_not_found(client, &argument).await);
+            }
             planned => planned.map(|it| (it.described, Some(it.files)))?,
         },
         Err(ClientError::Api { code: 404, .. }) => {
-            return Err(unit_not_found(client, &argument).await);
+            return Err(unit_or_set_not_found(client, &argument).await);
         }
         // the message names the unit
         Err(error @ ClientError::Api { code: 409, .. }) => return Err(error.into()),

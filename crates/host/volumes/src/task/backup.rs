@@ -137,7 +137,8 @@ fn store_frozen(
     unsure.iter().for_each(|it| make_restic_read(it));
     if let Some(path) = changed.first() {
         bail!(
-            "{} has changed while it was read: a process outside of the unit writes to it",
+            "{} has changed while it was read: the unit has started meanwhile, or another process \
+             writes to it",
             path.display()
         );
     }

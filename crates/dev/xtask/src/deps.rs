@@ -53,8 +53,8 @@ const APPLICATIONS: [&str; 20] = [
 /// What the example `shop` runs.
 const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
-/// A second database for the power cuts of `cargo xtask test --all`.
-const MARIADB: [&str; 2] = ["mariadb-server-core", "mariadb-client-core"];
+/// What only the long stories run: a second database for power cuts, and a cache of names.
+const LONG_STORIES: [&str; 3] = ["mariadb-server-core", "mariadb-client-core", "nscd"];
 
 /// The browser in which the web page is tested.
 const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
@@ -104,12 +104,12 @@ pub(crate) fn ensure_shop() -> Result<()> {
     ensure_installed(&SHOP)
 }
 
-/// Installs missing packages of MariaDB.
+/// Installs missing packages of the programs that only the long stories run.
 ///
 /// # Errors
 /// As [`ensure`].
-pub(crate) fn ensure_mariadb() -> Result<()> {
-    ensure_installed(&MARIADB)
+pub(crate) fn ensure_long_stories() -> Result<()> {
+    ensure_installed(&LONG_STORIES)
 }
 
 /// Installs missing packages of the browser.

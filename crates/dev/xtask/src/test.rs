@@ -195,7 +195,7 @@ fn prepare_labs(all: bool) -> Result<()> {
     deps::ensure_releases()?;
     integration::create_podman_release()?;
     if all {
-        deps::ensure_mariadb()?;
+        deps::ensure_long_stories()?;
         deps::ensure_container_engine()?;
         deps::ensure_virtual_machine()?;
         previous_release::build()?;

@@ -28,7 +28,7 @@ pub(crate) fn default_profile() -> Profile {
 pub(crate) fn build_fleet(profile: Profile) -> Result<PathBuf> {
     let (flag, directory, minutes) = match profile {
         Profile::Debug => ("", "debug", 8),
-        Profile::Release => (" --release", "release", 15),
+        Profile::Release => (" --release", "release", 20),
     };
     println!(
         "Building fleetd and fleetctl: up to {minutes} minutes the first time, seconds after that"

@@ -6,10 +6,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
 
+use crate::eventually::TIMEOUT;
 use crate::support::{
-    KEY_PREFIX, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl, read_uptime_copy,
-    running_units,
+    KEY_PREFIX, RunningUnits, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl,
+    read_uptime_copy, running_units,
 };
+
+/// How long fleetd may be away without an effect on its machine's units, as the manual says.
+const SAFE_ABSENCE: Duration = Duration::from_millis(2500);
 
 /// Notes when it has stopped, by the clock that all machines share.
 const FENCED: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bin/cp /proc/uptime /root/down\n\
@@ -221,11 +225,10 @@ fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
             &format!("{pinned}Fence=yes\n"),
         )?;
     }
-    let before = running_units(cluster)?;
+    let mut before = running_units(cluster)?;
     let mut first_upgraded = None;
     for machine in cluster.lab.machines() {
-        install(cluster, machine, present)?;
-        ensure_undisturbed(cluster, &before)?;
+        install_beside_units(cluster, machine, present, &mut before)?;
         let upgraded = *first_upgraded.get_or_insert(machine);
         if machine.name() != "m3" {
             // one leader of each release
@@ -240,8 +243,7 @@ fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
     exercise(cluster, "m2").context("all upgraded")?;
     start_again(cluster)?;
     for machine in cluster.lab.machines() {
-        install(cluster, machine, previous)?;
-        ensure_undisturbed(cluster, &before)?;
+        install_beside_units(cluster, machine, previous, &mut before)?;
         for leader in ["m1", "m3"] {
             exercise(cluster, leader)
                 .with_context(|| format!("{} downgraded, {leader} leads", machine.name()))?;
@@ -263,6 +265,43 @@ fn install(cluster: &Cluster, machine: &Machine, fleet: &Fleet) -> Result<()> {
     let fleet = lines.fold(fleet.clone().disabled(), Fleet::conf);
     machine.replace_fleet(&fleet)?;
     cluster.wait_for_members(3)
+}
+
+/// As [`install`]. All units keep their processes. Only the machine's fenced unit must stop if a busy host
+/// takes longer than [`SAFE_ABSENCE`] and the lease ends; it then returns.
+fn install_beside_units(
+    cluster: &Cluster,
+    machine: &Machine,
+    fleet: &Fleet,
+    before: &mut RunningUnits,
+) -> Result<()> {
+    let fenced = format!("fenced-{}.service", machine.name());
+    install(cluster, machine, fleet)?;
+    // once this runs, the new fleetd has set the timer that ends the lease
+    let witness = format!(
+        "{SLEEP}[X-Fleet]\nFence=yes\nMachineMetadata=name={}\n",
+        machine.name()
+    );
+    cluster.start("witness.service", &witness)?;
+    cluster.fleetctl("destroy witness.service")?;
+    let left = time_of(machine, "fleet.service", "ActiveExit")?;
+    let was_slow = time_of(machine, "fleet.service", "ActiveEnter")? - left > SAFE_ABSENCE;
+    if was_slow && time_of(machine, "fleet-lease.target", "ActiveExit")? > left {
+        let pid = wait_for(&format!("{fenced} to return"), TIMEOUT, || {
+            match machine.main_pid(&fenced) {
+                Ok(pid) if pid != "0" && pid != before[&fenced].1 => Ok(pid),
+                other => Err(format!("{other:?}")),
+            }
+        })?;
+        before.insert(fenced, (machine.name().to_owned(), pid));
+    }
+    ensure_undisturbed(cluster, before)
+}
+
+/// When a unit has last made this transition.
+fn time_of(machine: &Machine, unit: &str, transition: &str) -> Result<Duration> {
+    let micros = machine.property(unit, &format!("{transition}TimestampMonotonic"))?;
+    Ok(Duration::from_micros(micros.parse()?))
 }
 
 /// Makes a machine the leader.

@@ -46,6 +46,7 @@ mod long {
     use std::process::Command;
 
     use super::recording::release_directory;
+    use super::results::Outcome;
     use super::*;
 
     /// With `UPDATE=1`, records the results that are missing or differ.
@@ -58,27 +59,30 @@ mod long {
                 pack_examples(version)?;
             }
             let scripts = Vec::from_iter(all.iter().filter(|it| it.is_for(version)));
-            let played = play_all("scripts-old", fleet, &scripts)?;
-            for (script, outcomes) in scripts.into_iter().zip(played) {
-                let compared = recording::read(version, script).and_then(|recorded| {
-                    for ((step, now), then) in script.compared_steps().zip(&outcomes).zip(&recorded)
-                    {
-                        let (place, number) = (&step.place, version.number);
-                        ensure!(
-                            step.accepts(now, then),
-                            "{place}, {number}: {now}-- recorded: {then}"
-                        );
-                    }
-                    Ok(())
-                });
-                match compared {
-                    Err(error) if updates => {
-                        println!("{error:#}");
-                        recording::write(version, script, &outcomes)?;
-                    }
+            let played = play_all("scripts-old", fleet.clone(), &scripts)?;
+            for (script, mut outcomes) in scripts.into_iter().zip(played) {
+                // nobody can remove a race from a release: a recording is right if the release can give it
+                if let Err(error) = compare(version, script, &outcomes) {
+                    println!("{error:#}");
+                    outcomes = play_all("scripts-old", fleet.clone(), &[script])?.remove(0);
+                }
+                match compare(version, script, &outcomes) {
+                    Err(_) if updates => recording::write(version, script, &outcomes)?,
                     compared => compared?,
                 }
             }
+        }
+        Ok(())
+    }
+
+    fn compare(version: Version, script: &Script, outcomes: &[Outcome]) -> Result<()> {
+        let recorded = recording::read(version, script)?;
+        for ((step, now), then) in script.compared_steps().zip(outcomes).zip(&recorded) {
+            let (place, number) = (&step.place, version.number);
+            ensure!(
+                step.accepts(now, then),
+                "{place}, {number}: {now}-- recorded: {then}"
+            );
         }
         Ok(())
     }

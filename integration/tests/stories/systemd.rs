@@ -3,8 +3,10 @@
 //! The fake systemd that other tests use passes the same tests in every test run. Here it is also
 //! compared with the real one on generated sequences of operations.
 
+use std::ops::Range;
+
 use anyhow::{Context, Result, ensure};
-use integration::{Lab, Machine, cargo_command};
+use integration::{Lab, cargo_command};
 
 /// The test program that cargo builds from `tests/NAME.rs`. The arguments are those of `cargo xtask
 /// test`, which has built it already.
@@ -30,24 +32,33 @@ fn test_program(name: &str) -> Result<Vec<u8>> {
     std::fs::read(&path).with_context(|| format!("reading {path}"))
 }
 
-/// Runs a test program. `sequences` is the default for `SYSTEMD_SEQUENCES`.
-fn run_inside(machine: &Machine, program: &str, sequences: &str, how: &str) -> Result<()> {
-    let variable = |name, default: &str| {
-        let value = std::env::var(name).unwrap_or_else(|_| default.to_owned());
-        format!("{name}={value}")
+/// Boots a machine that has a test program as `/root/test`.
+fn boot_with(name: &str, program: &str) -> Result<Lab> {
+    let mut lab = Lab::unique(name)?;
+    lab.boot(1)?;
+    let machine = lab.machine("m1")?;
+    machine.write_file("/root/test", test_program(program)?)?;
+    machine.read(["chmod", "+x", "/root/test"])?;
+    Ok(lab)
+}
+
+/// The seeds that `SYSTEMD_SEQUENCE_FROM` and `SYSTEMD_SEQUENCES` select, or the first `count`.
+fn seeds(count: u64) -> Result<Range<u64>> {
+    let number = |name, default| {
+        let value = std::env::var(name).map_or(Ok(default), |value| value.parse());
+        value.with_context(|| format!("reading {name}"))
     };
-    let count = variable("SYSTEMD_SEQUENCES", sequences);
-    let first = variable("SYSTEMD_SEQUENCE_FROM", "1");
-    let path = format!("/root/{program}");
-    machine.write_file(&path, test_program(program)?)?;
-    let output = machine.run([
-        "env",
-        &count,
-        &first,
-        "sh",
-        "-c",
-        &format!("chmod +x {path} && FLOTILLA_SYSTEMD=dbus {path} {how} 2>&1"),
-    ])?;
+    let first = number("SYSTEMD_SEQUENCE_FROM", 1)?;
+    Ok(first..first + number("SYSTEMD_SEQUENCES", count)?)
+}
+
+/// Runs the test program, with these seeds for its generated sequences.
+fn run_inside(lab: &Lab, seeds: Range<u64>, how: &str) -> Result<()> {
+    let (first, count) = (seeds.start, seeds.end - seeds.start);
+    let script = format!(
+        "SYSTEMD_SEQUENCE_FROM={first} SYSTEMD_SEQUENCES={count} FLOTILLA_SYSTEMD=dbus /root/test {how} 2>&1"
+    );
+    let output = lab.machine("m1")?.run(["sh", "-c", &script])?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     // a program also succeeds if its arguments select no test
     let has_passed = printed.contains("test result: ok") && !printed.contains("ok. 0 passed");
@@ -57,17 +68,14 @@ fn run_inside(machine: &Machine, program: &str, sequences: &str, how: &str) -> R
 
 #[test]
 fn the_fake_systemd_behaves_like_the_real_one() -> Result<()> {
-    let mut lab = Lab::unique("conformance")?;
-    lab.boot(1)?;
-    let how = "--include-ignored --test-threads=1";
-    run_inside(lab.machine("m1")?, "conformance", "", how)
+    let lab = boot_with("conformance", "conformance")?;
+    run_inside(&lab, seeds(8)?, "--include-ignored --test-threads=1")
 }
 
 #[test]
 fn the_agent_survives_restarts_of_systemd() -> Result<()> {
-    let mut lab = Lab::unique("process-1")?;
-    lab.boot(1)?;
-    run_inside(lab.machine("m1")?, "pid1", "", "--ignored --test-threads=1")
+    let lab = boot_with("process-1", "pid1")?;
+    run_inside(&lab, 0..0, "--ignored --test-threads=1")
 }
 
 mod long {
@@ -75,8 +83,8 @@ mod long {
 
     #[test]
     fn the_fake_systemd_follows_the_real_one_through_many_sequences() -> Result<()> {
-        let mut lab = Lab::unique("sequences")?;
-        lab.boot(1)?;
-        run_inside(lab.machine("m1")?, "conformance", "48", "--ignored")
+        let lab = boot_with("sequences", "conformance")?;
+        // one command for each, as the lab limits the time of a command
+        seeds(48)?.try_for_each(|seed| run_inside(&lab, seed..seed + 1, "--ignored"))
     }
 }

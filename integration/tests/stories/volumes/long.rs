@@ -159,8 +159,13 @@ fn restic_alone_reads_a_backup_and_a_new_cluster_restores_it() -> Result<()> {
             &cluster.try_fleetctl("volume backup files")?,
             "is it mounted?",
         )?;
-        shell(cluster, "m1", "mv -T /mnt/shared/away /mnt/shared/backups")?;
         cluster.fleetctl("destroy files")?;
+        // a scheduled backup that the move has interrupted leaves files; it ended before the refused one
+        shell(
+            cluster,
+            "m1",
+            "cd /mnt/shared; rm -r backups; mv away backups",
+        )?;
 
         let new = crate::support::cluster("volume-new", 3, Backing::EmbeddedStore)?;
         crate::support::copy_shared_storage(cluster, &new)?;

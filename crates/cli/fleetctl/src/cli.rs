@@ -15,6 +15,9 @@ use crate::commands::Command;
 use crate::namespace;
 use environment::with_environment;
 
+/// The most columns that help takes.
+const HELP_WIDTH: usize = 100;
+
 const EXAMPLES: &str = "\
 Examples:
   fleetctl start hello.service                 submit ./hello.service and start it
@@ -43,7 +46,7 @@ Every command also accepts the global options; see fleetctl --help.{after-help}"
     after_help = EXAMPLES,
     infer_subcommands = true,
     args_override_self = true,
-    max_term_width = 100
+    max_term_width = HELP_WIDTH
 )]
 pub(crate) struct Cli {
     /// Global options.
@@ -126,4 +129,22 @@ fn with_bool_value(arg: Arg) -> Arg {
         .hide_possible_values(true)
         .value_name("BOOL")
         .value_parser(BoolishValueParser::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// clap would put the rest of a longer line on a line of its own.
+    #[test]
+    fn the_lines_of_help_fit_the_page() {
+        let mut commands = vec![Cli::definition()];
+        while let Some(command) = commands.pop() {
+            let help = command.get_after_help().map(ToString::to_string);
+            for line in help.unwrap_or_default().lines() {
+                assert!(line.chars().count() <= HELP_WIDTH, "{line}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+    }
 }

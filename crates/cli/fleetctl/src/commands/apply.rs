@@ -79,25 +79,25 @@ then waits for it again. Units that are as the directory has them are not touche
 
 The directory and its sub-directories contain unit files (web@.service), and drop-ins in directories
 such as web@.service.d. The files in credentials/ are set as with \"fleetctl credential set\". Hidden
-files are left out. Of a template with Instances=3 in its [X-Fleet]
-section, the instances 1 to 3 are started, and others with a number removed. A service that has a
-timer, socket or path unit is loaded beside it, and not started.
+files are left out. Of a template with Instances=3 in its [X-Fleet] section, the instances 1 to 3
+are started, and others with a number removed. A service that has a timer, socket or path unit is
+loaded beside it, and not started.
 
 Podman's Quadlets (web.container) are units too. A tag keeps its image until --pull.
 
 The files are checked first, as with \"fleetctl check\". Warnings are printed; an error keeps
 everything as it is.
 
-Services change in the order of After= and Before=, and their running units one after the other. If one
-crashes within UpdateSettleSec= (10 seconds), the previous version of its service returns, and later
-services keep theirs.
+Services change in the order of After= and Before=, and their running units one after the other. If
+one crashes within UpdateSettleSec= (10 seconds), the previous version of its service returns, and
+later services keep theirs.
 
 With --canary, the other instances and later services wait for \"fleetctl promote SET\";
 \"fleetctl undo --set SET\" goes back.
 
-The exit code is 0 if the cluster is as the directory describes or the canaries run, and 1 if something
-failed. With --dry-run it is 2 if something would change. With --no-block, the last line has the number
-of the deployment.
+The exit code is 0 if the cluster is as the directory describes or the canaries run, and 1 if
+something failed. With --dry-run it is 2 if something would change. With --no-block, the last line
+has the number of the deployment.
 
 Examples:
   fleetctl apply --dry-run shop

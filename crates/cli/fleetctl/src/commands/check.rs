@@ -39,10 +39,10 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Prints a line for each problem, with the file and the line: options and sections that have no effect,
-values that systemd does not understand, and what the cluster would refuse. A member of the cluster
-asks its systemd (systemd-analyze verify). A directory also gets the refusals and warnings of
-\"fleetctl apply\". Nothing is stored or started.
+Prints a line for each problem, with the file and the line: options and sections that have no
+effect, values that systemd does not understand, and what the cluster would refuse. A member of the
+cluster asks its systemd (systemd-analyze verify). A directory also gets the refusals and warnings
+of \"fleetctl apply\". Nothing is stored or started.
 
 Programs and units that a file names may be missing: they may exist on other machines. A template is
 checked as its instances. What a drop-in on a machine or the name of an instance can put right is a

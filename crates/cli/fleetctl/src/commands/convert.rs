@@ -29,8 +29,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Variables come from the environment and from .env beside the file. Secrets, env_file and variables that
-look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
+Variables come from the environment and from .env beside the file. Secrets, env_file and variables
+that look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
 
 A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
 A note names what works in another way, and needs no edit.

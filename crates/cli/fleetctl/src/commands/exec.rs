@@ -38,8 +38,8 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 The command has the user, environment, credentials, files and sandbox of the unit; for a Quadlet, it
-runs in the container. The unit may be stopped or a job. The exit code is that of the command. A lost
-connection ends the command.
+runs in the container. The unit may be stopped or a job. The exit code is that of the command. A
+lost connection ends the command.
 
 Examples:
   fleetctl exec web@1                        open a shell

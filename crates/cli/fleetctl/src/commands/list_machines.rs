@@ -38,8 +38,8 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 Fields: machine, ip, metadata, state, version
-The field state shows cordons, drains and unstable machines. With it, lost machines that retain units
-are listed, too.";
+The field state shows cordons, drains and unstable machines. With it, lost machines that retain
+units are listed, too.";
 
 const DEFAULT_FIELDS: &str = "machine,ip,metadata";
 

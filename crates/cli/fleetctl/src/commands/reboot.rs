@@ -54,8 +54,8 @@ Each machine is drained, runs the command, reboots, and gets its units back. Uni
 such as sticky ones, stop and wait for it. The next machine follows when all its units run again.
 The last ready instance of a service stops only when another one is ready.
 
-The leader carries this out, also when fleetctl ends or its own machine reboots. It stops at the first
-failure, and when the cluster could not lose the next machine. The exit code is then 1.
+The leader carries this out, also when fleetctl ends or its own machine reboots. It stops at the
+first failure, and when the cluster could not lose the next machine. The exit code is then 1.
 
 Examples:
   fleetctl reboot --all --run 'apt-get update && apt-get -y upgrade'

@@ -53,8 +53,8 @@ enum Order {
 
 const HELP: &str = "\
 The figures are those of one second. For a unit, 100% is one processor. PRESSURE is the share of the
-time in which a process has waited for a processor, for memory or for a disk (io). DISK FREE is that of
-the fullest file system. \"fleetctl ui\" draws the last four hours.
+time in which a process has waited for a processor, for memory or for a disk (io). DISK FREE is that
+of the fullest file system. \"fleetctl ui\" draws the last four hours.
 
 Examples:
   fleetctl top web@                            the instances of web@.service and their machines

@@ -34,8 +34,8 @@ repeated. The members must be able to connect to port 7443 of this machine (clus
 /etc/fleet/fleet.conf). On a machine without the package, first installs the programs, the units and
 the group fleet.
 
-A machine that is a member already connects to the others again. Use this without a token if they have
-new addresses and do not find each other by themselves.
+A machine that is a member already connects to the others again. Use this without a token if they
+have new addresses and do not find each other by themselves.
 
 Examples:
   fleetctl cluster join 10.0.0.1 TOKEN

@@ -19,9 +19,9 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Run it on the surviving member with the newest copy of the cluster's store. The other survivors rejoin by
-themselves. Running units are not stopped. If the missing members can be started again, start them
-instead.
+Run it on the surviving member with the newest copy of the cluster's store. The other survivors
+rejoin by themselves. Running units are not stopped. If the missing members can be started again,
+start them instead.
 
 Example:
   fleetctl cluster recover";

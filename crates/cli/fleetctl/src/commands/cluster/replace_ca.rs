@@ -28,12 +28,12 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-No unit stops. Credentials are encrypted again, and join tokens are revoked. The cluster finishes even
-if fleetctl is interrupted; \"fleetctl cluster status\" shows what is left.
+No unit stops. Credentials are encrypted again, and join tokens are revoked. The cluster finishes
+even if fleetctl is interrupted; \"fleetctl cluster status\" shows what is left.
 
-Machines that are off must join again with a token. If you connect with a user file, fleetctl replaces
-it; all other users must be added again. Remove a machine whose disk has leaked first: until the end,
-its key gives full control.
+Machines that are off must join again with a token. If you connect with a user file, fleetctl
+replaces it; all other users must be added again. Remove a machine whose disk has leaked first:
+until the end, its key gives full control.
 
 Example:
   fleetctl cluster replace-ca";

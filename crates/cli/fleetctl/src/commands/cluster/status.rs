@@ -22,8 +22,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-The members test their disks, their clocks and their links to each other; a warning names each problem
-that they find. Also works while the cluster has no leader.
+The members test their disks, their clocks and their links to each other; a warning names each
+problem that they find. Also works while the cluster has no leader.
 
 Roles:
   leader, voter   their votes count: most of them must be online

@@ -64,7 +64,8 @@ struct Subject {
 
 const RESTORE_HELP: &str = "\
 The unit runs while the backup is fetched, and is restarted on it. The data that it replaces is set
-aside until \"fleetctl volume remove --old\". If the unit's machine is offline, another one takes over.
+aside until \"fleetctl volume remove --old\". If the unit's machine is offline, another one takes
+over.
 
 Examples:
   fleetctl volume restore db

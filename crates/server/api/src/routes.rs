@@ -129,7 +129,7 @@ fn v2() -> Vec<Route> {
         GET "/timers" Viewer => v2::timers::get;
         /// memory and processor time of the units that have processes
         GET "/usage" Viewer => v2::usage::get;
-        /// processor, memory, disks and pressure of machines and their units; see [Load](#load)
+        /// processor, memory, disks and pressure of machines and their units
         GET "/load" Viewer => v2::load::get;
         /// the machines' own drop-ins that override options of unit files
         GET "/overrides" Viewer => v2::overrides::get;
@@ -159,9 +159,9 @@ fn v2() -> Vec<Route> {
         /// contents of the manifest, as parts: `[{"digest":"...","size":812}]`
         POST "/contents/{id}/download" Viewer => v2::contents::download;
 
-        /// the directories of all [volumes](#volumes) on all machines; `sizes=1` measures them
+        /// the directories of all volumes on all machines; `sizes=1` measures them
         GET "/volumes" Viewer => v2::volumes::list;
-        /// backs up, restores, adopts or removes [volumes](#volumes); a stream
+        /// backs up, restores, adopts or removes volumes; a stream
         POST "/volumes" Operator => v2::volumes::post;
         /// carries data of volumes and backups between two machines; only for members
         POST "/volumes/session" Admin => v2::volumes::session;

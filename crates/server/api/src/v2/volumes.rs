@@ -13,6 +13,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
 use members::Caller;
 use model::{Event, MachineId};
 use tokio::sync::mpsc::Receiver;
@@ -192,7 +193,10 @@ pub(crate) async fn session(
     let served =
         api.volumes()?
             .serve_session(session.map_err(ApiError::bad_request)?, machine, body);
-    Ok(served.await.map_err(failed)?.into_response())
+    let chunks = served.await.map_err(failed)?.into_data_stream();
+    // a replica's session never ends by itself, and would delay a restart while the lease runs out
+    let chunks = chunks.take_until(api.closing.clone().cancelled_owned());
+    Ok(Body::from_stream(chunks).into_response())
 }
 
 fn failed(error: impl std::fmt::Display) -> ApiError {

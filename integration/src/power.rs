@@ -31,6 +31,13 @@ with open(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_fi
 fcntl.ioctl(directory, 0x8004587D, struct.pack("I", 2))
 "#;
 
+/// Takes all free space, after checking that the disk is not the host's.
+const FILL: &str = r#"
+    losetup --noheadings --output BACK-FILE "$(findmnt --noheadings --output SOURCE /var/lib)" | grep -qF "$1"
+    # fails when the disk is full, and keeps what it has got
+    ! fallocate --length "$(stat --format %s "$1")" /var/lib/.filler
+"#;
+
 impl Machine {
     fn image(&self) -> String {
         format!("/disk-{}.img", self.id())
@@ -50,6 +57,24 @@ impl Machine {
             &format!("{gigabytes}G"),
         ])
         .map(drop)
+    }
+
+    /// Fills the disk from [`give_own_disk`](Self::give_own_disk).
+    ///
+    /// # Errors
+    /// The machine is down, or has no disk of its own.
+    pub fn fill_own_disk(&self) -> Result<()> {
+        self.read(["sh", "-euc", FILL, "fill", &self.image()])
+            .map(drop)
+    }
+
+    /// Frees the space that [`fill_own_disk`](Self::fill_own_disk) has taken.
+    ///
+    /// # Errors
+    /// The machine is down.
+    pub fn clear_own_disk(&self) -> Result<()> {
+        self.read(["sh", "-ec", "rm -f /var/lib/.filler; sync -f /var/lib"])
+            .map(drop)
     }
 
     /// Kills a machine that has a disk of its own, and drops what is not on that disk.

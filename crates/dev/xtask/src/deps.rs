@@ -96,6 +96,14 @@ pub(crate) fn ensure_applications() -> Result<()> {
     ensure_installed(&[&APPLICATIONS[..], &SHOP].concat())
 }
 
+/// Installs the library that gives a program a wrong clock, if it is missing.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_wrong_clocks() -> Result<()> {
+    ensure_installed(&["libfaketime"])
+}
+
 /// Installs missing packages of the application that the demo deploys.
 ///
 /// # Errors

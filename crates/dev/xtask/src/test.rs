@@ -29,6 +29,7 @@ const SHORT_CHAOS: chaos::Options = chaos::Options {
     minutes: 1,
     seed: Some(3),
     etcd: false,
+    volumes: false,
 };
 
 /// Duration of each random chaos run with `--all`.
@@ -170,11 +171,12 @@ fn run_chaos(all: bool) -> Result<()> {
     if !all {
         return Ok(());
     }
-    for etcd in [false, true] {
+    for (etcd, volumes) in [(false, false), (true, false), (false, true)] {
         chaos::run_built(&chaos::Options {
             minutes: LONG_CHAOS_MINUTES,
             seed: None,
             etcd,
+            volumes,
         })?;
     }
     Ok(())

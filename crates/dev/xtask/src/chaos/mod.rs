@@ -13,6 +13,7 @@
 //! | `observe` | reads unit states and starts from systemd |
 //! | `invariants` | compares the states before and after a fault |
 //! | `probe` | checks that the cluster still starts and removes units |
+//! | `volumes` | the run with `--volumes`, which has its own faults and checks |
 
 mod converge;
 mod fault;
@@ -22,6 +23,7 @@ mod invariants;
 mod observe;
 mod probe;
 mod report;
+mod volumes;
 mod workload;
 
 use std::path::PathBuf;
@@ -57,6 +59,9 @@ pub(crate) struct Options {
     /// Use a real etcd instead of the embedded store
     #[arg(long)]
     pub(crate) etcd: bool,
+    /// Check that the data of volumes outlives overlapping faults and commands
+    #[arg(long)]
+    pub(crate) volumes: bool,
 }
 
 /// Builds fleet, boots a cluster, injects faults, prints a report and removes the cluster.
@@ -80,9 +85,13 @@ pub(crate) fn run_built(options: &Options) -> Result<()> {
     } else {
         Backing::EmbeddedStore
     };
-    println!("Booting {MACHINES} machines with {backing}; seed {seed}");
     let ttl = format!("agent_ttl={}s", TTL.as_secs());
     let fleet = Fleet::built()?.conf(ttl).conf("verbosity=1");
+    let duration = Duration::from_secs(60 * options.minutes);
+    if options.volumes {
+        return volumes::run(&fleet, backing, seed, duration);
+    }
+    println!("Booting {MACHINES} machines with {backing}; seed {seed}");
     let cluster = Cluster::boot(Lab::unique("chaos")?, MACHINES, backing, &fleet)?;
     let units = workload::start(&cluster)?;
     let injector = FaultInjector {
@@ -92,7 +101,6 @@ pub(crate) fn run_built(options: &Options) -> Result<()> {
     };
     let interrupt = Interrupt::install()?;
     let mut chaos_run = Run::begin(injector)?;
-    let duration = Duration::from_secs(60 * options.minutes);
     chaos_run.inject_faults(seed, duration, &interrupt);
     chaos_run.finish(seed)?;
     ensure!(

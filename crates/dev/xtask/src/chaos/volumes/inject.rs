@@ -1,0 +1,129 @@
+//! Plays a sequence: its faults overlap, and its commands run meanwhile.
+
+use std::collections::VecDeque;
+use std::thread;
+
+use anyhow::Result;
+use integration::{Cluster, Machine};
+
+use super::sequence::{Action, Fault, Sequence};
+use super::workload::{UNITS, Unit};
+use super::{note, operate};
+
+/// Makes a boot delete the volumes before fleetd starts.
+const DELETIONS: &str = "/etc/tmpfiles.d/lost-disk.conf";
+
+/// The machines share the host's clock, so libfaketime shifts it by `$1` seconds for fleetd and its
+/// tasks. File times and restic keep the right time. Without an argument, the shift ends.
+const SHIFT_CLOCK: &str = r#"
+    for directory in /etc/systemd/system/fleet.service.d /etc/systemd/system/fleet-volume-.service.d; do
+        mkdir -p $directory
+        printf '%s\n' '[Service]' ${1:+"Environment=FAKETIME=$1 DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1 \
+            LD_PRELOAD=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1)"} >$directory/clock.conf
+    done
+    systemctl daemon-reload
+    systemctl restart --no-block fleet.service
+"#;
+
+/// Plays a sequence, repairs the remaining faults, and waits for the commands.
+pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -> Result<()> {
+    let mut faults = Faults {
+        cluster,
+        active: VecDeque::new(),
+    };
+    thread::scope(|scope| {
+        for &(action, pause) in &sequence.steps {
+            let unit = &units[sequence.unit];
+            let name = unit.name;
+            let command = match action {
+                Action::Inject(fault, offset) => {
+                    faults.inject(fault, unit.machine(cluster, offset)?, units)?;
+                    None
+                }
+                Action::Repair => {
+                    faults.repair_oldest()?;
+                    None
+                }
+                Action::Move(offset) => Some(format!(
+                    "move {name} {}",
+                    unit.machine(cluster, offset)?.name()
+                )),
+                Action::Apply(mode) => Some(format!("{} # {mode:?}", unit.prepare_apply(mode)?)),
+                Action::Undo => Some(format!("undo --set {name}")),
+                Action::Backup => Some(format!("volume backup {name}")),
+                Action::Restore => Some(unit.prepare_choice("restore")?),
+                Action::Adopt => Some(unit.prepare_choice("adopt")?),
+            };
+            if let Some((command, machine)) = command.zip(faults.healthy_machine()) {
+                scope.spawn(move || operate(machine, &command));
+            }
+            thread::sleep(pause);
+        }
+        (0..faults.active.len()).try_for_each(|_| faults.repair_oldest())
+    })
+}
+
+struct Faults<'a> {
+    cluster: &'a Cluster,
+    /// The oldest first.
+    active: VecDeque<(Fault, &'a Machine)>,
+}
+
+impl<'a> Faults<'a> {
+    fn healthy_machine(&self) -> Option<&'a Machine> {
+        let mut machines = self.cluster.lab.machines().iter();
+        machines.find(|machine| self.active.iter().all(|(_, it)| it.id() != machine.id()))
+    }
+
+    /// Injects a fault into a machine, or into another one if that is off.
+    fn inject(&mut self, fault: Fault, machine: &'a Machine, units: &mut [Unit]) -> Result<()> {
+        let machine = if machine.is_running() {
+            machine
+        } else {
+            self.cluster.fleetctl_machine()?
+        };
+        note(&format!("{}: {fault:?}", machine.name()));
+        self.active.push_back((fault, machine));
+        match fault {
+            Fault::PowerCut => machine.cut_power(),
+            Fault::LinkCut => machine.cut(),
+            Fault::LostDisk => {
+                machine.cut_power()?;
+                let names = UNITS
+                    .iter()
+                    .map(|it| it.0)
+                    .chain([".fleet", "fleet-volumes"]);
+                let lines = String::from_iter(names.map(|it| format!("R! /var/lib/{it}\n")));
+                machine.write_file(DELETIONS, lines)?;
+                units
+                    .iter_mut()
+                    .try_for_each(|it| it.account_for_lost_disk(self.cluster))
+            }
+            Fault::FullDisk => machine.fill_own_disk(),
+            Fault::WrongClock(seconds) => shift_clock(machine, &format!("{seconds:+}")),
+        }
+    }
+
+    fn repair_oldest(&mut self) -> Result<()> {
+        let Some((fault, machine)) = self.active.pop_front() else {
+            return Ok(());
+        };
+        note(&format!("{}: end of {fault:?}", machine.name()));
+        if !machine.is_running() {
+            machine.boot()?;
+            machine.read(["sh", "-ec", "rm -f $0; sync -f /var/lib", DELETIONS])?;
+        }
+        match fault {
+            Fault::PowerCut | Fault::LostDisk => Ok(()),
+            Fault::LinkCut => machine.heal(),
+            Fault::FullDisk => machine.clear_own_disk(),
+            Fault::WrongClock(_) => shift_clock(machine, ""),
+        }
+    }
+}
+
+fn shift_clock(machine: &Machine, seconds: &str) -> Result<()> {
+    machine
+        .read(["sh", "-ec", SHIFT_CLOCK, "clock", seconds])
+        .map(drop)
+}

@@ -1,0 +1,171 @@
+//! `cargo xtask chaos --volumes`: checks that data outlives sequences of overlapping faults and
+//! commands.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `workload`, `writer.py` | the units, which log their acknowledged writes outside of the cluster |
+//! | `sequence` | the faults and commands of a seed |
+//! | `inject` | plays a sequence and repairs its faults |
+//! | `check` | follows the advice of `why`, and looks for every acknowledged write |
+//! | `history` | finds second writers and silent starts on older data in the log |
+
+mod check;
+mod history;
+mod inject;
+mod sequence;
+mod workload;
+
+use std::fs;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster, Fleet, Lab, Machine};
+
+use super::interrupt::Interrupt;
+use crate::{build, deps};
+use sequence::Sequence;
+use workload::Unit;
+
+const MACHINES: usize = 3;
+
+const DISK_GIGABYTES: u32 = 4;
+
+/// What is kept of each machine after a violation.
+const EVIDENCE: &str = "exec 2>&1; cat /etc/machine-id
+    for it in 'cluster status' 'volume list' 'events --lines 1000'; do timeout 20 fleetctl $it; done
+    ls -l /var/lib/.fleet/* /var/lib/fleet-volumes/*/ /var/lib/fleet-volumes/*/snapshots
+    journalctl --no-pager --output=short-iso-precise --since=-20min";
+
+/// Plays the sequences of `first_seed` and the following seeds. A cluster that does not recover is
+/// replaced.
+pub(super) fn run(
+    fleet: &Fleet,
+    backing: Backing,
+    first_seed: u64,
+    duration: Duration,
+) -> Result<()> {
+    deps::ensure_wrong_clocks()?;
+    let (mut cluster, mut units) = boot(fleet, backing)?;
+    let (interrupt, start) = (Interrupt::install()?, Instant::now());
+    let (mut sequences, mut summary) = (0, Vec::new());
+    loop {
+        let seed = first_seed.wrapping_add(sequences);
+        note(&format!("---- seed {seed} ----"));
+        let mut violations = Vec::new();
+        let played = play_and_check(&cluster, &mut units, seed, &mut violations);
+        // Ctrl-C also interrupts the commands of the check
+        if interrupt.received() {
+            break;
+        }
+        sequences += 1;
+        violations.extend(played.as_ref().err().map(|error| format!("{error:#}")));
+        for violation in &violations {
+            note(&format!("VIOLATION: {violation}"));
+            summary.push(format!("seed {seed}: {violation}"));
+        }
+        if !violations.is_empty() {
+            save_evidence(&cluster, &units, seed)?;
+        }
+        if start.elapsed() >= duration {
+            break;
+        }
+        if played.is_err() {
+            drop(cluster);
+            (cluster, units) = boot(fleet, backing)?;
+        }
+    }
+    println!(
+        "\nchaos with volumes, seed {first_seed}, {backing}: {sequences} sequences in {:.1} minutes",
+        start.elapsed().as_secs_f32() / 60.0
+    );
+    ensure!(summary.is_empty(), "violations:\n{}", summary.join("\n"));
+    println!("  no violations");
+    ensure!(
+        !interrupt.received(),
+        "interrupted before the time was over"
+    );
+    Ok(())
+}
+
+fn boot(fleet: &Fleet, backing: Backing) -> Result<(Cluster, Vec<Unit>)> {
+    note(&format!("Booting {MACHINES} machines with {backing}"));
+    let cluster = Cluster::boot(Lab::unique("chaos-data")?, MACHINES, backing, fleet)?;
+    cluster.ensure_certificates()?;
+    for machine in cluster.lab.machines() {
+        machine.give_own_disk(DISK_GIGABYTES)?;
+        cluster.wait_for_members(MACHINES)?;
+    }
+    if backing == Backing::EmbeddedStore {
+        cluster.wait_for_votes()?;
+    }
+    let units = workload::start(&cluster)?;
+    Ok((cluster, units))
+}
+
+/// After an error, the cluster is unfit for another sequence.
+fn play_and_check(
+    cluster: &Cluster,
+    units: &mut [Unit],
+    seed: u64,
+    violations: &mut Vec<String>,
+) -> Result<()> {
+    inject::play(cluster, units, &Sequence::new(seed))?;
+    for unit in units {
+        check::recover(cluster, unit)?;
+        violations.extend(check::violations(cluster, unit)?);
+        note(&format!(
+            "{}: {} writes checked, {} of them written off",
+            unit.name,
+            unit.acknowledged()?.len(),
+            unit.written_off.len()
+        ));
+    }
+    Ok(())
+}
+
+/// Runs fleetctl, and prints and returns its output. Faults may make any command fail or hang.
+fn operate(machine: &Machine, arguments: &str) -> String {
+    let prompt = format!("{}# fleetctl {arguments}", machine.name());
+    note(&prompt);
+    let output = output_of(
+        machine,
+        &format!("exec 2>&1; timeout 60 fleetctl {arguments}"),
+    );
+    note(format!("{prompt} has ended\n{output}").trim_end());
+    output
+}
+
+fn output_of(machine: &Machine, script: &str) -> String {
+    match machine.run(["sh", "-c", script]) {
+        Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
+        Err(error) => format!("{error:#}"),
+    }
+}
+
+/// Prints a text with the time in UTC, which the journals have too.
+fn note(text: &str) {
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_secs();
+    let text = text.replace('\n', "\n             ");
+    println!(
+        "{:02}:{:02}:{:02} {text}",
+        now / 3600 % 24,
+        now / 60 % 60,
+        now % 60
+    );
+}
+
+fn save_evidence(cluster: &Cluster, units: &[Unit], seed: u64) -> Result<()> {
+    let folder = build::target_dir().join(format!("chaos-volumes-{seed}"));
+    fs::create_dir_all(&folder)?;
+    for machine in cluster.lab.machines() {
+        fs::write(folder.join(machine.name()), output_of(machine, EVIDENCE))?;
+    }
+    for unit in units {
+        fs::write(folder.join(unit.name), unit.log()?)?;
+    }
+    note(&format!("Journals and logs saved in {}", folder.display()));
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! The faults and commands of a seed.
+
+use std::time::Duration;
+
+use testkit::Rng;
+
+use super::MACHINES;
+use super::workload::{Mode, TOO_MANY_MEGABYTES, UNITS};
+
+/// A fault of one machine. It lasts until it is repaired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    PowerCut,
+    LinkCut,
+    /// A power cut, after which the images and directories of all volumes are missing.
+    LostDisk,
+    FullDisk,
+    /// The clock of fleetd and its tasks is ahead by this many seconds.
+    WrongClock(i32),
+}
+
+/// An action. Machines are counted from the one on which the unit has started last.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Action {
+    Inject(Fault, usize),
+    /// Ends the oldest fault.
+    Repair,
+    Move(usize),
+    Apply(Mode),
+    Undo,
+    Backup,
+    Restore,
+    Adopt,
+}
+
+/// Actions that aim at one unit, each with the pause that follows it.
+pub(super) struct Sequence {
+    pub(super) unit: usize,
+    pub(super) steps: Vec<(Action, Duration)>,
+}
+
+impl Sequence {
+    pub(super) fn new(seed: u64) -> Sequence {
+        let mut rng = Rng::new(seed);
+        let unit = rng.below(UNITS.len());
+        let mut faults = 0;
+        let steps = (0..rng.range(6..=9)).map(|_| {
+            // little happens while two of three machines are down
+            let action = if rng.percent([0, 10, 70, 100][faults]) {
+                faults -= 1;
+                Action::Repair
+            } else if faults == 2 || rng.percent(50) {
+                faults += 1;
+                fault(&mut rng)
+            } else {
+                command(&mut rng)
+            };
+            // the next action interrupts this one, or follows the cluster's reaction
+            let pause = if rng.one_in(3) {
+                0..=2000
+            } else {
+                7000..=14_000
+            };
+            (action, rng.millis(pause))
+        });
+        Sequence {
+            unit,
+            steps: steps.collect(),
+        }
+    }
+}
+
+fn fault(rng: &mut Rng) -> Action {
+    let fault = match rng.below(9) {
+        0..=2 => Fault::PowerCut,
+        3..=4 => Fault::LinkCut,
+        5..=6 => Fault::LostDisk,
+        7 => Fault::FullDisk,
+        // after eight days, the directories that moves have left behind are due for deletion
+        _ => Fault::WrongClock(rng.pick(&[-600, 600, 8 * 86_400])),
+    };
+    Action::Inject(
+        fault,
+        if rng.one_in(2) {
+            0
+        } else {
+            rng.below(MACHINES)
+        },
+    )
+}
+
+fn command(rng: &mut Rng) -> Action {
+    match rng.below(11) {
+        0..=1 => Action::Move(1 + rng.below(MACHINES - 1)),
+        2 => Action::Apply(Mode::Follow),
+        3..=4 => Action::Apply(Mode::Replicate(rng.pick(&[
+            256,
+            320,
+            384,
+            512,
+            TOO_MANY_MEGABYTES,
+        ]))),
+        5 => Action::Undo,
+        6 => Action::Backup,
+        7 => Action::Restore,
+        _ => Action::Adopt,
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api_types::v2::{BackupTarget, VolumeReply, VolumeRequest, Volumes};
+use api_types::v2::{BackupTarget, VolumeCandidates, VolumeReply, VolumeRequest, Volumes};
 use hyper::Method;
 
 use crate::json_lines::{Lines, decode_lines};
@@ -29,6 +29,18 @@ impl Client {
             self.exchange(Method::GET, &format!("{VOLUMES}{query}"), &())
                 .await,
         )
+    }
+
+    /// Lists the states with which the volumes of a unit could continue.
+    ///
+    /// # Errors
+    /// If the request fails, or the server has an earlier release.
+    pub async fn volume_candidates(&self, unit: &str) -> Result<VolumeCandidates, ClientError> {
+        let path = format!(
+            "{VOLUMES}/candidates?unit={}",
+            crate::client::percent_encode(unit)
+        );
+        self.exchange(Method::GET, &path, &()).await
     }
 
     /// Begins to back up, restore, adopt or remove volumes.

@@ -30,7 +30,8 @@
 //! 5. sometimes, boot a copy of a machine beside it ([`clones`]).
 //!
 //! Finally the store loses its records or is restored from a backup ([`data_loss`]). The invariants
-//! are checked after every step.
+//! are checked after every step. Each run ends with histories of a volume ([`volume_sim`]), which
+//! drive its planner without a daemon: btrfs and rsync cannot run in simulated time.
 //!
 //! | module | purpose |
 //! |---|---|

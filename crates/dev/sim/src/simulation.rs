@@ -13,6 +13,9 @@ use crate::stats::Stats;
 use crate::trace::Trace;
 use crate::{deployments, planned_stops, twins};
 
+/// How many histories of a volume each run has.
+const VOLUME_HISTORIES: u64 = 20;
+
 /// The outcome of a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Outcome {
@@ -87,6 +90,13 @@ fn run_on_this_thread(
                 .context("creating the cluster")?;
             cluster.run(duration).await?;
             stats.add(&cluster.stats);
+        }
+        for history in
+            (0..VOLUME_HISTORIES).map(|it| seed.wrapping_mul(VOLUME_HISTORIES).wrapping_add(it))
+        {
+            if let Err(violation) = volume_sim::play(history, volume_sim::Mix::ALL) {
+                trace.record_violation(format_args!("{violation}"));
+            }
         }
         let simulated_time = start.elapsed();
         Ok(Outcome {

@@ -16,9 +16,29 @@ pub struct VolumeLink {
 }
 
 impl VolumeLink {
+    /// Holds a version back until the keeper has seen it: it may need its image at another path.
+    fn ask_again(&self, user: &VolumeUser) {
+        let volumes = user.version.spec.requirements.managed_volumes();
+        if let Some(volumes) = volumes.filter(|_| !user.is_up) {
+            self.access.send_modify(|all| {
+                all.retain(|name, it| *it != Access::Granted || !volumes.names.contains(name))
+            });
+        }
+    }
+
     pub(crate) fn set_users(&self, users: Vec<VolumeUser>) {
         self.users.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&users);
+            let is_known = |user: &&VolumeUser| {
+                known
+                    .iter()
+                    .flatten()
+                    .any(|it| it.is_assigned && it.version == user.version)
+            };
+            users
+                .iter()
+                .filter(|it| it.is_assigned && !is_known(it))
+                .for_each(|it| self.ask_again(it));
             *known = Some(users);
             is_new
         });

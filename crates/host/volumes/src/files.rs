@@ -8,6 +8,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use volume_plan::space::Space;
+
 /// What a walk through a directory has found.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
@@ -19,7 +21,7 @@ pub(crate) struct Survey {
 
 /// Measures a directory, and finds what has changed `since` a time after the Unix epoch.
 pub(crate) fn survey(directory: &Path, since: Duration) -> io::Result<Survey> {
-    let (mut space, mut changed) = (Space::default(), Vec::new());
+    let (mut space, mut changed) = (Usage::default(), Vec::new());
     walk(directory, |path, metadata| {
         space.add(metadata);
         if change_time(metadata) >= since {
@@ -35,7 +37,7 @@ pub(crate) fn survey(directory: &Path, since: Duration) -> io::Result<Survey> {
 
 /// The space that a directory takes on the disk; none if that cannot be found out in time.
 pub(crate) fn size(directory: &Path, deadline: Instant) -> Option<u64> {
-    let (mut space, mut is_late) = (Space::default(), false);
+    let (mut space, mut is_late) = (Usage::default(), false);
     let walked = walk(directory, |_, metadata| {
         space.add(metadata);
         is_late = Instant::now() > deadline;
@@ -48,6 +50,32 @@ pub(crate) fn size(directory: &Path, deadline: Instant) -> Option<u64> {
     (walked.is_ok() && !is_late).then_some(space.bytes)
 }
 
+/// The space of the file system with `path`.
+pub(crate) fn space(path: &Path) -> io::Result<Space> {
+    let it = nix::sys::statvfs::statvfs(path)?;
+    Ok(Space {
+        free: it.blocks_available() * it.fragment_size(),
+        total: it.blocks() * it.fragment_size(),
+    })
+}
+
+/// Calls `visit` for a directory and all below it, a directory before its entries.
+pub(crate) fn visit_all(
+    root: &Path,
+    mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut result = Ok(());
+    walk(root, |path, metadata| {
+        result = visit(path, metadata);
+        if result.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    result
+}
+
 /// Whether a directory exists and has entries.
 pub(crate) fn has_entries(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut it| it.next().is_some())
@@ -55,12 +83,12 @@ pub(crate) fn has_entries(directory: &Path) -> bool {
 
 /// Counts a file with several names once.
 #[derive(Default)]
-struct Space {
+struct Usage {
     bytes: u64,
     linked: HashSet<u64>,
 }
 
-impl Space {
+impl Usage {
     fn add(&mut self, metadata: &Metadata) {
         if metadata.is_dir() || metadata.nlink() < 2 || self.linked.insert(metadata.ino()) {
             self.bytes += metadata.blocks() * 512;

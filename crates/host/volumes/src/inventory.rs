@@ -11,16 +11,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use address::Readable;
-use model::volume::{DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName};
+use model::volume::{
+    DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName, VolumeRecords,
+};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::files::{has_entries, size};
 use crate::ledger::Entries;
+use crate::machine::Lock;
 use crate::place::{Layout, Place, Volume, podman_volumes};
-use crate::task::{Task, Upkeep, has_expired, is_installed};
-use crate::{Volumes, unix_time};
+use crate::task::{Task, Upkeep, is_installed};
+use crate::{Volumes, images, unix_time};
 
 /// The most directories that are listed although no unit of the cluster has used them.
 const MAX_UNUSED: usize = 500;
@@ -75,43 +78,66 @@ impl Volumes {
                 .get(&self.machine)
                 .cloned();
             for (name, entry) in inventory.iter().flat_map(|it| &it.volumes) {
-                let expire = entry.old.iter().any(has_expired).then_some(Upkeep::Expire);
-                for upkeep in expire
-                    .into_iter()
-                    .chain(entry.full.then_some(Upkeep::MakeRoom))
-                {
-                    if let Err(error) = Task::Upkeep(self.ledger.volume(name), upkeep).run().await {
-                        tracing::warn!(volume = %name, %error, "cannot free space");
-                    }
-                    self.disks_changed.notify_one();
+                if let Err(error) = self.free_space(name, entry).await {
+                    tracing::warn!(volume = %name, %error, "cannot free space");
                 }
             }
         }
+    }
+
+    async fn free_space(&self, name: &VolumeName, entry: &InventoryEntry) -> anyhow::Result<()> {
+        let (volume, record, now) = (self.ledger.volume(name), self.record(name), unix_time());
+        if entry.full {
+            Task::Upkeep(volume.clone(), Upkeep::MakeRoom).run().await?;
+            self.disks_changed.notify_one();
+        }
+        let mut times = entry
+            .old
+            .iter()
+            .filter_map(|it| it.expires(record.as_ref()));
+        if times.any(|it| it <= now.as_secs()) {
+            // an operator may be adopting the directory
+            let _request = self.lock([Lock::Request(name.clone())]).await;
+            let expired = volume_plan::expired(&self.read_cluster().await?, name, &entry.old, now);
+            Task::Upkeep(
+                volume,
+                Upkeep::Expire(expired.into_iter().cloned().collect()),
+            )
+            .run()
+            .await?;
+            self.disks_changed.notify_one();
+        }
+        Ok(())
     }
 
     /// Returns what reports the next change.
     async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<Inotify>> {
         self.note_users().await?;
         let entries = self.ledger.entries.borrow().clone();
-        let (volumes, inotify) = spawn_blocking(move || scan(&entries)).await?;
+        let records = self.records.borrow().clone();
+        let published = records.inventories.get(&self.machine).cloned();
+        let sizes = entries
+            .keys()
+            .filter_map(|it| Some((it.clone(), images::size(it)?)))
+            .collect();
+        let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
         let is_known = |name: &VolumeName| volumes.contains_key(name);
         let forget = |all: &mut Entries| {
             all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
         };
         self.ledger.update_all(forget).await?;
+        // a copy of this machine, which is kept out, must not speak for it
+        let boot_id = self.membership()?.machine.boot_id;
+        let disk = images::disk().filter(|_| can_replicate);
+        let room = disk.map(|it| it.room_to_publish(published.as_ref().and_then(|it| it.room)));
         let inventory = Inventory {
             volumes,
             can_replicate,
+            images: sizes,
+            room,
+            boot_id,
         };
-        let published = self
-            .records
-            .borrow()
-            .inventories
-            .get(&self.machine)
-            .cloned();
         if published.as_deref() != Some(&inventory) {
-            // a copy of this machine, which is kept out, must not speak for it
-            self.membership()?;
             self.registry
                 .put_inventory(&self.machine, &inventory)
                 .await?;
@@ -175,7 +201,10 @@ async fn has_event(inotify: Option<&Inotify>) -> Option<()> {
 }
 
 /// Lists the volumes. Each directory is watched before it is read.
-fn scan(entries: &Entries) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inotify>) {
+fn scan(
+    entries: &Entries,
+    records: &VolumeRecords,
+) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inotify>) {
     let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok();
     let watch = |path: &Path| {
         let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
@@ -193,12 +222,23 @@ fn scan(entries: &Entries) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inot
             layout: entry.layout,
         })
         .ok()?;
-        let has_data =
-            || has_entries(&place.directory) || (entry.is_in_use && place.directory.is_dir());
+        // an empty directory may be the place of an image that is not mounted
+        let is_valid = || match (entry.custody.held, entry.custody.size) {
+            (Some(_), Some(_)) => place.has_subvolume(),
+            (Some(_), None) => place.directory.is_dir(),
+            (None, _) => {
+                entry.is_in_use && records.managed(&name).is_none() && place.directory.is_dir()
+            }
+        };
+        let has_data = || has_entries(&place.directory) || is_valid();
         let absent = !has_data() && {
             watch(&place.directory);
             !has_data()
         };
+        // a replica sets a snapshot aside without its keeper
+        if entry.has_copy {
+            watch(&place.work);
+        }
         let old = place.old_directories();
         let found = InventoryEntry {
             unit: entry.unit,

@@ -16,12 +16,12 @@ use self::peers::Peers;
 use self::pulling::Pulling;
 use crate::machine::Lock;
 use crate::place::Place;
-use crate::task::{Change, Task};
-use crate::{Volumes, unix_time};
+use crate::task::{Change, History, Task};
+use crate::{Volumes, images, unix_time};
 
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(15)];
 
-/// The number of failed attempts after which a machine gives up a move.
+/// The number of failed attempts after which a machine gives up a move, or its image.
 const MAX_ATTEMPTS: u32 = 4;
 
 /// For how long the units of a volume then stay away from the machine.
@@ -39,6 +39,8 @@ pub(crate) struct Keeper {
     peers: Peers,
     pulling: Pulling,
     failure: Option<Failure>,
+    /// Whether the image keeps failing to mount.
+    is_broken: bool,
 }
 
 /// A step that has failed.
@@ -59,6 +61,7 @@ impl Keeper {
             peers: Peers::default(),
             pulling,
             failure: None,
+            is_broken: false,
         }
     }
 
@@ -66,13 +69,14 @@ impl Keeper {
     pub(crate) async fn run(mut self) -> VolumeName {
         let mut changes = self.volumes.changes();
         loop {
-            self.pulling.publish(&self.volumes, &self.name).await;
-            self.peers.look(&self.volumes, &self.name).await;
+            self.observe().await;
             if self.advance().await {
                 continue;
             }
             if !self.volumes.managed_names().contains(&self.name) {
                 self.volumes.set_access(&self.name, None);
+                self.pulling.forget(false);
+                self.pulling.publish(&self.volumes, &self.name).await;
                 return self.name;
             }
             let retry = self
@@ -90,6 +94,19 @@ impl Keeper {
                 () = sleep_until(wake_at) => {}
                 (pull, result) = self.pulling.next_news() => self.pulled(pull, result).await,
             }
+        }
+    }
+
+    async fn observe(&mut self) {
+        let (volumes, name) = (&self.volumes, &self.name);
+        if volumes.ledger.get(name).custody.held.is_none() {
+            self.pulling.inspect(volumes.ledger.volume(name)).await;
+        }
+        self.pulling.publish(volumes, name).await;
+        let is_connected = self.pulling.next_check().is_some();
+        if let Some(is_down) = self.peers.look(volumes, name, is_connected).await {
+            self.pulling.note_holder(is_down);
+            self.pulling.publish(volumes, name).await;
         }
     }
 
@@ -127,11 +144,7 @@ impl Keeper {
     fn plan(&self, record: Option<&VolumeRecord>) -> Plan {
         let (volumes, name) = (&self.volumes, &self.name);
         let custody = volumes.ledger.get(name).custody;
-        let is_present = |place: Place| match custody.size {
-            Some(_) => place.has_subvolume(),
-            None => place.directory.is_dir(),
-        };
-        let is_present = Place::find(&volumes.ledger.volume(name)).is_ok_and(is_present);
+        let findings = self.peers.findings(record);
         let rollback = volumes.registry.last_rollback();
         volume_plan::plan(&Situation {
             machine: &volumes.machine,
@@ -139,16 +152,43 @@ impl Keeper {
             record,
             is_after_rollback: rollback.is_some_and(|it| it.elapsed() < ROLLBACK_TIME),
             custody: &custody,
-            directory: if is_present {
-                Directory::Present
-            } else {
-                Directory::Missing
-            },
+            directory: self.directory(custody.size.is_some()),
+            image: images::size(name),
             demand: volumes.demand(name),
             copied: self.pulling.copied,
-            succession: self.peers.succession(),
-            replicas: self.peers.replicas(),
+            replica: self.pulling.replica().and_then(|it| it.state()),
+            succession: &findings.succession,
+            replicas: findings.replicas.as_ref(),
+            growth: findings.growth,
+            has_valid_directory: findings.has_valid_directory,
         })
+    }
+
+    fn directory(&self, is_packed: bool) -> Directory {
+        match Place::find(&self.volumes.ledger.volume(&self.name)) {
+            _ if is_packed && (self.is_broken || images::has_failed(&self.name)) => {
+                Directory::Broken
+            }
+            Ok(place) if !is_packed && place.directory.is_dir() => Directory::Present,
+            Ok(place) if place.has_subvolume() && self.is_misplaced(&place) => Directory::Misplaced,
+            Ok(place) if place.has_subvolume() => Directory::Present,
+            _ => Directory::Missing,
+        }
+    }
+
+    /// Whether systemd would move the directory for each unit whose `StateDirectory=` it is.
+    fn is_misplaced(&self, place: &Place) -> bool {
+        let users = self.volumes.users_of(&self.name);
+        let options = users
+            .iter()
+            .filter(|it| it.is_assigned)
+            .filter_map(|it| it.version.spec.requirements.volumes.as_ref());
+        let mut options = options
+            .filter(|it| it.state_directories.contains(&self.name))
+            .peekable();
+        place.counterpart().is_some()
+            && options.peek().is_some()
+            && options.all(|it| it.is_private != place.is_private())
     }
 
     fn with_details(&self, mut access: Access) -> Access {
@@ -175,13 +215,17 @@ impl Keeper {
         }
         volumes.note_users().await?;
         let volume = volumes.ledger.volume(name);
+        let history = Box::new(History {
+            lineage: record.map(VolumeRecord::lineage).unwrap_or_default(),
+            custody: volumes.ledger.get(name).custody,
+        });
         let change = match *step {
             Step::Pull(ref pull) => {
-                self.pulling.start(volume, pull);
+                self.pulling.start(volume, pull, history);
                 return Ok(());
             }
             Step::Write(ref next) => {
-                let claim = volumes.ledger.get(name).custody.claim;
+                let claim = history.custody.claim;
                 let event = events::of_claim(volumes, name, record, claim, self.pulling.replica());
                 return self.write(next, event).await;
             }
@@ -190,13 +234,16 @@ impl Keeper {
             Step::SetAside(kind) => Some(Change::SetAside(kind)),
             Step::Discard => Some(Change::Discard),
             Step::Pack(size) => Some(Change::Pack(size)),
-            Step::Mount(size) => Some(Change::Mount(size)),
+            Step::Mount => Some(Change::Mount),
+            Step::Relocate => Some(Change::Relocate),
+            Step::Grow(size) => Some(Change::Grow(size)),
             Step::Unpack => Some(Change::Unpack),
         };
         let has_changed_files = change.is_some();
         if let Some(change) = change {
             tracing::info!(volume = %name, ?change, "changing a volume");
-            Task::Change(volume, change).run().await?;
+            Task::Change(volume, change, history).run().await?;
+            self.is_broken = false;
         }
         let noted = volumes.ledger.update(name, |entry| {
             entry.custody = entry.custody.after(step, record, unix_time());
@@ -208,8 +255,8 @@ impl Keeper {
             volumes.disks_changed.notify_one();
         }
         // the next plan would repeat the step without a pause
-        let is_in_vain =
-            matches!(step, Step::Mount(_)) && self.plan(record).step.as_ref() == Some(step);
+        let is_in_vain = matches!(step, Step::Mount | Step::Relocate)
+            && self.plan(record).step.as_ref() == Some(step);
         anyhow::ensure!(
             !is_in_vain,
             "fleetd cannot see the mount: / must be a shared mount"
@@ -241,6 +288,7 @@ impl Keeper {
         let (attempts, mut backoff) = earlier.map_or((0, Backoff::new(shortest, longest)), |it| {
             (it.attempts, it.backoff)
         });
+        self.is_broken |= step == Step::Mount && attempts + 1 >= MAX_ATTEMPTS;
         let retry_at = Instant::now() + backoff.next_delay();
         self.failure = Some(Failure {
             step,

@@ -13,16 +13,19 @@
 //! |---|---|
 //! | `machine` | what all parts share, and the loop that runs them |
 //! | `ledger` | the machine's notes about its volumes, on its disk |
-//! | `place`, `files` | where a volume is; walks through its files |
+//! | `place`, `images`, `files` | where a volume is, and its image; walks through its files |
 //! | `inventory` | finds the volumes on the disks, and publishes them |
 //! | `keeper` | follows the plan for one managed volume |
 //! | `backup` | makes backups on time, and finds them |
 //! | `requests` | restores, adopts and removes volumes for an operator |
+//! | `adopt` | continues with a state that the machine has |
 //! | `sessions` | both ends of a session in fleetd |
 //! | `launch`, `task` | starts a task; what it does |
 
+mod adopt;
 mod backup;
 mod files;
+mod images;
 mod inventory;
 mod keeper;
 mod launch;

@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use members::ClusterHandle;
 use model::MachineId;
 use model::volume::{Access, VolumeName, VolumeRecord, VolumeRecords, permit_path};
-use records::{Membership, Registry};
+use records::{Membership, RecordKind, Registry};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -228,6 +228,20 @@ impl Shared {
 
     pub(crate) fn record(&self, name: &VolumeName) -> Option<VolumeRecord> {
         self.records.borrow().all.get(name).cloned()
+    }
+
+    /// Reads the machines, and what they have of all volumes.
+    pub(crate) async fn read_cluster(&self) -> Result<model::Cluster, records::Error> {
+        use RecordKind::{Inventories, Machines, Metadata, Replicas};
+        self.registry
+            .snapshot(&[
+                Machines,
+                Metadata,
+                Inventories,
+                Replicas,
+                RecordKind::Volumes,
+            ])
+            .await
     }
 
     pub(crate) fn membership(&self) -> Result<Membership> {

@@ -8,6 +8,7 @@
 //! | `incoming` | the copy from the holder |
 //! | `restored` | a backup that is about to replace the volume |
 //! | `moved-TIME`, `replaced-TIME` | what was set aside; a link if that is in the volume's image |
+//! | `.moved-TIME`, `.replaced-TIME` | the [`Label`] of each |
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -15,17 +16,18 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use model::Requirements;
-use model::volume::{OldDirectory, OldKind, STATE_DIRECTORY, VolumeName};
+use model::volume::{OldDirectory, OldKind, STATE_DIRECTORY, State, VolumeName};
 use serde::{Deserialize, Serialize};
+use volume_plan::space::Pressure;
+
+use crate::files::space;
+use crate::images;
 
 /// Where systemd keeps the state directories of units with `DynamicUser=`.
 const PRIVATE_DIRECTORY: &str = "/var/lib/private";
 
 /// The inode number of the root of each subvolume of btrfs.
-const SUBVOLUME_INODE: u64 = 256;
-
-/// An image is nearly full if this much of it is in use.
-pub(crate) const FULL_PERCENT: u64 = 90;
+pub(crate) const SUBVOLUME_INODE: u64 = 256;
 
 const MAX_LINKS: usize = 8;
 
@@ -55,6 +57,30 @@ impl Layout {
                 .is_some_and(|it| it.is_private),
             is_for_container: requirements.is_quadlet,
         }
+    }
+}
+
+/// What is known of a directory that was set aside. 1.3.0 wrote no labels.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Label {
+    /// See [`OldDirectory::state`].
+    pub(crate) state: Option<State>,
+    /// See [`OldDirectory::written`].
+    pub(crate) written: Option<u64>,
+}
+
+impl Label {
+    /// The file with the label of a directory.
+    pub(crate) fn path(old: &Path) -> PathBuf {
+        old.with_file_name(format!(
+            ".{}",
+            old.file_name().unwrap_or_default().display()
+        ))
+    }
+
+    fn read(old: &Path) -> Option<Label> {
+        serde_json::from_slice(&fs::read(Label::path(old)).ok()?).ok()
     }
 }
 
@@ -111,22 +137,40 @@ impl Place {
 
     /// Whether the volume is in an image, and that is nearly full.
     pub(crate) fn is_full(&self) -> bool {
-        let space = self
-            .has_subvolume()
-            .then(|| nix::sys::statvfs::statvfs(&self.directory).ok());
-        space
-            .flatten()
-            .is_some_and(|it| it.blocks_available() * 100 <= it.blocks() * (100 - FULL_PERCENT))
+        self.has_subvolume()
+            && space(&self.directory).is_ok_and(|it| it.pressure() == Pressure::Full)
+    }
+
+    pub(crate) fn is_private(&self) -> bool {
+        self.directory.starts_with(PRIVATE_DIRECTORY)
+    }
+
+    /// Where systemd would move this state directory if `DynamicUser=` changed. None if an
+    /// administrator has linked it to another place.
+    pub(crate) fn counterpart(&self) -> Option<PathBuf> {
+        let public = PathBuf::from(self.name.to_string());
+        let private = Path::new(PRIVATE_DIRECTORY).join(public.strip_prefix(STATE_DIRECTORY).ok()?);
+        if self.directory == public {
+            Some(private)
+        } else {
+            (self.directory == private).then_some(public)
+        }
     }
 
     /// What was set aside, the oldest first.
     pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
         let entries = fs::read_dir(&self.work).into_iter().flatten().flatten();
+        // a link leads nowhere until its image is mounted, and after that was lost
+        let is_unmounted = || images::size(&self.name).is_some() && !images::is_mounted(&self.name);
+        let entries = entries.filter(|it| it.path().exists() || is_unmounted());
         let mut all = Vec::from_iter(entries.filter_map(|entry| {
             let name = entry.file_name();
             let (kind, since) = name.to_str()?.split_once('-')?;
             let mut kinds = [OldKind::Moved, OldKind::Replaced].into_iter();
+            let Label { state, written } = Label::read(&entry.path()).unwrap_or_default();
             Some(OldDirectory {
+                state,
+                written,
                 path: entry.path().to_str()?.to_owned(),
                 kind: kinds.find(|it| it.as_str() == kind)?,
                 since: since.parse().ok()?,

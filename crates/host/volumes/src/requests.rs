@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use model::volume::{VolumeName, VolumeRecord};
+use model::volume::{State, VolumeName, VolumeRecord};
 use model::{MachineId, Requirements};
 use records::RecordKind;
 use tokio::io::AsyncBufReadExt;
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::{Custody, Source};
 
+use crate::adopt::Wish;
 use crate::backup::{DUMP_PATH, date};
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
@@ -118,8 +119,17 @@ impl Volumes {
                 self.restore(&self.subject(&unit).await?, from, &backup, progress)
                     .await
             }
-            VolumeAction::Adopt { unit, empty } => {
-                self.adopt(&self.subject(&unit).await?, empty, progress)
+            VolumeAction::Adopt {
+                unit,
+                empty,
+                newest,
+            } => {
+                let wish = match (empty, newest) {
+                    (true, _) => Wish::Empty,
+                    (false, true) => Wish::Newest,
+                    (false, false) => Wish::Directory,
+                };
+                self.adopt(&self.subject(&unit).await?, wish, progress)
                     .await
             }
             VolumeAction::Remove { volume, old } => self.remove(&volume.parse()?, old).await,
@@ -229,44 +239,17 @@ impl Volumes {
             repository,
             ResticTask::Restore(backup.id.clone(), subject.volumes()),
         );
-        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| it.0));
+        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it.0, None)));
         self.claim(subject, &sources, progress).await?;
         Ok(describe(&backup))
     }
 
-    async fn adopt(
-        &self,
-        subject: &Subject,
-        is_empty: bool,
-        progress: &Progress,
-    ) -> Result<String> {
-        let _requests = self.lock(subject.names().map(Lock::Request)).await;
-        let upkeep = if is_empty {
-            Upkeep::PrepareEmpty
-        } else {
-            Upkeep::FindData
-        };
-        let (mut sources, mut texts) = (Vec::new(), Vec::new());
-        for volume in subject.volumes() {
-            for (source, text) in prepared(Task::Upkeep(volume, upkeep).run().await?) {
-                sources.push(source);
-                texts.push(text);
-            }
-        }
-        self.claim(subject, &sources, progress).await?;
-        texts.dedup();
-        Ok(format!(
-            "on machine {} {}",
-            self.machine.short(),
-            texts.join(", and ")
-        ))
-    }
-
     /// Claims all volumes of a unit with one note, and waits until their keepers have installed them.
-    async fn claim(
+    /// Each source comes with its state, if that is known.
+    pub(crate) async fn claim(
         &self,
         subject: &Subject,
-        sources: &[Source],
+        sources: &[(Source, Option<State>)],
         progress: &Progress,
     ) -> Result<()> {
         ensure!(
@@ -276,12 +259,13 @@ impl Volumes {
         let custodies = self.lock(subject.names().map(Lock::Custody)).await;
         let mut stamps = Vec::new();
         let note = |all: &mut Entries| {
-            for (name, source) in subject.names().zip(sources) {
+            for (name, (source, base)) in subject.names().zip(sources) {
                 let record = self.record(&name);
                 let entry = all.entry(name.clone()).or_default();
-                entry.custody = entry
-                    .custody
-                    .claiming(*source, record.as_ref(), unix_time());
+                entry.custody =
+                    entry
+                        .custody
+                        .claiming(*source, *base, record.as_ref(), unix_time());
                 (entry.unit, entry.layout) = (Some(subject.unit.clone()), subject.layout);
                 stamps.push((name, entry.custody.claim.map(|it| it.stamp)));
             }
@@ -362,10 +346,11 @@ impl Volumes {
     async fn end_record(&self, name: &VolumeName, holder: &MachineId) -> Result<()> {
         if let Some(record) = self
             .record(name)
-            .filter(|it| it.machine == *holder && !it.ended)
+            .filter(|it| it.machine == *holder && !it.removed)
         {
             let ended = VolumeRecord {
                 ended: true,
+                removed: true,
                 ..record
             };
             ensure!(
@@ -381,7 +366,7 @@ fn describe(backup: &VolumeBackup) -> String {
     format!("backup {} of {}", backup.short_id(), date(backup.time))
 }
 
-fn prepared(reports: Vec<Report>) -> impl Iterator<Item = (Source, String)> {
+pub(crate) fn prepared(reports: Vec<Report>) -> impl Iterator<Item = (Source, String)> {
     reports.into_iter().filter_map(|report| match report {
         Report::Prepared(source, text) => Some((source, text)),
         _ => None,

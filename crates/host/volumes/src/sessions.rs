@@ -145,13 +145,14 @@ impl Volumes {
                 let noted = timeout(NOTE_TIMEOUT, entries.wait_for(&may_send))
                     .await
                     .is_ok();
-                noted
-                    .then_some(())
+                let held = self.ledger.get(&volume.name).custody.state();
+                let held = held
+                    .filter(|_| noted)
                     .ok_or_else(|| anyhow!("it cannot send {} now", volume.name))?;
                 (
                     Task::Send {
                         volume,
-                        generation,
+                        held,
                         pass,
                         reading,
                         to,

@@ -8,10 +8,11 @@
 //! |---|---|
 //! | `command` | runs programs |
 //! | `connect` | a task's end of a session |
-//! | `directory` | replaces, sets aside and deletes the directory of a volume |
+//! | `directory`, `old` | replaces the directory of a volume; sets states aside |
+//! | `owners` | keeps the names of owners |
 //! | `rsync` | copies a directory from its holder |
 //! | `pool` | the image with btrfs that contains a replicated volume |
-//! | `snapshots` | the snapshots in that image |
+//! | `snapshots`, `subvolumes` | the snapshots in that image; the subvolumes of programs |
 //! | `send`, `receive` | both ends of a session for snapshots |
 //! | `restic`, `backup` | a repository; makes and restores backups |
 //! | `freeze` | holds the processes of units while their files are read |
@@ -21,12 +22,15 @@ mod command;
 mod connect;
 mod directory;
 mod freeze;
+mod old;
+mod owners;
 mod pool;
 mod receive;
 mod restic;
 mod rsync;
 mod send;
 mod snapshots;
+mod subvolumes;
 
 use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
@@ -37,13 +41,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use api_types::v2::VolumeBackup;
 use model::MachineId;
-use model::volume::{OldKind, Replica};
+use model::volume::{OldDirectory, OldKind, Replica, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use volume_plan::{Claim, Pass, Pull, Source};
 
 pub(crate) use self::command::is_installed;
-pub(crate) use self::directory::has_expired;
+pub(crate) use self::directory::History;
 pub(crate) use self::freeze::Writer;
 pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY};
 use crate::place::{Place, Volume};
@@ -55,7 +59,7 @@ pub(crate) enum Task {
     /// Succeeds if the machine can mount an image with btrfs.
     ProbeBtrfs,
     /// Changes a volume, after all earlier changes have ended.
-    Change(Volume, Change),
+    Change(Volume, Change, Box<History>),
     /// Looks after a volume, beside these changes.
     Upkeep(Volume, Upkeep),
     /// Uses a repository.
@@ -63,7 +67,7 @@ pub(crate) enum Task {
     /// Serves a session: lets a machine read this generation of a volume.
     Send {
         volume: Volume,
-        generation: u64,
+        held: State,
         pass: Pass,
         reading: Reading,
         to: MachineId,
@@ -85,15 +89,19 @@ pub(crate) enum Change {
     SetAside(OldKind),
     Discard,
     Pack(u64),
-    Mount(u64),
+    Mount,
+    Relocate,
+    Grow(u64),
     Unpack,
 }
 
 /// What an operator, or the age of a directory, asks of a volume.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Upkeep {
-    /// Reports the source of a claim on the best that the machine has.
-    FindData,
+    /// Reports the replica in the image, if there is an image.
+    Inspect,
+    /// Reports the source of a claim on this state.
+    Prepare(volume_plan::Location),
     /// Reports the source of a claim on an empty directory.
     PrepareEmpty,
     /// Frees space in an image that is nearly full.
@@ -102,8 +110,8 @@ pub(crate) enum Upkeep {
     Remove,
     /// Deletes all that was set aside.
     RemoveOld,
-    /// Deletes what a move has left behind, if its time has come.
-    Expire,
+    /// Deletes these directories, which moves have left behind.
+    Expire(Vec<OldDirectory>),
 }
 
 /// Something to do with a repository.
@@ -135,7 +143,11 @@ pub(crate) enum Report {
     /// The copy has all changes before this time of the holder.
     Copied(Duration),
     /// What the machine has on its disk.
+    Found(Replica),
+    /// A snapshot that the sender has just sent or confirmed.
     Replica(Replica),
+    /// The next snapshot does not fit beside the newest one.
+    Obstructed,
     /// The replica is as recent as the holder could make it.
     CaughtUp,
     /// A directory is ready for a claim; what it is, for people.
@@ -180,12 +192,12 @@ impl Task {
         }
         match self {
             Task::ProbeBtrfs => pool::probe(),
-            Task::Change(volume, change) => change.carry_out(&volume),
+            Task::Change(volume, change, history) => change.carry_out(&volume, &history),
             Task::Upkeep(volume, upkeep) => directory::keep_up(&Place::find(&volume)?, upkeep),
             Task::Restic(repository, task) => backup::carry_out(&repository, task),
             Task::Send {
                 volume,
-                generation,
+                held,
                 pass,
                 reading,
                 to,
@@ -194,7 +206,7 @@ impl Task {
                 match reading {
                     Reading::Changes(since) => rsync::send_changes(&place, since, pass),
                     Reading::Rsync(arguments) => rsync::send(&place, &arguments),
-                    Reading::Snapshots => send::follow(&place, generation, pass, &to),
+                    Reading::Snapshots => send::follow(&volume, held, pass, &to),
                 }
             }
             Task::SendReplica(volume, generation) => send::replica(&volume.name, generation),
@@ -215,20 +227,22 @@ impl Task {
 }
 
 impl Change {
-    fn carry_out(self, volume: &Volume) -> Result<()> {
+    fn carry_out(self, volume: &Volume, history: &History) -> Result<()> {
         let _lock = command::lock(&volume.name)?;
         let place = Place::find(volume)?;
         match self {
             Change::Pull(pull, since) => match pull.size {
-                Some(size) => receive::replicate(&place, &pull, size),
+                Some(size) => receive::replicate(&place, &pull, &history.lineage, size),
                 None => rsync::pull(&place, volume.layout, &pull, since),
             },
-            Change::Install(claim) => directory::install(&place, claim),
-            Change::SetAside(kind) => directory::set_aside(&place, kind),
-            Change::Discard => directory::discard(&place),
+            Change::Install(claim) => directory::install(&place, claim, history),
+            Change::SetAside(kind) => directory::set_aside(&place, kind, history),
+            Change::Discard => directory::discard(&place, history),
             Change::Pack(size) => directory::pack(&place, size),
-            Change::Mount(size) => directory::mount(&place, size),
-            Change::Unpack => directory::unpack(&place),
+            Change::Mount => directory::mount(&place, history),
+            Change::Relocate => directory::relocate(&place),
+            Change::Grow(size) => pool::Pool::require(&place.name)?.grow(size),
+            Change::Unpack => directory::copy_to_restored(&place, &place.directory),
         }
     }
 }

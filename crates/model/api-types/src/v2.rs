@@ -33,6 +33,7 @@ mod undo;
 mod unit;
 mod usage;
 mod volume;
+mod volume_candidates;
 
 pub use ca_replacement::{
     CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
@@ -81,6 +82,7 @@ pub use volume::{
     BackupTarget, Volume, VolumeAction, VolumeBackup, VolumeReplica, VolumeReply, VolumeRequest,
     VolumeState, Volumes,
 };
+pub use volume_candidates::{VolumeCandidate, VolumeCandidates};
 
 /// The message of status 503 while the embedded store does not answer.
 pub const STORE_UNAVAILABLE: &str = "the cluster's store does not answer";

@@ -5,19 +5,23 @@
 //! [`VolumeRecord`] names the one machine whose directory is valid. The crate `volume-plan` has the
 //! steps in which that machine changes.
 
+mod lineage;
 mod name;
 mod records;
 mod refusal;
+mod size;
 mod ties;
 
 use std::time::Duration;
 
+pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
 pub use records::{
     BackupRecord, CopyFailure, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer,
     VolumeChange, VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
+pub use size::{Shortfall, shortfalls};
 pub use ties::{Tied, Ties};
 
 /// How long the directory that a move has left behind is kept.
@@ -56,6 +60,8 @@ pub struct Volumes {
     pub mode: VolumeMode,
     /// Whether all instances of the unit's template would have one of these names.
     pub is_common_to_instances: bool,
+    /// The volumes that are a `StateDirectory=`.
+    pub state_directories: Vec<VolumeName>,
     /// Whether systemd keeps the state directories below `/var/lib/private` (`DynamicUser=`).
     pub is_private: bool,
     /// The calendar times of `VolumeBackup=`.

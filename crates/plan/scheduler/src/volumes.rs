@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::requirements::VOLUME_MODE;
-use model::volume::{VolumeMode, VolumeName, VolumeRecords, VolumeRefusal, Volumes};
+use model::volume::{VolumeMode, VolumeName, VolumeRecord, VolumeRecords, VolumeRefusal, Volumes};
 use model::{MachineId, Refusal, Requirements, protocol};
 
 use crate::feasible::View;
@@ -84,13 +84,14 @@ impl Snapshot {
     pub(crate) fn holds_volumes(&self, unit: UnitKey, machine: MachineKey) -> bool {
         self.managed_volumes(unit).all(|(name, _)| {
             let record = self.volumes.records.managed(name);
-            record.is_some_and(|it| it.machine == self.machines[machine].id)
+            record.is_some_and(|it| it.machine == self.machines[machine].id && !it.lost)
         })
     }
 
     /// Whether a holder can send its volume. One that shuts down has time only for the rest of a replica.
-    fn can_send(&self, id: &MachineId, mode: VolumeMode) -> bool {
-        let machine = self.machines.find(id).map(|it| &self.machines[it]);
+    fn can_send(&self, record: &VolumeRecord, mode: VolumeMode) -> bool {
+        let machine = self.machines.find(&record.machine).filter(|_| !record.lost);
+        let machine = machine.map(|it| &self.machines[it]);
         machine.is_some_and(|it| it.is_member() && (!it.is_leaving() || mode.size().is_some()))
     }
 
@@ -100,7 +101,7 @@ impl Snapshot {
         match (records.managed(name), mode) {
             (None, _) => records.last_used_on(name),
             (Some(record), VolumeMode::Replicate { max_loss, .. })
-                if !self.can_send(&record.machine, mode) =>
+                if !self.can_send(record, mode) =>
             {
                 records.successors(name, max_loss, self.departures.now)
             }
@@ -234,17 +235,26 @@ impl View<'_> {
             .map_or(VolumeMode::Local, |it| it.mode);
         for (volume, _) in snapshot.managed_volumes(unit) {
             let record = snapshot.volumes.records.managed(volume);
-            let Some(record) = record.filter(|it| it.machine != *id) else {
+            let Some(record) = record.filter(|it| it.machine != *id || it.lost) else {
                 continue;
             };
             let (sources, volume) = (snapshot.sources(volume, mode), volume.clone());
-            if !mode.is_managed() {
+            let has_successor = sources.iter().any(|it| **it != record.machine);
+            if record.machine == *id && !has_successor {
+                // the unit waits where its data may reappear
+            } else if !mode.is_managed() {
                 return refuse(VolumeRefusal::CannotFollow(name.clone(), volume));
-            } else if snapshot.can_send(&record.machine, mode) {
+            } else if snapshot.can_send(record, mode) {
                 if let Some(failure) = record.failures.get(id) {
                     return refuse(VolumeRefusal::CopyFailed(volume, failure.problem.clone()));
                 }
-            } else if sources.iter().all(|it| **it == record.machine) {
+            } else if !has_successor && record.lost {
+                return refuse(VolumeRefusal::DataLost(
+                    name.clone(),
+                    volume,
+                    record.machine.clone(),
+                ));
+            } else if !has_successor {
                 return refuse(VolumeRefusal::HolderOffline(
                     name.clone(),
                     volume,

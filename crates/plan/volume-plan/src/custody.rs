@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use model::volume::VolumeRecord;
+use model::encoding::is_default;
+use model::volume::{State, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::Step;
@@ -13,6 +14,9 @@ use crate::Step;
 pub struct Custody {
     /// The generation that the directory has. It is noted only after the record has named it.
     pub held: Option<Stamp>,
+    /// See [`State::branch`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub branch: u64,
     /// Whether another machine may have taken a complete copy of that generation.
     pub released: bool,
     /// The generation that the machine is about to hold.
@@ -39,6 +43,12 @@ pub struct Claim {
     pub source: Source,
     /// Why it becomes the valid one.
     pub reason: Reason,
+    /// See [`State::branch`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub branch: u64,
+    /// The state that the directory has; none for a backup, or data of unknown descent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<State>,
 }
 
 /// Why a machine claims a generation.
@@ -82,14 +92,35 @@ impl Stamp {
         }
     }
 
+    /// All writes of the generation.
+    pub(crate) fn end(self, branch: u64) -> State {
+        State {
+            origin: self.origin,
+            generation: self.generation,
+            branch,
+            snapshot: State::END,
+        }
+    }
+
     pub(crate) fn is_after(self, record: &VolumeRecord) -> bool {
         self.origin == record.origin && self.generation > record.generation
     }
 }
 
 impl Custody {
+    /// The state of the machine's directory.
+    pub fn state(self) -> Option<State> {
+        self.held.map(|it| it.end(self.branch))
+    }
+
     /// Adds a claim on the generation after all that the machine knows of.
-    pub fn claiming(self, source: Source, record: Option<&VolumeRecord>, now: Duration) -> Custody {
+    pub fn claiming(
+        self,
+        source: Source,
+        base: Option<State>,
+        record: Option<&VolumeRecord>,
+        now: Duration,
+    ) -> Custody {
         let later = self
             .held
             .filter(|held| record.is_none_or(|it| held.is_after(it)));
@@ -98,7 +129,7 @@ impl Custody {
             generation: 0,
         });
         let stamp = Stamp {
-            generation: latest.generation + 1,
+            generation: latest.generation.max(base.map_or(0, |it| it.generation)) + 1,
             ..latest
         };
         Custody {
@@ -106,6 +137,9 @@ impl Custody {
                 stamp,
                 source,
                 reason: Reason::Choice,
+                // only compared for equality, so the clock may be wrong
+                branch: u64::try_from(now.as_micros()).unwrap_or(u64::MAX),
+                base,
             }),
             ..self
         }
@@ -123,8 +157,14 @@ impl Custody {
     pub fn after(self, step: &Step, record: Option<&VolumeRecord>, now: Duration) -> Custody {
         match *step {
             Step::Note(custody) => custody,
-            Step::Install(Claim { stamp, source, .. }) => Custody {
+            Step::Install(Claim {
+                stamp,
+                source,
+                branch,
+                ..
+            }) => Custody {
                 held: Some(stamp),
+                branch,
                 size: match source {
                     Source::InPlace => self.size,
                     Source::Replica { size } | Source::Subvolume { size } => Some(size),
@@ -136,14 +176,14 @@ impl Custody {
                 claim: self.claim,
                 ..Custody::default()
             },
-            Step::Pack(size) | Step::Mount(size) => Custody {
+            Step::Pack(size) | Step::Grow(size) => Custody {
                 size: Some(size),
                 ..self
             },
             Step::Unpack => self
-                .claiming(Source::Restored, record, now)
+                .claiming(Source::Restored, self.state(), record, now)
                 .because(Reason::Copy),
-            Step::Write(_) | Step::Pull(_) | Step::Discard => self,
+            Step::Write(_) | Step::Pull(_) | Step::Discard | Step::Mount | Step::Relocate => self,
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use model::volume::{Access, OldKind, VolumeRecord};
 
-use crate::{Custody, Directory, Plan, Situation, Source, Stamp, Step};
+use crate::{Custody, Directory, Plan, Situation, Stamp, Step};
 
 /// The ways out when the valid directory cannot be found.
 pub(crate) const WAYS_OUT: &str = "\"fleetctl volume restore\" continues with a backup, \"fleetctl volume \
-                                   adopt\" with what this machine has, or with --empty without data";
+                                   adopt\" with the newest data that is left, or with --empty without data";
 
 pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
     let custody = situation.custody;
@@ -15,7 +15,10 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
             return wait_for_next_holder();
         }
         let access = Access::Waiting("correcting its restored record".to_owned());
-        return Plan::new(access, Step::Write(situation.record_for(held)));
+        return Plan::new(
+            access,
+            Step::Write(situation.record_for(held.end(custody.branch), None)),
+        );
     };
     if record.machine != *situation.machine || Stamp::of(record) != held {
         return retire(situation, record, held);
@@ -26,21 +29,74 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
             step: Some(Step::Note(Custody::default())),
         };
     }
+    if let Some(plan) = find_directory(situation, record) {
+        return plan;
+    }
     match (record.released, custody.released) {
         (false, false) => keep(situation, record),
         (false, true) => wait_for_next_holder(),
         (true, _) if situation.demand.mode.is_some() => {
             let access = Access::Waiting("ending its move".to_owned());
-            Plan::new(access, situation.claim(Source::InPlace))
+            Plan::new(access, situation.claim_in_place())
         }
-        (true, is_noted) => Plan {
-            step: (!is_noted).then_some(Step::Note(Custody {
+        (true, false) => Plan {
+            step: Some(Step::Note(Custody {
                 released: true,
                 ..*custody
             })),
             ..Plan::waiting("moving to another machine")
         },
+        (true, true) => Plan {
+            step: grow(situation),
+            ..Plan::waiting("moving to another machine")
+        },
     }
+}
+
+/// Mounts the image, and keeps the record true about whether the directory exists. None if the
+/// directory is usable.
+fn find_directory(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Plan> {
+    let is_packed = situation.custody.size.is_some();
+    let record_loss = |lost| {
+        (record.lost != lost).then(|| {
+            Step::Write(VolumeRecord {
+                lost,
+                ..record.clone()
+            })
+        })
+    };
+    let (access, step) = match situation.directory {
+        _ if is_packed && situation.image.is_none() => (
+            Access::Revoked(format!("its image has disappeared; {WAYS_OUT}")),
+            record_loss(true),
+        ),
+        Directory::Broken => (
+            Access::Revoked(format!("its image is unusable; {WAYS_OUT}")),
+            record_loss(true).or(Some(Step::Mount)),
+        ),
+        Directory::Missing if is_packed => (
+            Access::Waiting("mounting its image".to_owned()),
+            Some(Step::Mount),
+        ),
+        Directory::Missing => (
+            Access::Waiting(format!("its directory has disappeared; {WAYS_OUT}")),
+            record_loss(true),
+        ),
+        Directory::Present | Directory::Misplaced => (
+            Access::Waiting("recording that its data is back".to_owned()),
+            Some(record_loss(false)?),
+        ),
+    };
+    Some(Plan {
+        access: Some(access),
+        step,
+    })
+}
+
+fn grow(situation: &Situation<'_>) -> Option<Step> {
+    // a machine that took over with a smaller image has noted the size of the previous one
+    let present = situation.custody.size.min(situation.image)?;
+    situation.growth.filter(|it| *it > present).map(Step::Grow)
 }
 
 fn wait_for_next_holder() -> Plan {
@@ -52,11 +108,10 @@ fn wait_for_next_holder() -> Plan {
 
 /// Another directory has become the valid one.
 fn retire(situation: &Situation<'_>, record: &VolumeRecord, held: Stamp) -> Plan {
-    let next = Stamp {
-        generation: held.generation + 1,
-        ..held
-    };
-    let is_copied = situation.custody.released && Stamp::of(record) == next && record.is_copy;
+    let Custody {
+        released, branch, ..
+    } = *situation.custody;
+    let is_copied = released && record.lineage().includes(held.end(branch));
     let kind = if is_copied {
         OldKind::Moved
     } else {
@@ -72,15 +127,6 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         custody, demand, ..
     } = *situation;
     let waiting = |reason: &str| Access::Waiting(reason.to_owned());
-    match (situation.directory, custody.size) {
-        (Directory::Missing, Some(size)) => {
-            return Plan::new(waiting("mounting its image"), Step::Mount(size));
-        }
-        (Directory::Missing, None) => {
-            return Plan::waiting(format!("its directory has disappeared; {WAYS_OUT}"));
-        }
-        (Directory::Present, _) => {}
-    }
     if !demand.has_units && record.transfer.as_ref().is_some_and(|it| it.copied) {
         let released = VolumeRecord {
             released: true,
@@ -95,8 +141,10 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     match demand.mode.map(|mode| (mode, mode.size(), custody.size)) {
         Some((_, Some(size), None)) => return situation.when_down(converting, Step::Pack(size)),
         Some((_, None, Some(_))) => return situation.when_down(converting, Step::Unpack),
-        Some((_, Some(size), Some(present))) if size > present => {
-            return Plan::new(Access::Granted, Step::Mount(size));
+        Some(_) if situation.directory == Directory::Misplaced => {
+            // the update stops the previous version in its turn
+            return situation
+                .when_down(waiting("moving its mount for DynamicUser="), Step::Relocate);
         }
         Some((mode, ..)) if !mode.is_managed() => {
             let ended = VolumeRecord {
@@ -108,7 +156,7 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         _ => {}
     }
     let mut next = VolumeRecord {
-        size: custody.size,
+        size: custody.size.min(situation.image),
         ..record.clone()
     };
     if custody.size.is_none() {
@@ -116,10 +164,15 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     } else if let Some(replicas) = situation.replicas {
         next.replicas.clone_from(replicas);
     }
+    let next_machine = record.transfer.as_ref().map(|it| &it.to);
+    next.rebuilding
+        .take_if(|it| !next.replicas.contains(it) && Some(&*it) != next_machine);
     next.failures
         .retain(|_, failure| situation.now < failure.until);
     Plan {
         access: Some(Access::Granted),
-        step: (next != *record).then_some(Step::Write(next)),
+        step: (next != *record)
+            .then_some(Step::Write(next))
+            .or_else(|| grow(situation)),
     }
 }

@@ -16,22 +16,38 @@
 //! A holder that wants a released volume back claims the next generation too, so only one of the two
 //! succeeds. The disks outrank restored records: a holder with a later generation writes the record again,
 //! and one that has released its generation does not use it again.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `holder`, `other` | the next step of a machine with a generation, and without one |
+//! | `retention` | which states may be deleted |
+//! | `succession`, `loss` | whether a replica may take over |
+//! | `adoption` | with which state an operator continues |
+//! | `replicas`, `space` | where the replicas are; what fits, and when a volume grows |
 
+mod adoption;
 mod custody;
 mod holder;
+mod loss;
 mod other;
 mod replicas;
+mod retention;
 mod situation;
+pub mod space;
 mod step;
 mod succession;
 
+pub use adoption::{Found, Location, choose_machine, find_states, machine_for_new_data};
 pub use custody::{Claim, Custody, Reason, Source, Stamp};
-pub use replicas::{Candidate, Progress, choose_replicas};
+pub use loss::LossMeter;
+pub use replicas::ReplicaNeeds;
+pub use retention::{expired, must_set_aside, superseded};
 pub use situation::{Copied, Demand, Directory, Situation};
+pub use space::size_to_grow_to;
 pub use step::{Pass, Plan, Pull, Step};
 pub use succession::Succession;
 
-use model::volume::{Access, VolumeRecord};
+use model::volume::{Access, State, VolumeRecord};
 
 /// Returns what the units of the volume may do, and the machine's next step.
 pub fn plan(situation: &Situation<'_>) -> Plan {
@@ -54,7 +70,12 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
     });
     let is_successor =
         |record: &VolumeRecord| *situation.succession == Succession::Successor(record.generation);
+    let needs_image = matches!(
+        claim.source,
+        Source::Replica { .. } | Source::Subvolume { .. }
+    );
     match record {
+        _ if needs_image && situation.image.is_none() => Plan::new(waiting, give_up),
         Some(record) if record.machine == *machine && Stamp::of(record) == claim.stamp => {
             if claim.source == Source::InPlace {
                 Plan::new(waiting, Step::Install(claim))
@@ -69,8 +90,13 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
             step: (*situation.succession != Succession::Unknown).then_some(give_up),
         },
         _ => {
-            let mut next = situation.record_for(claim.stamp);
+            let mut next = situation.record_for(claim.stamp.end(claim.branch), claim.base);
             next.is_copy = claim.reason == Reason::Copy;
+            if claim.source == Source::Restored {
+                // no replica has a snapshot of it, and their machines may be gone for good
+                (next.size, next.rebuilding) = (None, None);
+                next.replicas.clear();
+            }
             Plan::new(waiting, Step::Write(next))
         }
     }
@@ -78,12 +104,15 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
 
 impl Situation<'_> {
     /// The record with which this machine holds a generation. The previous holder keeps a replica.
-    fn record_for(&self, stamp: Stamp) -> VolumeRecord {
-        let mut next = VolumeRecord::new(self.machine.clone(), stamp.origin, stamp.generation);
+    fn record_for(&self, tip: State, base: Option<State>) -> VolumeRecord {
+        let mut next = VolumeRecord::new(self.machine.clone(), tip.origin, tip.generation);
+        let lineage = self.record.map(VolumeRecord::lineage).unwrap_or_default();
+        next.lineage = lineage.fork(base, tip);
         if let Some(record) = self.record {
             next.revision = record.revision;
             next.unknown_fields = record.unknown_fields.clone();
             next.size = record.size;
+            next.rebuilding = record.rebuilding.clone();
             next.replicas = record.replicas.clone();
             next.replicas
                 .extend(record.size.map(|_| record.machine.clone()));
@@ -100,7 +129,11 @@ impl Situation<'_> {
         }
     }
 
-    fn claim(&self, source: Source) -> Step {
-        Step::Note(self.custody.claiming(source, self.record, self.now))
+    fn claim_in_place(&self) -> Step {
+        let base = self.custody.state();
+        Step::Note(
+            self.custody
+                .claiming(Source::InPlace, base, self.record, self.now),
+        )
     }
 }

@@ -11,16 +11,23 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
     match situation.record.filter(|record| !record.ended) {
         None if is_wanted => {
             let access = Access::Waiting("recording its machine".to_owned());
-            Plan::new(access, situation.claim(Source::InPlace))
+            Plan::new(access, situation.claim_in_place())
         }
-        None => {
-            let has_ended = situation.record.is_some() && !situation.is_after_rollback;
-            let step = (has_ended && situation.copied != Copied::Nothing).then_some(Step::Discard);
-            Plan { access: None, step }
-        }
-        Some(record) if record.machine == *situation.machine => Plan::waiting(format!(
-            "the records expect its data here, and the machine has no note of it; {WAYS_OUT}"
-        )),
+        None => Plan {
+            access: None,
+            step: situation.record.and_then(|it| discard(situation, it)),
+        },
+        Some(record) if record.machine == *situation.machine => Plan {
+            step: (!record.lost && !situation.is_after_rollback).then(|| {
+                Step::Write(VolumeRecord {
+                    lost: true,
+                    ..record.clone()
+                })
+            }),
+            ..Plan::waiting(format!(
+                "the records expect its data here, and the machine has no note of it; {WAYS_OUT}"
+            ))
+        },
         Some(record) if is_wanted => acquire(situation, record),
         Some(record) => Plan {
             access: None,
@@ -29,34 +36,63 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
     }
 }
 
-fn pull(record: &VolumeRecord, pass: Pass) -> Step {
-    pull_through(None, record, pass)
+/// Copies from the holder. Of the machines that must delete their snapshots for that, one at a time
+/// names itself in the record, until it has a complete replica again.
+fn pull(situation: &Situation<'_>, record: &VolumeRecord, pass: Pass) -> Step {
+    let has_turn = record.rebuilding.as_ref() == Some(situation.machine);
+    let write = |rebuilding| {
+        Step::Write(VolumeRecord {
+            rebuilding,
+            ..record.clone()
+        })
+    };
+    // a smaller image may be unable to take the new copy
+    let would_fit = situation.image >= record.size;
+    match situation.copied {
+        Copied::Obstructing if record.rebuilding.is_none() && would_fit => {
+            write(Some(situation.machine.clone()))
+        }
+        Copied::Generation(..) if has_turn => write(None),
+        _ => Step::Pull(Pull {
+            may_drop: has_turn,
+            ..pull_through(None, record, pass)
+        }),
+    }
 }
 
-fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) -> Step {
-    Step::Pull(Pull {
+fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) -> Pull {
+    Pull {
         from: record.machine.clone(),
         replica: replica.cloned(),
         generation: record.generation,
         size: record.size,
         pass,
-    })
+        may_drop: false,
+    }
 }
 
 /// The machine's units need a volume that another machine holds.
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let (to, holder) = (situation.machine.clone(), record.machine.short());
     let pass = match situation.copied {
+        // restored records may show a generation in use that has ended since
+        Copied::Generation(_, Pass::Final) if !record.released => None,
         Copied::Generation(generation, pass) if generation == record.generation => Some(pass),
         _ => None,
     };
     let source = record
         .size
         .map_or(Source::Incoming, |size| Source::Replica { size });
+    let size = situation
+        .demand
+        .mode
+        .and_then(|it| it.size())
+        .filter(|it| record.size.is_some_and(|present| present < *it));
     let announce = |copied| {
         let transfer = Some(Transfer {
             to: to.clone(),
             copied,
+            size,
         });
         Step::Write(VolumeRecord {
             transfer,
@@ -64,39 +100,45 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         })
     };
     let transfer = record.transfer.as_ref().filter(|it| it.to == to);
-    let claim = |reason| {
+    let claim = |reason, base| {
         let custody = situation
             .custody
-            .claiming(source, Some(record), situation.now);
+            .claiming(source, base, Some(record), situation.now);
         Some(Step::Note(custody.because(reason)))
     };
     let mut reason = format!("copying it from machine {holder}");
     let succession = situation.succession;
     let step = match (transfer, pass) {
-        (_, Some(Pass::Final)) => claim(Reason::Copy),
-        _ if *succession == Succession::Successor(record.generation) => claim(Reason::Failover),
+        // the machine with a later generation may be about to correct the record
+        _ if situation.is_after_rollback => None,
+        (_, Some(Pass::Final)) => claim(Reason::Copy, Some(record.lineage().tip())),
+        _ if *succession == Succession::Successor(record.generation) => {
+            claim(Reason::Failover, situation.replica)
+        }
         _ if *succession != Succession::HolderOnline => {
             let newest = succession.newer_replica();
             reason = match newest.map(MachineId::short) {
                 Some(newest) => format!("copying the newest replica from machine {newest}"),
+                None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
                 None => format!("its machine {holder} is offline; {WAYS_OUT}"),
             };
             // even a pass that fails says what the replica has
             record
                 .size
-                .map(|_| pull_through(newest, record, Pass::Live))
+                .map(|_| Step::Pull(pull_through(newest, record, Pass::Live)))
         }
         _ if record.failures.contains_key(&to) => {
             reason = format!("cannot copy it: {}", record.failures[&to].problem);
             None
         }
         (None, _) => Some(announce(false)),
-        _ if record.released => Some(pull(record, Pass::Final)),
-        (_, None) => Some(pull(record, Pass::Live)),
+        (Some(transfer), _) if transfer.size < size => Some(announce(transfer.copied)),
+        _ if record.released => Some(pull(situation, record, Pass::Final)),
+        (_, None) => Some(pull(situation, record, Pass::Live)),
         (Some(transfer), Some(Pass::Live)) if !transfer.copied => Some(announce(true)),
         (Some(_), Some(Pass::Live)) => {
             reason = format!("waiting until its units have stopped on machine {holder}");
-            record.size.map(|_| pull(record, Pass::Live))
+            record.size.map(|_| pull(situation, record, Pass::Live))
         }
     };
     Plan {
@@ -115,10 +157,14 @@ fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         }));
     }
     if record.size.is_some() && record.replicas.contains(machine) {
-        return Some(pull(record, Pass::Live));
+        return Some(pull(situation, record, Pass::Live));
     }
-    // without the holder, any copy may be the last one
+    discard(situation, record)
+}
+
+/// Without the valid directory, any copy may be the last one.
+fn discard(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     let is_spare =
-        *situation.succession == Succession::HolderOnline && !situation.is_after_rollback;
+        (situation.has_valid_directory || record.removed) && !situation.is_after_rollback;
     (is_spare && situation.copied != Copied::Nothing).then_some(Step::Discard)
 }

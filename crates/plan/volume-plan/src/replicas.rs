@@ -1,31 +1,91 @@
 //! Which machines keep the replicas of a volume.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::MachineId;
-use model::volume::REPLICAS;
+use model::volume::{REPLICAS, VolumeName};
+use model::{Cluster, Machine, MachineId, Requirements};
+
+/// What the holder of a volume knows beside the records.
+#[derive(Debug, Default)]
+pub struct ReplicaNeeds<'a> {
+    /// The options of the units that must fail over with the volume.
+    pub units: Vec<&'a Requirements>,
+    /// The replicas of the volume whose choice this one follows.
+    pub tied: Option<BTreeSet<MachineId>>,
+    /// The machines whose replicas have been absent or failing for a while.
+    pub failed: BTreeSet<MachineId>,
+    /// The machines that an operator has removed from the cluster.
+    pub removed: BTreeSet<MachineId>,
+}
+
+impl ReplicaNeeds<'_> {
+    /// Whether these replicas stay, whatever other machines there are.
+    pub fn are_met_by(&self, replicas: &BTreeSet<MachineId>) -> bool {
+        let is_settled = replicas.len() == REPLICAS
+            && replicas.is_disjoint(&self.failed)
+            && replicas.is_disjoint(&self.removed)
+            && self.tied.as_ref().is_none_or(|it| it == replicas);
+        is_settled || self.units.is_empty()
+    }
+
+    /// Chooses the machines for the replicas of a managed volume.
+    pub fn choose(&self, cluster: &Cluster, name: &VolumeName) -> Option<BTreeSet<MachineId>> {
+        let (records, record) = (&cluster.volumes, cluster.volumes.managed(name)?);
+        // a replica is of use only on a machine that could take the units over
+        let is_suitable = |it: &&Machine| {
+            it.id != record.machine && self.units.iter().all(|unit| cluster.is_suitable(it, unit))
+        };
+        let mut zones =
+            BTreeMap::from_iter(record.replicas.difference(&self.removed).map(|id| (id, "")));
+        let suitable = cluster.machines.values().filter(is_suitable);
+        zones.extend(suitable.map(|it| (&it.id, &*it.zone)));
+        let others = records.all.values().filter(|it| !it.ended);
+        let has_no_room = |id| {
+            records
+                .shortfall(name, id, record.size.unwrap_or(0))
+                .is_some_and(|it| !it.has_image)
+        };
+        let candidates = zones.into_iter().map(|(id, zone)| Candidate {
+            id: id.clone(),
+            zone: zone.to_owned(),
+            has_failed: self.failed.contains(id) || has_no_room(id),
+            has_tied_volume: self.tied.as_ref().is_some_and(|it| it.contains(id)),
+            progress: match record.replicas.contains(id) {
+                false => Progress::Nothing,
+                true if records.replicas_of(name).any(|it| it.0 == id) => Progress::Complete,
+                true => Progress::Chosen,
+            },
+            load: others.clone().filter(|it| it.replicas.contains(id)).count(),
+        });
+        let holder = cluster.machines.get(&record.machine);
+        Some(choose_replicas(
+            holder.map_or("", |it| &it.zone),
+            candidates.collect(),
+        ))
+    }
+}
 
 /// A machine that could keep a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Candidate {
+struct Candidate {
     /// The machine.
-    pub id: MachineId,
+    id: MachineId,
     /// Its zone; empty if it has none.
-    pub zone: String,
+    zone: String,
     /// Whether it has been absent or failing for a while.
-    pub has_failed: bool,
+    has_failed: bool,
     /// Whether it was chosen for a volume that must fail over together with this one.
-    pub has_tied_volume: bool,
+    has_tied_volume: bool,
     /// What it has of this volume.
-    pub progress: Progress,
+    progress: Progress,
     /// How many other replicas it keeps.
-    pub load: usize,
+    load: usize,
 }
 
 /// What a machine has of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Progress {
+enum Progress {
     /// It was not chosen.
     Nothing,
     /// It was chosen, and has no snapshot of the present generation.
@@ -39,7 +99,7 @@ pub enum Progress {
 /// A machine that has failed is the last resort. The machines of a tied volume come first, then
 /// other zones. After that a machine keeps its replica, because a new one needs a full copy.
 /// The last complete replica stays until another one is complete.
-pub fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<MachineId> {
+fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<MachineId> {
     let is_complete = |it: &Candidate| it.progress == Progress::Complete && !it.has_failed;
     let mut chosen: Vec<Candidate> = Vec::new();
     while chosen.len() < REPLICAS {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::MachineId;
-use model::volume::{VolumeMode, VolumeRecord};
+use model::volume::{State, VolumeMode, VolumeRecord};
 
 use crate::{Custody, Pass, Succession};
 
@@ -23,14 +23,22 @@ pub struct Situation<'a> {
     pub custody: &'a Custody,
     /// What is at the volume's path.
     pub directory: Directory,
+    /// The size of the machine's image, if it has one.
+    pub image: Option<u64>,
     /// What the machine's units need.
     pub demand: Demand,
     /// What the machine has of another machine's directory.
     pub copied: Copied,
+    /// The machine's newest snapshot, if that is known.
+    pub replica: Option<State>,
     /// Whether the holder can send its directory.
     pub succession: &'a Succession,
     /// The machines that should keep replicas of this machine's directory, if that is known.
     pub replicas: Option<&'a BTreeSet<MachineId>>,
+    /// The result of [`size_to_grow_to`](crate::size_to_grow_to), if that is known.
+    pub growth: Option<u64>,
+    /// Whether the valid directory is known to exist; see [`model::Cluster::has_valid_directory`].
+    pub has_valid_directory: bool,
 }
 
 /// What is at the path of a volume.
@@ -40,6 +48,10 @@ pub enum Directory {
     Present,
     /// The directory has disappeared, or its file system is not mounted.
     Missing,
+    /// The image cannot be mounted, or its file system has failed.
+    Broken,
+    /// The image is mounted where systemd does not expect it, because `DynamicUser=` has changed.
+    Misplaced,
 }
 
 /// What the units of a machine need of a volume.
@@ -60,6 +72,8 @@ pub enum Copied {
     Nothing,
     /// Parts, or a state of unknown age.
     Leftovers,
+    /// Snapshots that leave no room for the full copy that the machine needs.
+    Obstructing,
     /// The result of this pass over this generation.
     Generation(u64, Pass),
 }

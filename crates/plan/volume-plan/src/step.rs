@@ -44,12 +44,16 @@ pub enum Step {
     Install(Claim),
     /// Take the directory away from the volume's path.
     SetAside(OldKind),
-    /// Delete what was copied from another machine.
+    /// Delete what was copied from another machine. A replica that has diverged is set aside.
     Discard,
     /// Copy the plain directory into an image of this size.
     Pack(u64),
-    /// Grow the image to this size, and mount its directory at the volume's path.
-    Mount(u64),
+    /// Mount the directory in the image at the volume's path.
+    Mount,
+    /// Move that mount into `/var/lib/private`, or out of it.
+    Relocate,
+    /// Grow the image to this size.
+    Grow(u64),
     /// Copy the directory out of its image.
     Unpack,
 }
@@ -67,6 +71,8 @@ pub struct Pull {
     pub size: Option<u64>,
     /// Whether the directory may change meanwhile.
     pub pass: Pass,
+    /// Whether the machine may delete its snapshots to make room for a full copy.
+    pub may_drop: bool,
 }
 
 /// Whether a directory may change while it is copied.

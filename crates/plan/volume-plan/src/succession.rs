@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::MachineId;
-use model::volume::{VolumeMode, VolumeName, VolumeRecords};
+use model::volume::{VolumeMode, VolumeName};
+use model::{Cluster, MachineId};
 
 /// Whether the holder of a volume can send its directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -11,7 +11,7 @@ pub enum Succession {
     /// The machine could not read the present records.
     #[default]
     Unknown,
-    /// The holder is registered.
+    /// The holder is registered, and has not lost its data.
     HolderOnline,
     /// The holder is lost. This machine has the newest replica of this generation, which is recent
     /// enough.
@@ -31,14 +31,21 @@ impl Succession {
         }
     }
 
-    /// Judges the replicas of a volume whose holder is lost. `mode` is that of the machine's units.
-    pub fn without_holder(
-        records: &VolumeRecords,
+    /// Judges the holder and the replicas of a volume. `mode` is that of the machine's units.
+    pub fn judge(
+        cluster: &Cluster,
         name: &VolumeName,
         machine: &MachineId,
         mode: Option<VolumeMode>,
         now: Duration,
     ) -> Succession {
+        let records = &cluster.volumes;
+        if records
+            .managed(name)
+            .is_some_and(|it| !it.lost && cluster.machines.contains_key(&it.machine))
+        {
+            return Succession::HolderOnline;
+        }
         let (Some(record), Some(VolumeMode::Replicate { max_loss, .. })) =
             (records.managed(name), mode)
         else {

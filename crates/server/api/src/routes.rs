@@ -163,6 +163,8 @@ fn v2() -> Vec<Route> {
         GET "/volumes" Viewer => v2::volumes::list;
         /// backs up, restores, adopts or removes volumes; a stream
         POST "/volumes" Operator => v2::volumes::post;
+        /// the states with which the volumes of `unit=` could continue, the newest first
+        GET "/volumes/candidates" Viewer => v2::volumes::candidates;
         /// carries data of volumes and backups between two machines; only for members
         POST "/volumes/session" Admin => v2::volumes::session;
         /// all sets, each with the number of its units and its latest deployment

@@ -17,10 +17,13 @@ impl Record for VolumeRecord {
     type Id = VolumeName;
 
     fn change(name: VolumeName, record: Option<Stored<Self>>) -> DecodedChange {
-        let record = record.map(|record| VolumeRecord {
+        let mut record = record.map(|record| VolumeRecord {
             revision: record.mod_revision,
             ..record.value
         });
+        record
+            .iter_mut()
+            .for_each(VolumeRecord::drop_outdated_fields);
         Ok(change(VolumeChange::Volume(name, record)))
     }
 

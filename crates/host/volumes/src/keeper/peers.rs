@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::volume::{REPLICAS, Ties, VolumeMode, VolumeName, VolumeRecord};
-use model::{Cluster, Machine, MachineId};
-use records::RecordKind;
+use model::volume::{Ties, VolumeMode, VolumeName, VolumeRecord};
+use model::{Cluster, MachineId};
 use tokio::time::Instant;
-use volume_plan::{Candidate, Progress, Succession, choose_replicas};
+use volume_plan::space::wanted_size;
+use volume_plan::{ReplicaNeeds, Succession, size_to_grow_to};
 
 use crate::{Volumes, unix_time};
 
-/// How often a machine looks whose units wait for the volume.
+/// How often a machine looks that may have to take over.
 const WAITING_INTERVAL: Duration = Duration::from_millis(500);
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -22,147 +22,185 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(super) struct Peers {
-    succession: Succession,
-    replicas: Option<BTreeSet<MachineId>>,
-    /// The revision of the record and the mode at the latest look.
-    looked_for: Option<(i64, Option<VolumeMode>)>,
+    findings: Findings,
+    /// The revision of the record, the mode and the question at the latest look.
+    looked_for: Option<(i64, Option<VolumeMode>, Option<Question>)>,
     next_look: Option<Instant>,
     failing_since: BTreeMap<MachineId, Instant>,
 }
 
+/// The fields of a [`Situation`](volume_plan::Situation) that depend on other machines.
+#[derive(Clone, Default)]
+pub(super) struct Findings {
+    pub(super) succession: Succession,
+    pub(super) replicas: Option<BTreeSet<MachineId>>,
+    pub(super) growth: Option<u64>,
+    pub(super) has_valid_directory: bool,
+}
+
+/// What the plan of a machine depends on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Question {
+    /// Where the replicas of its directory belong, and whether they can grow.
+    Replicas,
+    /// Whether the holder is there, or which machine takes its place.
+    Succession,
+    /// Whether its copy is spare.
+    ValidDirectory,
+}
+
+impl Findings {
+    /// A copy continues while the store does not answer. All else needs the present records.
+    fn outdated(&self) -> Findings {
+        match self.succession {
+            Succession::HolderOnline => Findings {
+                succession: Succession::HolderOnline,
+                ..Findings::default()
+            },
+            _ => Findings::default(),
+        }
+    }
+}
+
 impl Peers {
-    pub(super) fn succession(&self) -> &Succession {
-        &self.succession
+    /// What holds together with this version of the record.
+    pub(super) fn findings(&self, record: Option<&VolumeRecord>) -> Findings {
+        if record.map(|it| it.revision) == self.looked_for.map(|it| it.0) {
+            self.findings.clone()
+        } else {
+            self.findings.outdated()
+        }
     }
 
-    pub(super) fn replicas(&self) -> Option<&BTreeSet<MachineId>> {
-        self.replicas.as_ref()
+    pub(super) fn succession(&self) -> &Succession {
+        &self.findings.succession
     }
 
     pub(super) fn next_look(&self) -> Option<Instant> {
         self.next_look
     }
 
-    /// Reads the records if the plan may depend on them.
-    pub(super) async fn look(&mut self, volumes: &Volumes, name: &VolumeName) {
-        let Some(record) = volumes.record(name).filter(|it| !it.ended) else {
-            return *self = Peers::default();
+    /// Reads the records if the plan may depend on them. Returns whether the holder is down, if it has
+    /// read that. `is_connected` says that snapshots arrive.
+    pub(super) async fn look(
+        &mut self,
+        volumes: &Volumes,
+        name: &VolumeName,
+        is_connected: bool,
+    ) -> Option<bool> {
+        let Some(record) = volumes.record(name) else {
+            *self = Peers::default();
+            return None;
         };
         let mode = volumes.demand(name).mode;
-        let key = Some((record.revision, mode));
-        if key == self.looked_for && self.next_look.is_none_or(|it| it > Instant::now()) {
-            return;
-        }
-        let is_holder = record.machine == volumes.machine;
-        let interval = if is_holder {
-            record.size.map(|_| INTERVAL)
+        let question = if record.ended {
+            Some(Question::ValidDirectory)
+        } else if record.machine == volumes.machine {
+            record.size.map(|_| Question::Replicas)
         } else if mode.is_some() || volumes.ledger.get(name).custody.claim.is_some() {
-            Some(WAITING_INTERVAL)
+            Some(Question::Succession)
+        } else if record.replicas.contains(&volumes.machine) {
+            (!is_connected).then_some(Question::Succession)
         } else {
-            (!record.replicas.contains(&volumes.machine)).then_some(INTERVAL)
+            Some(Question::ValidDirectory)
         };
-        // a copy continues while the store does not answer, but a failover needs the present records
-        if is_holder || self.succession != Succession::HolderOnline {
-            self.succession = Succession::Unknown;
+        let key = Some((record.revision, mode, question));
+        if key == self.looked_for && self.next_look.is_none_or(|it| it > Instant::now()) {
+            return None;
         }
-        self.replicas = None;
-        if interval.is_some()
-            && let Err(error) = self.read(volumes, name, &record, mode).await
-        {
+        (self.findings, self.looked_for, self.next_look) = (self.findings.outdated(), key, None);
+        let question = question?;
+        let is_down = self.read(question, volumes, name, &record, mode).await;
+        let interval = if question == Question::Succession {
+            WAITING_INTERVAL
+        } else {
+            INTERVAL
+        };
+        self.next_look = Some(Instant::now() + interval);
+        is_down.unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot read the machines of a volume");
-        }
-        (self.looked_for, self.next_look) = (key, interval.map(|it| Instant::now() + it));
+            None
+        })
     }
 
     async fn read(
         &mut self,
+        question: Question,
         volumes: &Volumes,
         name: &VolumeName,
         record: &VolumeRecord,
         mode: Option<VolumeMode>,
-    ) -> Result<(), records::Error> {
+    ) -> Result<Option<bool>, records::Error> {
         let machine = &volumes.machine;
         let machines = Vec::from_iter(record.replicas.iter().chain([machine]));
-        let cluster = volumes
-            .registry
-            .volume(name, &record.machine, &machines)
-            .await?;
+        let cluster = match question {
+            Question::ValidDirectory => volumes.read_cluster().await?,
+            _ => {
+                volumes
+                    .registry
+                    .volume(name, &record.machine, &machines)
+                    .await?
+            }
+        };
         if cluster.volumes.all.get(name).map(|it| it.revision) != Some(record.revision) {
             // the watch is about to bring the new record
-        } else if record.machine == *machine {
-            self.replicas = self.choose(volumes, name, record, &cluster).await?;
-        } else if cluster.machines.contains_key(&record.machine) {
-            self.succession = Succession::HolderOnline;
-        } else {
-            self.succession =
-                Succession::without_holder(&cluster.volumes, name, machine, mode, unix_time());
+            return Ok(None);
         }
-        Ok(())
+        self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
+        match question {
+            Question::Succession => {}
+            Question::ValidDirectory => {
+                self.findings.has_valid_directory = cluster.has_valid_directory(name)
+            }
+            Question::Replicas => {
+                self.note_failures(name, record, &cluster);
+                self.findings.replicas = self.choose(volumes, name, record).await?;
+                if wanted_size(record, mode) > record.size {
+                    self.findings.growth =
+                        size_to_grow_to(&volumes.read_cluster().await?, name, mode);
+                }
+            }
+        }
+        Ok(Some(self.findings.succession != Succession::HolderOnline))
     }
 
-    /// Chooses the machines for the replicas, if the present ones will not do. `known` has their records.
+    /// Chooses the machines for the replicas, if the present ones will not do.
     async fn choose(
-        &mut self,
+        &self,
         volumes: &Volumes,
         name: &VolumeName,
         record: &VolumeRecord,
-        known: &Cluster,
     ) -> Result<Option<BTreeSet<MachineId>>, records::Error> {
-        self.note_failures(name, record, known);
-        let has_failed = |id: &MachineId| {
-            let since = self.failing_since.get(id);
-            since.is_some_and(|it| it.elapsed() > PATIENCE)
-        };
         let users = volumes.link.users.borrow().clone().unwrap_or_default();
         let specs = users.iter().map(|it| &it.version.spec);
         let ties = Ties::find(name, specs.map(|it| (&it.names.record, &it.requirements)));
         // tied volumes follow the choice for the first of them
         let first = ties.replicated().pop_first().filter(|it| *it != name);
-        let tied = first
-            .and_then(|it| volumes.record(it))
-            .map(|it| it.replicas);
-        let is_settled = record.replicas.len() == REPLICAS
-            && !record.replicas.iter().any(has_failed)
-            && tied.as_ref().is_none_or(|it| *it == record.replicas);
-        if is_settled || ties.requirements().next().is_none() {
+        let failed = self
+            .failing_since
+            .iter()
+            .filter(|it| it.1.elapsed() > PATIENCE);
+        let members = volumes
+            .cluster
+            .as_ref()
+            .map(|it| it.access_list.other_members());
+        let is_removed = |id: &&MachineId| {
+            members
+                .as_ref()
+                .is_some_and(|all| all.iter().all(|it| it.0 != **id))
+        };
+        let needs = ReplicaNeeds {
+            units: ties.requirements().collect(),
+            tied: first
+                .and_then(|it| volumes.record(it))
+                .map(|it| it.replicas),
+            failed: failed.map(|it| it.0.clone()).collect(),
+            removed: record.replicas.iter().filter(is_removed).cloned().collect(),
+        };
+        if needs.are_met_by(&record.replicas) {
             return Ok(None);
         }
-
-        let kinds = [
-            RecordKind::Machines,
-            RecordKind::Metadata,
-            RecordKind::Inventories,
-            RecordKind::Volumes,
-        ];
-        let cluster = volumes.registry.snapshot(&kinds).await?;
-        // a replica is of use only on a machine that could take the units over
-        let is_suitable = |it: &&Machine| {
-            it.id != volumes.machine
-                && ties
-                    .requirements()
-                    .all(|unit| cluster.is_suitable(it, unit))
-        };
-        let mut zones = BTreeMap::from_iter(record.replicas.iter().map(|id| (id, "")));
-        let suitable = cluster.machines.values().filter(is_suitable);
-        zones.extend(suitable.map(|it| (&it.id, &*it.zone)));
-        let others = cluster.volumes.all.values().filter(|it| !it.ended);
-        let candidates = zones.into_iter().map(|(id, zone)| Candidate {
-            id: id.clone(),
-            zone: zone.to_owned(),
-            has_failed: has_failed(id),
-            has_tied_volume: tied.as_ref().is_some_and(|it| it.contains(id)),
-            progress: match record.replicas.contains(id) {
-                false => Progress::Nothing,
-                true if known.volumes.replicas_of(name).any(|it| it.0 == id) => Progress::Complete,
-                true => Progress::Chosen,
-            },
-            load: others.clone().filter(|it| it.replicas.contains(id)).count(),
-        });
-        let own = cluster.machines.get(&volumes.machine);
-        Ok(Some(choose_replicas(
-            own.map_or("", |it| &it.zone),
-            candidates.collect(),
-        )))
+        Ok(needs.choose(&volumes.read_cluster().await?, name))
     }
 
     fn note_failures(&mut self, name: &VolumeName, record: &VolumeRecord, known: &Cluster) {

@@ -7,11 +7,11 @@ use model::volume::{Replica, VolumeName};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use volume_plan::{Copied, Pass, Pull};
+use volume_plan::{Copied, LossMeter, Pass, Pull};
 
 use crate::Volumes;
 use crate::place::Volume;
-use crate::task::{Change, Report, Task};
+use crate::task::{Change, History, Report, Task, Upkeep};
 
 /// A replica counts as current for this long after the holder has said so.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
@@ -23,6 +23,11 @@ pub(super) struct Pulling {
     previous_pass: Option<(u64, Duration)>,
     task: Option<Running>,
     replica: Option<Replica>,
+    loss: LossMeter,
+    /// The beginning of the times of `loss`.
+    epoch: Instant,
+    /// When the holder last sent or confirmed a snapshot.
+    heard_at: Option<Instant>,
     /// What the records have, and the generation of the membership that wrote it.
     published: Option<(i64, Option<Replica>)>,
 }
@@ -31,7 +36,7 @@ struct Running {
     pull: Pull,
     /// The reports, and then the end.
     news: mpsc::Receiver<Result<Option<Report>>>,
-    heard_at: Instant,
+    is_obstructed: bool,
     progress: Option<String>,
     _task: AbortOnDropHandle<()>,
 }
@@ -48,6 +53,9 @@ impl Pulling {
             previous_pass: None,
             task: None,
             replica: None,
+            loss: LossMeter::default(),
+            epoch: Instant::now(),
+            heard_at: None,
             published: None,
         }
     }
@@ -68,8 +76,32 @@ impl Pulling {
         self.task.as_ref()?.progress.as_deref()
     }
 
+    /// Finds the replica in an image that no pull has reported. An operator may need it.
+    pub(super) async fn inspect(&mut self, volume: Volume) {
+        if self.replica.is_some()
+            || self.task.is_some()
+            || crate::images::size(&volume.name).is_none()
+        {
+            return;
+        }
+        match Task::Upkeep(volume, Upkeep::Inspect)
+            .run()
+            .await
+            .map(|mut it| it.pop())
+        {
+            Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
+            Ok(_) => self.replica = Some(Replica::default()),
+            Err(error) => self.replica.get_or_insert_default().problem = format!("{error:#}"),
+        }
+    }
+
+    /// Notes what the records have just said about the holder.
+    pub(super) fn note_holder(&mut self, is_down: bool) {
+        self.loss.note_holder(is_down, self.epoch.elapsed());
+    }
+
     /// Starts a pull, unless it runs.
-    pub(super) fn start(&mut self, volume: Volume, pull: &Pull) {
+    pub(super) fn start(&mut self, volume: Volume, pull: &Pull, history: Box<History>) {
         if self.task.as_ref().is_some_and(|it| it.pull == *pull) {
             return;
         }
@@ -82,7 +114,7 @@ impl Pulling {
             .filter(|it| it.0 == pull.generation)
             .unwrap_or_default()
             .1;
-        let task = Task::Change(volume, Change::Pull(pull.clone(), since));
+        let task = Task::Change(volume, Change::Pull(pull.clone(), since), history);
         let (sender, news) = mpsc::channel(1);
         let forward = async move {
             let end = async {
@@ -98,7 +130,7 @@ impl Pulling {
         self.task = Some(Running {
             pull: pull.clone(),
             news,
-            heard_at: Instant::now(),
+            is_obstructed: false,
             progress: None,
             _task,
         });
@@ -109,6 +141,7 @@ impl Pulling {
         if self.task.take().is_some_and(|it| it.pull.size.is_some()) {
             self.copied = Copied::Leftovers;
         }
+        self.heard_at = None;
         self.replica.iter_mut().for_each(|it| it.current = false);
     }
 
@@ -124,11 +157,15 @@ impl Pulling {
             .unwrap_or_else(|| Err(anyhow::anyhow!("the task has ended")));
         let pull = task.pull.clone();
         let has_data = matches!(news, Ok(None | Some(Report::CaughtUp)));
-        task.heard_at = Instant::now();
+
         match news {
             Ok(Some(Report::Progress(text))) => task.progress = Some(text),
             Ok(Some(Report::Copied(time))) => self.previous_pass = Some((pull.generation, time)),
-            Ok(Some(Report::Replica(replica))) => self.note_replica(replica),
+            Ok(Some(Report::Replica(replica))) => {
+                self.note_replica(replica, pull.replica.is_none())
+            }
+            Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
+            Ok(Some(Report::Obstructed)) => task.is_obstructed = true,
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
                 self.replica.iter_mut().for_each(|it| it.problem.clear());
@@ -139,7 +176,11 @@ impl Pulling {
                 self.copied = Copied::Generation(pull.generation, pull.pass);
             }
             Err(error) => {
+                let is_obstructed = task.is_obstructed;
                 self.abandon();
+                if is_obstructed {
+                    self.copied = Copied::Obstructing;
+                }
                 if pull.size.is_some() {
                     self.replica.get_or_insert_default().problem = format!("{error:#}");
                 }
@@ -150,7 +191,13 @@ impl Pulling {
     }
 
     /// A new task knows only when a snapshot was taken, and not for how long nothing was written after it.
-    fn note_replica(&mut self, mut replica: Replica) {
+    fn note_replica(&mut self, mut replica: Replica, is_from_holder: bool) {
+        if is_from_holder || self.replica.as_ref().is_none_or(|it| it.state().is_none()) {
+            // a snapshot from the future shows that the clock was set back, and may be of any age
+            let age = crate::unix_time().abs_diff(replica.complete_until);
+            self.loss.note_news(age, self.epoch.elapsed());
+        }
+        self.heard_at = is_from_holder.then(Instant::now);
         if let Some(known) = self.replica.take() {
             if known.snapshot == replica.snapshot {
                 replica.complete_until = replica.complete_until.max(known.complete_until);
@@ -160,23 +207,22 @@ impl Pulling {
         self.replica = Some(replica);
     }
 
-    /// When the replica stops being current without news.
+    /// When the holder has been silent for too long, unless that has happened.
     pub(super) fn next_check(&self) -> Option<Instant> {
-        let task = self
-            .task
-            .as_ref()
-            .filter(|_| self.replica.as_ref().is_some_and(|it| it.current))?;
-        Some(task.heard_at + CONFIRMATION_TIME)
+        self.heard_at.map(|it| it + CONFIRMATION_TIME)
     }
 
     /// Writes the record of the replica if it is outdated. At rest that never happens.
     pub(super) async fn publish(&mut self, volumes: &Volumes, name: &VolumeName) {
         if self.next_check().is_some_and(|it| it <= Instant::now()) {
+            self.heard_at = None;
             self.replica.iter_mut().for_each(|it| it.current = false);
         }
         let Ok(membership) = volumes.membership() else {
             return;
         };
+        let loss = self.loss.loss(membership.ttl);
+        self.replica.iter_mut().for_each(|it| it.loss = loss);
         let significant = self.replica.clone().map(|it| Replica {
             complete_until: if it.current {
                 Duration::ZERO

@@ -13,7 +13,7 @@ use volume_plan::Source;
 use super::command::{Process, lock, output, remove, rename, run, sync};
 use super::directory::{self, RESTORED};
 use super::freeze::{Frozen, Writer};
-use super::pool::{BACKUP_PREFIX, LIVE, Pool};
+use super::pool::{BACKUP_PREFIX, Pool};
 use super::restic::{Repository, stored_snapshot};
 use super::rsync::TIME_GRANULARITY;
 use super::{Report, ResticTask, connect, report};
@@ -84,14 +84,7 @@ fn store_snapshot(
     pool: &Pool,
 ) -> Result<String> {
     pool.delete(READING)?;
-    run!(
-        "btrfs",
-        "subvolume",
-        "snapshot",
-        "-r",
-        pool.path(LIVE),
-        pool.path(READING)
-    )?;
+    pool.capture(READING)?;
     // the task has mounts of its own, so only restic finds the snapshot at the volume's path
     run!("mount", "--bind", pool.path(READING), &place.directory)?;
     let mut restic = store(repository, parent, std::slice::from_ref(place))?;

@@ -140,21 +140,11 @@ pub(super) fn sync(path: &Path) -> Result<()> {
     synced.with_context(|| format!("cannot write {} to the disk", path.display()))
 }
 
-/// The free bytes and all bytes of the file system with `path`.
-pub(super) fn space(path: &Path) -> Result<(u64, u64)> {
-    let it = nix::sys::statvfs::statvfs(path)?;
-    Ok((
-        it.blocks_available() * it.fragment_size(),
-        it.blocks() * it.fragment_size(),
-    ))
-}
-
 /// Fails unless `bytes` fit beside `path`, with some room left for the rest of the machine.
 pub(super) fn require_space(path: &Path, bytes: u64) -> Result<()> {
-    let (free, total) = space(path)?;
-    let needed = bytes + (total / 50).min(1 << 30);
-    if bytes > 0 && needed > free {
-        let [needed, free] = [needed, free].map(|it| it >> 20);
+    let room = crate::files::space(path)?.room();
+    if bytes > room {
+        let [needed, free] = [bytes, room].map(|it| it >> 20);
         bail!(
             "too little space for {}: it needs {needed} MiB, and {free} MiB are free",
             path.display()

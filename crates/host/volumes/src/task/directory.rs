@@ -1,29 +1,47 @@
-//! Replaces, sets aside and deletes the directory of a volume.
+//! Replaces, mounts and deletes the directory of a volume.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use model::volume::{KEEP_MOVED, OldDirectory, OldKind, VolumeName};
-use volume_plan::{Claim, Reason, Source};
+use anyhow::{Context, Result, ensure};
+use model::volume::{Lineage, OldKind, State, VolumeName};
+use serde::{Deserialize, Serialize};
+use volume_plan::{Claim, Custody, Location, Reason, Source};
 
 use super::command::{create_directory, lock, remove, rename, require_space, run, sync};
 use super::pool::{LIVE, NEXT, Pool};
-use super::{Report, Upkeep, report, rsync};
+use super::{Report, Upkeep, old, report, rsync};
 use crate::files::{has_entries, survey};
+use crate::images;
 use crate::place::Place;
-use crate::unix_time;
 
 pub(super) const INCOMING: &str = "incoming";
 pub(super) const RESTORED: &str = "restored";
 
-/// An image that is fuller than this keeps nothing that was set aside.
-const CROWDED_PERCENT: u64 = 70;
-
 /// Says that the image has all that the plain directory has.
 const PACKED: &str = "packed";
+
+/// Where the machine's files stand in the history of a volume.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct History {
+    /// The lineage of the valid directory.
+    pub(crate) lineage: Lineage,
+    pub(crate) custody: Custody,
+}
+
+impl History {
+    /// The state of `live`, if that is known.
+    fn live(&self) -> Option<State> {
+        self.custody.size.and(self.custody.state())
+    }
+
+    /// The state of the plain directory, if that is known.
+    fn plain(&self) -> Option<State> {
+        self.custody.state().filter(|_| self.custody.size.is_none())
+    }
+}
 
 /// Creates the work directory, which only root can enter.
 pub(super) fn create_work(place: &Place) -> Result<&Path> {
@@ -59,31 +77,40 @@ fn create(place: &Place) -> Result<()> {
     create_directory(&place.directory, 0o755)
 }
 
-pub(super) fn install(place: &Place, claim: Claim) -> Result<()> {
+pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<()> {
     match claim.source {
-        Source::InPlace if place.directory.exists() => Ok(()),
-        Source::InPlace => create(place).and_then(|()| sync(&place.directory)),
-        Source::Incoming => replace(place, INCOMING, OldKind::Replaced),
+        // an empty directory must not take the place of one that has disappeared since the claim
+        Source::InPlace if place.directory.exists() || claim.base.is_some() => {}
+        Source::InPlace => create(place).and_then(|()| sync(&place.directory))?,
+        Source::Incoming => replace(place, INCOMING, OldKind::Replaced, history)?,
         Source::Restored if claim.reason == Reason::Copy => {
-            replace(place, RESTORED, OldKind::Moved).and_then(|()| discard(place))
+            replace(place, RESTORED, OldKind::Moved, history)?
         }
-        Source::Restored => replace(place, RESTORED, OldKind::Replaced),
+        Source::Restored => replace(place, RESTORED, OldKind::Replaced, history)?,
         Source::Replica { size } => {
             let pool = Pool::create(&place.name, size)?;
             pool.prepare_from_replica()?;
-            make_live(place, &pool).and_then(|()| mount(place, size))
+            // `live` may be from an interrupted attempt, so its state is unknown
+            return make_live(place, &pool, None).and_then(|()| mount(place, history));
         }
-        Source::Subvolume { size } => {
-            make_live(place, &Pool::create(&place.name, size)?).and_then(|()| mount(place, size))
+        Source::Subvolume { .. } => {
+            make_live(place, &Pool::require(&place.name)?, history.live())?;
+            mount(place, history)?;
         }
+    }
+    match Pool::open(&place.name)? {
+        Some(_) if claim.reason == Reason::Copy => discard(place, history),
+        // a holder deletes its snapshots when it has newer ones
+        Some(pool) => old::keep_diverged(place, &pool, &history.lineage),
+        None => Ok(()),
     }
 }
 
 /// Puts a directory from the work directory in place, unless that has happened.
-fn replace(place: &Place, source: &str, kind: OldKind) -> Result<()> {
+fn replace(place: &Place, source: &str, kind: OldKind, history: &History) -> Result<()> {
     let source = place.work.join(source);
     if source.exists() {
-        set_aside(place, kind)?;
+        set_aside(place, kind, history)?;
         create(place)?;
         rename(&source, &place.directory)?;
     }
@@ -91,62 +118,48 @@ fn replace(place: &Place, source: &str, kind: OldKind) -> Result<()> {
 }
 
 /// Lets the subvolume that was prepared take the place of the live one, unless that has happened.
-fn make_live(place: &Place, pool: &Pool) -> Result<()> {
+fn make_live(place: &Place, pool: &Pool, replaced: Option<State>) -> Result<()> {
     if pool.path(NEXT).exists() {
-        retire_live(place, pool, OldKind::Replaced)?;
+        old::keep_live(place, pool, replaced)?;
         rename(&pool.path(NEXT), &pool.path(LIVE))?;
     }
     Ok(())
 }
 
-fn retire_live(place: &Place, pool: &Pool, kind: OldKind) -> Result<()> {
-    if !pool.path(LIVE).exists() {
-        return Ok(());
-    }
+/// Takes `live` away from the volume's path.
+pub(super) fn unmount(place: &Place) -> Result<()> {
     if place.has_subvolume() {
         run!("umount", "--lazy", &place.directory)?;
     }
-    match kind {
-        // the latest snapshot has the same content
-        OldKind::Moved => pool.delete(LIVE),
-        OldKind::Replaced => {
-            let name = place.old_name(kind);
-            symlink(pool.path(&name), create_work(place)?.join(&name))?;
-            sync(&place.work)?;
-            rename(&pool.path(LIVE), &pool.path(&name))
-        }
-    }
+    Ok(())
 }
 
-pub(super) fn set_aside(place: &Place, kind: OldKind) -> Result<()> {
-    if let Some(pool) = Pool::open(&place.name)? {
-        retire_live(place, &pool, kind)?;
+/// Unmounts an image that has failed or was deleted, so that the next mount starts afresh.
+pub(super) fn release_failed_image(place: &Place) -> Result<()> {
+    let name = &place.name;
+    if images::has_failed(name) || (images::is_mounted(name) && !Pool::exists(name)) {
+        unmount(place)?;
+        Pool::release(name)?;
     }
-    set_plain_aside(place, kind)
+    Ok(())
 }
 
-/// Leaves an empty directory for podman, which cannot use a volume without one.
-fn set_plain_aside(place: &Place, kind: OldKind) -> Result<()> {
-    if !has_entries(&place.directory) {
-        return Ok(());
+pub(super) fn set_aside(place: &Place, kind: OldKind, history: &History) -> Result<()> {
+    release_failed_image(place)?;
+    match (Pool::open(&place.name)?, kind, history.live()) {
+        // the latest snapshot, or the directory that replaces it, has the same content
+        (Some(pool), OldKind::Moved, Some(_)) => unmount(place).and_then(|()| pool.delete(LIVE))?,
+        (Some(pool), _, state) => old::keep_live(place, &pool, state)?,
+        (None, ..) => {}
     }
-    require_replaceable(place)?;
-    let superseded = place.old_directories().into_iter();
-    let superseded =
-        Vec::from_iter(superseded.filter(|it| it.kind == kind && kind == OldKind::Moved));
-    rename(
-        &place.directory,
-        &create_work(place)?.join(place.old_name(kind)),
-    )?;
-    if matches!(place.name, VolumeName::Podman(_)) {
-        create_directory(&place.directory, 0o755)?;
-    }
-    superseded.iter().try_for_each(|it| remove_old(place, it))
+    let kind = history.plain().map_or(OldKind::Replaced, |_| kind);
+    old::keep_plain(place, kind, history.plain(), &history.lineage)
 }
 
-pub(super) fn discard(place: &Place) -> Result<()> {
+pub(super) fn discard(place: &Place, history: &History) -> Result<()> {
     remove(&place.work.join(INCOMING))?;
     if let Some(pool) = Pool::open(&place.name)? {
+        old::keep_diverged(place, &pool, &history.lineage)?;
         pool.delete_snapshots()?;
         pool.remove_if_unused()?;
     }
@@ -164,39 +177,52 @@ pub(super) fn pack(place: &Place, size: u64) -> Result<()> {
     );
     let pool = Pool::create(&place.name, size)?;
     pool.prepare_from_directory(&place.directory)?;
-    make_live(place, &pool)?;
+    make_live(place, &pool, None)?;
     Ok(fs::write(create_work(place)?.join(PACKED), "")?)
 }
 
-pub(super) fn mount(place: &Place, size: u64) -> Result<()> {
-    let path = place.directory.display();
-    ensure!(
-        Pool::exists(&place.name),
-        "the image of {path} has disappeared"
-    );
-    let pool = Pool::create(&place.name, size)?;
+pub(super) fn mount(place: &Place, history: &History) -> Result<()> {
+    release_failed_image(place)?;
+    let pool = Pool::require(&place.name)?;
     if place.has_subvolume() {
         return Ok(());
     }
     let mark = place.work.join(PACKED);
-    set_plain_aside(
-        place,
-        if mark.exists() {
-            OldKind::Moved
-        } else {
-            OldKind::Replaced
-        },
-    )?;
+    let (kind, state) = match history.live().filter(|_| mark.exists()) {
+        // it is from before the first snapshot
+        Some(live) => (OldKind::Moved, Some(live.at(0))),
+        None => (OldKind::Replaced, history.plain()),
+    };
+    old::keep_plain(place, kind, state, &history.lineage)?;
     remove(&mark)?;
     create(place)?;
     pool.mount_live(&place.directory)
 }
 
-pub(super) fn unpack(place: &Place) -> Result<()> {
+/// Moves the empty mount point as systemd moves a state directory. systemd cannot rename a mount.
+pub(super) fn relocate(place: &Place) -> Result<()> {
+    let target = place.counterpart().context("it is no state directory")?;
+    ensure!(
+        target.is_symlink() || !has_entries(&target),
+        "{} is in the way; move it away",
+        target.display()
+    );
+    unmount(place)?;
+    if target.is_symlink() {
+        fs::remove_file(&target)?;
+    }
+    create_directory(&target, 0o755)?;
+    let removed = fs::remove_dir(&place.directory);
+    removed.with_context(|| format!("cannot remove {}", place.directory.display()))?;
+    Pool::require(&place.name)?.mount_live(&target)
+}
+
+/// Makes the directory `restored` a copy of another one.
+pub(super) fn copy_to_restored(place: &Place, source: &Path) -> Result<()> {
     let restored = create_work(place)?.join(RESTORED);
     remove(&restored)?;
-    require_space(&place.work, survey(&place.directory, Duration::MAX)?.bytes)?;
-    rsync::copy_locally(&place.directory, &restored)
+    require_space(&place.work, survey(source, Duration::MAX)?.bytes)?;
+    rsync::copy_locally(source, &restored)
 }
 
 /// Returns the source of a claim on the directory `restored`. A volume in an image gets it there.
@@ -211,21 +237,22 @@ pub(super) fn offer_restored(place: &Place) -> Result<Source> {
 }
 
 pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
-    let old = place.old_directories();
     match upkeep {
-        Upkeep::FindData => report(&find_data(place, old.last())?),
+        Upkeep::Inspect => {
+            Pool::open(&place.name)?.map_or(Ok(()), |it| report(&Report::Found(it.replica()?)))
+        }
+        Upkeep::Prepare(location) => {
+            report(&Report::Prepared(prepare(place, &location)?, String::new()))
+        }
         Upkeep::PrepareEmpty => {
             require_replaceable(place)?;
             let restored = create_work(place)?.join(RESTORED);
             remove(&restored)?;
             create_directory(&restored, 0o755)?;
-            report(&Report::Prepared(
-                offer_restored(place)?,
-                "without data".to_owned(),
-            ))
+            report(&Report::Prepared(offer_restored(place)?, String::new()))
         }
         Upkeep::MakeRoom => Pool::open(&place.name)?.map_or(Ok(()), |pool| {
-            make_room(place, &pool)?;
+            old::make_room(place, &pool)?;
             let _lock = lock(&place.name)?;
             if pool.has_abandoned_snapshot()? {
                 pool.free_space()
@@ -234,83 +261,53 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
             }
         }),
         Upkeep::Remove => remove_all(place),
-        Upkeep::RemoveOld => old.iter().try_for_each(|it| remove_old(place, it)),
-        Upkeep::Expire => old
-            .iter()
-            .filter(|it| has_expired(it))
-            .try_for_each(|it| remove_old(place, it)),
-    }
-}
-
-/// Moves what was set aside out of an image that is getting full, if the machine has room for it.
-pub(super) fn make_room(place: &Place, pool: &Pool) -> Result<()> {
-    for old in place
-        .old_directories()
-        .iter()
-        .filter(|it| Path::new(&it.path).is_symlink())
-    {
-        let (copy, bytes) = (
-            place.work.join("copying"),
-            survey(old.path.as_ref(), Duration::MAX)?.bytes,
-        );
-        remove(&copy)?;
-        if pool.usage()? > CROWDED_PERCENT && require_space(&place.work, bytes).is_ok() {
-            rsync::copy_locally(old.path.as_ref(), &copy)?;
-            rename(&copy, &place.work.join(place.old_name(old.kind)))?;
-            remove_old(place, old)?;
+        Upkeep::RemoveOld => {
+            let all = place.old_directories();
+            let is_in_image = all.iter().any(|it| Path::new(&it.path).is_symlink());
+            all.iter().try_for_each(|it| old::remove(place, it))?;
+            if is_in_image {
+                Pool::require(&place.name)?.remove_if_unused()
+            } else {
+                Ok(())
+            }
+        }
+        Upkeep::Expire(expired) => {
+            let mut all = place
+                .old_directories()
+                .into_iter()
+                .filter(|it| expired.contains(it));
+            all.try_for_each(|it| old::remove(place, &it))
         }
     }
-    Ok(())
 }
 
-/// Whether the time of a directory that was set aside has come.
-pub(crate) fn has_expired(old: &OldDirectory) -> bool {
-    old.kind == OldKind::Moved && old.since + KEEP_MOVED.as_secs() <= unix_time().as_secs()
-}
-
-fn find_data(place: &Place, old: Option<&OldDirectory>) -> Result<Report> {
-    let date = |seconds: u64| crate::backup::date(seconds);
-    if has_entries(&place.directory) {
-        return Ok(Report::Prepared(
-            Source::InPlace,
-            "with its directory".to_owned(),
-        ));
-    }
-    if let Some(pool) = Pool::open(&place.name)?
-        && let Some(snapshot) = pool.snapshots()?.last()
-    {
-        let text = format!("with the replica of {}", date(snapshot.time().as_secs()));
-        return Ok(Report::Prepared(
-            Source::Replica { size: pool.size()? },
-            text,
-        ));
-    }
-    let Some(old) = old else {
-        bail!(
-            "the machine has no data of {}; select another one with --machine",
-            place.name
-        );
-    };
-    let restored = place.work.join(RESTORED);
-    remove(&restored)?;
-    require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes)?;
-    rsync::copy_locally(old.path.as_ref(), &restored)?;
-    let text = format!(
-        "with the directory that was set aside on {}",
-        date(old.since)
+/// Returns the source of a claim on a state that the machine has.
+fn prepare(place: &Place, location: &Location) -> Result<Source> {
+    let missing = format!(
+        "the machine has no data of {}; select another one with --machine",
+        place.name
     );
-    Ok(Report::Prepared(offer_restored(place)?, text))
-}
-
-fn remove_old(place: &Place, old: &OldDirectory) -> Result<()> {
-    let path = Path::new(&old.path);
-    if path.is_symlink()
-        && let Some(pool) = Pool::open(&place.name)?
-    {
-        pool.delete(&path.file_name().unwrap_or_default().to_string_lossy())?;
-        pool.remove_if_unused()?;
+    let pool = Pool::open(&place.name)?;
+    match location {
+        Location::Directory => {
+            ensure!(
+                has_entries(&place.directory) || place.has_subvolume(),
+                missing
+            );
+            Ok(Source::InPlace)
+        }
+        Location::Replica => {
+            let pool = pool.filter(|it| it.snapshots().is_ok_and(|all| !all.is_empty()));
+            Ok(Source::Replica {
+                size: pool.context(missing)?.size()?,
+            })
+        }
+        Location::Old(old) => {
+            ensure!(place.old_directories().contains(old), missing);
+            copy_to_restored(place, old.path.as_ref())?;
+            offer_restored(place)
+        }
     }
-    remove(path)
 }
 
 fn remove_all(place: &Place) -> Result<()> {
@@ -339,8 +336,7 @@ fn remove_all(place: &Place) -> Result<()> {
         VolumeName::Podman(name) => run!("podman", "volume", "rm", "--force", name).map(drop),
         VolumeName::Path(path) => remove(&place.directory).and_then(|()| {
             // the link of `DynamicUser=`
-            let is_link = place.directory.starts_with("/var/lib/private");
-            if is_link {
+            if place.is_private() {
                 remove(path.as_ref())
             } else {
                 Ok(())

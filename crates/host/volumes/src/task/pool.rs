@@ -9,10 +9,10 @@
 //! | `next` | is about to become `live` |
 //! | `snapshots/GENERATION-TIME` | see `snapshots` |
 //! | `backup-ID` | the content of the latest backup |
-//! | `replaced-TIME` | an earlier `live` |
+//! | `replaced-TIME` | an earlier `live`, or a snapshot that has diverged |
 
-use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -20,8 +20,8 @@ use model::volume::VolumeName;
 
 use super::command::{command, create_directory, output, remove, rename, require_space, run, sync};
 use super::rsync;
-
-const DIRECTORY: &str = "/var/lib/fleet-volumes";
+use crate::files::space;
+use crate::images::{self, DIRECTORY};
 
 pub(super) const LIVE: &str = "live";
 pub(super) const NEXT: &str = "next";
@@ -41,6 +41,8 @@ pub(super) struct Pool {
 
 /// Fails if the machine cannot mount an image with btrfs.
 pub(super) fn probe() -> Result<()> {
+    // for the images of 1.3.0; a new image is not created if this fails
+    let _ = close_directory();
     ensure!(Path::new("/dev/loop-control").exists(), "no loop devices");
     if !fs::read_to_string("/proc/filesystems")?.contains("btrfs") {
         run!("modprobe", "--dry-run", "btrfs")?;
@@ -48,12 +50,17 @@ pub(super) fn probe() -> Result<()> {
     Ok(())
 }
 
+/// Keeps other users away from the images. The top directory of a new disk is open to all.
+fn close_directory() -> Result<()> {
+    let closed = fs::set_permissions(DIRECTORY, Permissions::from_mode(0o700));
+    closed.with_context(|| format!("cannot change the mode of {DIRECTORY}"))
+}
+
 impl Pool {
     fn of(volume: &VolumeName) -> Pool {
-        let root = Path::new(DIRECTORY).join(volume.file_name());
         Pool {
-            image: root.with_extension("img"),
-            root,
+            image: images::file(volume),
+            root: images::root(volume),
         }
     }
 
@@ -73,31 +80,50 @@ impl Pool {
         Ok(Some(pool))
     }
 
-    /// Creates the image of a volume or lets it grow, and mounts it.
+    /// Creates the image of a volume unless it exists, and mounts it. An image that cannot grow to the
+    /// size keeps working; the machine's inventory shows what it lacks.
     pub(super) fn create(volume: &VolumeName, size: u64) -> Result<Pool> {
-        let pool = Pool::of(volume);
-        if !pool.image.exists() {
-            pool.format(size)?;
+        if !Pool::exists(volume) {
+            Pool::release(volume)?;
+            Pool::of(volume).format(size)?;
         }
-        if pool.device().is_none() {
-            pool.mount()?;
-        }
-        if pool.size()? < size {
-            reserve(&pool.image, size - pool.size()?, size)?;
-        }
-        let device = pool.device().context("its image is not mounted")?;
-        if super::command::space(&pool.root)?.1 + (1 << 20) < pool.size()? {
-            run!("losetup", "--set-capacity", device)?;
-            run!("btrfs", "filesystem", "resize", "max", &pool.root)?;
-        }
+        let pool = Pool::require(volume)?;
+        let _ = pool.grow(size);
         create_directory(&pool.path(super::snapshots::DIRECTORY), 0o700)?;
         Ok(pool)
+    }
+
+    /// Mounts the image of a volume.
+    pub(super) fn require(volume: &VolumeName) -> Result<Pool> {
+        Pool::open(volume)?.context("its image has disappeared")
+    }
+
+    /// Unmounts an image that has failed or was deleted.
+    pub(super) fn release(volume: &VolumeName) -> Result<()> {
+        if images::is_mounted(volume) {
+            run!("umount", "--lazy", images::root(volume))?;
+        }
+        Ok(())
+    }
+
+    /// Lets the image have at least a size, and its file system fill it.
+    pub(super) fn grow(&self, size: u64) -> Result<()> {
+        if self.size()? < size {
+            reserve(&self.image, size - self.size()?, size)?;
+        }
+        let device = self.device().context("its image is not mounted")?;
+        if space(&self.root)?.total + (1 << 20) < self.size()? {
+            run!("losetup", "--set-capacity", device)?;
+            run!("btrfs", "filesystem", "resize", "max", &self.root)?;
+        }
+        Ok(())
     }
 
     fn format(&self, size: u64) -> Result<()> {
         create_directory(DIRECTORY.as_ref(), 0o700)?;
         let new = self.image.with_extension("new");
-        File::create(&new)?;
+        close_directory()?;
+        File::create(&new)?.set_permissions(Permissions::from_mode(0o600))?;
         // only btrfs below the image knows this attribute; without it, the reservation would not last
         let _ = run!("chattr", "+C", &new);
         let mut mkfs = command!(
@@ -134,7 +160,12 @@ impl Pool {
         );
         // the device then goes away with its last user
         run!("losetup", "--detach", device)?;
-        mounted.map(drop)
+        mounted.map(drop).with_context(|| {
+            format!(
+                "cannot mount {}; if it is damaged, move it away",
+                self.image.display()
+            )
+        })
     }
 
     /// Mounts `live` at the directory of the volume.
@@ -174,14 +205,6 @@ impl Pool {
         Ok(names.filter(|it| it.starts_with(prefix)).collect())
     }
 
-    /// Deletes a subvolume, if it exists.
-    pub(super) fn delete(&self, name: &str) -> Result<()> {
-        if self.path(name).exists() {
-            run!("btrfs", "subvolume", "delete", self.path(name))?;
-        }
-        Ok(())
-    }
-
     /// Makes `next` a writable snapshot of a subvolume.
     pub(super) fn prepare_from(&self, name: &str) -> Result<()> {
         self.delete(NEXT)?;
@@ -198,13 +221,13 @@ impl Pool {
     /// Makes `next` the newest snapshot, from which the previous holder continues when it returns.
     pub(super) fn prepare_from_replica(&self) -> Result<()> {
         self.renew_pins()?;
-        self.prepare_from(
-            &self
-                .snapshots()?
-                .pop()
-                .context("its replica has disappeared")?
-                .path(),
-        )
+        let newest = self
+            .snapshots()?
+            .pop()
+            .context("its replica has disappeared")?;
+        self.prepare_from(&newest.path())?;
+        self.note(newest).owners.apply(&self.path(NEXT))?;
+        sync(&self.root)
     }
 
     /// Makes `next` a copy of a directory. It shares the blocks that the newest snapshot has too.

@@ -4,109 +4,150 @@ use std::io::{BufRead, Read, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
-use model::volume::Replica;
+use anyhow::{Context, Result, bail};
+use model::volume::{Lineage, Replica};
 use volume_plan::{Pass, Pull};
 
 use super::command::{Process, command, sync};
 use super::connect::{self, Connection};
-use super::directory::make_room;
+use super::old;
 use super::pool::Pool;
 use super::send::{FULL, INTERVAL, Message};
-use super::snapshots::{self, Snapshot};
+use super::snapshots::{self, Note, Snapshot};
 use super::{Report, read_line, report, write_line};
 use crate::place::Place;
 use crate::sessions::{Reading, Session};
 use crate::unix_time;
 
-/// A full copy needs the space of the old snapshots if these take more percent of the image.
-const MAX_USAGE_BESIDE_COPY: u64 = 40;
+struct Receiver<'a> {
+    place: &'a Place,
+    pool: Pool,
+    pull: &'a Pull,
+    /// The lineage of the holder's directory.
+    lineage: &'a Lineage,
+    /// The newest snapshot, and until when it is known to have all writes.
+    confirmed: Option<(Snapshot, Duration)>,
+}
 
 /// Keeps this machine's replica up to date. It returns only after a final pass.
-pub(super) fn replicate(place: &Place, pull: &Pull, size: u64) -> Result<()> {
+pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64) -> Result<()> {
+    super::directory::release_failed_image(place)?;
     let pool = Pool::create(&place.name, size)?;
+    // a holder that has lost its notes still has its directory
+    old::keep_live(place, &pool, None)?;
+    let parents = pool.snapshots()?;
+    let mut receiver = Receiver {
+        place,
+        pool,
+        pull,
+        lineage,
+        confirmed: None,
+    };
     let is_full =
         |error: &anyhow::Error| error.is::<Rejected>() && format!("{error:#}").contains("No space");
-    let mut confirmed = None;
-    let result = match follow(place, &pool, pull, &pool.snapshots()?, &mut confirmed) {
+    let result = match receiver.follow(&parents) {
         // the same difference would fail again
-        Err(error) if error.is::<Rejected>() && !is_full(&error) => {
-            follow(place, &pool, pull, &[], &mut confirmed)
+        Err(error) if error.is::<Rejected>() && (pull.may_drop || !is_full(&error)) => {
+            receiver.follow(&[])
         }
         result => result,
     };
+    let pool = &receiver.pool;
     // at rest nothing is written, so the disk learns only now how long the replica was current
-    if let Some((snapshot, time)) = confirmed.filter(|it| pool.path(&it.0.path()).exists()) {
-        pool.confirm(snapshot, time)?;
+    if let Some((snapshot, time)) = receiver.confirmed {
+        // in a full image, the replica only seems older
+        let _ = pool.accept(snapshot, &pool.note(snapshot), time);
     }
-    result.map_err(|error| {
-        if is_full(&error) {
-            anyhow!(FULL)
-        } else {
-            error
-        }
-    })
+    if result.as_ref().is_err_and(is_full) {
+        old::move_out_of_image(place)?;
+        pool.free_space_beside(pool.snapshots()?.pop())?;
+        report(&Report::Obstructed)?;
+        bail!(FULL);
+    }
+    result
 }
 
-/// `parents` are the snapshots to which the holder may send a difference.
-fn follow(
-    place: &Place,
-    pool: &Pool,
-    pull: &Pull,
-    parents: &[Snapshot],
-    confirmed: &mut Option<(Snapshot, Duration)>,
-) -> Result<()> {
-    pool.delete_incomplete_snapshots()?;
-    let present = pool.snapshots()?.pop();
-    report_replica(
-        present,
-        present
-            .map(|it| pool.complete_until(it))
-            .unwrap_or_default(),
-        false,
-    )?;
-    make_room(place, pool)?;
-    let (volume, generation) = (place.name.clone(), pull.generation);
-    let session = match pull.replica {
-        Some(_) => Session::Replica(volume, generation),
-        None => Session::Read {
-            volume,
-            generation,
-            pass: pull.pass,
-            reading: Reading::Snapshots,
-        },
-    };
-    let mut sender = connect::open(pull.replica.as_ref().unwrap_or(&pull.from), &session)?;
-    write_line(sender.get_mut(), &parents)?;
-    loop {
-        let (newest, complete_until, is_current) = match read_message(&mut sender)? {
-            Message::Begin {
-                snapshot,
-                is_incremental,
-            } => {
-                // without the holder, no replica is given up
-                let is_spare = !is_incremental && pull.replica.is_none();
-                if is_spare && pool.usage()? > MAX_USAGE_BESIDE_COPY {
-                    report_replica(None, Duration::ZERO, false)?;
-                    pool.free_space()?;
+impl Receiver<'_> {
+    /// `parents` are the snapshots to which the holder may send a difference.
+    fn follow(&mut self, parents: &[Snapshot]) -> Result<()> {
+        self.pool.delete_incomplete_snapshots()?;
+        report(&Report::Found(self.pool.replica()?))?;
+        old::make_room(self.place, &self.pool)?;
+        let mut sender = self.connect()?;
+        write_line(sender.get_mut(), &parents)?;
+        loop {
+            let (newest, complete_until, current) = match read_message(&mut sender)? {
+                Message::Begin {
+                    snapshot,
+                    is_incremental,
+                    has_diverged,
+                    owners,
+                } => {
+                    self.keep_diverged((!has_diverged).then_some(snapshot))?;
+                    if !is_incremental && self.pull.may_drop {
+                        self.drop_snapshots()?;
+                    }
+                    let time = receive_snapshot(&self.pool, &mut sender)?;
+                    let note = Note {
+                        of: self.lineage.tip(),
+                        owners,
+                        ..Note::default()
+                    };
+                    self.pool.accept(snapshot, &note, time).context(Rejected)?;
+                    self.pool.pin_only(self.pull.from.as_str(), snapshot)?;
+                    write_line(sender.get_mut(), &[snapshot])?;
+                    (snapshot, time, false)
                 }
-                let time = receive_snapshot(pool, snapshot, &mut sender)?;
-                pool.pin_only(pull.from.as_str(), snapshot)?;
-                write_line(sender.get_mut(), &[snapshot])?;
-                (snapshot, time, false)
+                Message::Unchanged(snapshot) => {
+                    self.keep_diverged(Some(snapshot))?;
+                    (snapshot, unix_time(), true)
+                }
+                Message::End(_) | Message::Failed(_) => bail!("malformed message"),
+            };
+            self.confirmed = Some((newest, complete_until));
+            // a failover takes the snapshot with the highest name, which may have been a diverged one
+            self.pool.prune(newest)?;
+            let replica = Replica::of(self.pool.state(newest), complete_until);
+            report(&Report::Replica(Replica { current, ..replica }))?;
+            if unix_time().saturating_sub(complete_until) < 10 * INTERVAL {
+                report(&Report::CaughtUp)?;
             }
-            Message::Unchanged(snapshot) => (snapshot, unix_time(), true),
-            Message::End(_) | Message::Failed(_) => bail!("malformed message"),
-        };
-        *confirmed = Some((newest, complete_until));
-        report_replica(Some(newest), complete_until, is_current)?;
-        if unix_time().saturating_sub(complete_until) < 10 * INTERVAL {
-            report(&Report::CaughtUp)?;
+            if self.pull.pass == Pass::Final {
+                return Ok(());
+            }
         }
-        pool.prune(newest)?;
-        if pull.pass == Pass::Final {
-            return Ok(());
+    }
+
+    fn connect(&self) -> Result<Connection> {
+        let Pull {
+            generation, pass, ..
+        } = *self.pull;
+        let (volume, reading) = (self.place.name.clone(), Reading::Snapshots);
+        match &self.pull.replica {
+            Some(replica) => connect::open(replica, &Session::Replica(volume, generation)),
+            None => connect::open(
+                &self.pull.from,
+                &Session::Read {
+                    volume,
+                    generation,
+                    pass,
+                    reading,
+                },
+            ),
         }
+    }
+
+    /// Sets the newest snapshot aside, unless `successor` descends from it.
+    fn keep_diverged(&self, successor: Option<Snapshot>) -> Result<()> {
+        let lineage = successor.map(|it| self.lineage.of(self.lineage.tip().at(it.number)));
+        old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
+    }
+
+    fn drop_snapshots(&mut self) -> Result<()> {
+        self.confirmed = None;
+        report(&Report::Found(Replica::default()))?;
+        old::move_out_of_image(self.place)?;
+        self.pool.free_space()
     }
 }
 
@@ -118,7 +159,7 @@ fn read_message(sender: &mut impl BufRead) -> Result<Message> {
 }
 
 /// Returns the time before which the snapshot has all writes, on this machine's clock.
-fn receive_snapshot(pool: &Pool, snapshot: Snapshot, sender: &mut Connection) -> Result<Duration> {
+fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
     let mut receive = command!(
         "btrfs",
         "--quiet",
@@ -146,16 +187,21 @@ fn receive_snapshot(pool: &Pool, snapshot: Snapshot, sender: &mut Connection) ->
         }
     }
     drop(stream);
-    let Message::End(age) = read_message(sender)? else {
-        bail!("malformed message");
+    let age = match read_line(sender)? {
+        Message::End(age) => age,
+        Message::Failed(problem) => {
+            // `btrfs receive` must have ended before its subvolume is deleted
+            let _ = process.finish(0);
+            return Err(anyhow::anyhow!("it was not sent: {problem}").context(Rejected));
+        }
+        _ => bail!("malformed message"),
     };
     let time = unix_time().saturating_sub(age);
     process.finish(0).context(Rejected)?;
-    sync(&pool.path(""))?;
-    pool.confirm(snapshot, time).map(|()| time)
+    sync(&pool.path("")).context(Rejected).map(|()| time)
 }
 
-/// `btrfs receive` has failed.
+/// `btrfs send` or `btrfs receive` has failed.
 #[derive(Debug)]
 struct Rejected;
 
@@ -163,18 +209,4 @@ impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("cannot store a snapshot")
     }
-}
-
-fn report_replica(
-    snapshot: Option<Snapshot>,
-    complete_until: Duration,
-    current: bool,
-) -> Result<()> {
-    report(&Report::Replica(Replica {
-        generation: snapshot.map_or(0, |it| it.generation),
-        snapshot: snapshot.map_or(0, |it| it.number),
-        complete_until,
-        current,
-        problem: String::new(),
-    }))
 }

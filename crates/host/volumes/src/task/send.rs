@@ -9,16 +9,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use model::MachineId;
-use model::volume::VolumeName;
+use model::volume::{State, VolumeName};
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
+use volume_plan::space::Pressure;
 
 use super::command::{Process, command, lock};
 use super::connect;
-use super::pool::Pool;
+use super::owners::Owners;
+use super::pool::{LIVE, Pool};
 use super::snapshots::Snapshot;
 use super::{read_line, write_line};
-use crate::place::{FULL_PERCENT, Place};
+use crate::place::Volume;
 use crate::unix_time;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +38,11 @@ pub(super) enum Message {
     Begin {
         snapshot: Snapshot,
         is_incremental: bool,
+        /// Whether the replica's newest snapshot is one that the holder should know, and does not.
+        #[serde(default)]
+        has_diverged: bool,
+        #[serde(default)]
+        owners: Owners,
     },
     /// The stream was complete. The snapshot has this age.
     End(Duration),
@@ -47,7 +54,7 @@ pub(super) enum Message {
 /// Serves [`Session::Replica`](crate::Session::Replica). It takes no lock: this machine's own pull
 /// has that.
 pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
-    let pool = Pool::open(volume)?.context("its image has disappeared")?;
+    let pool = Pool::require(volume)?;
     let newest = pool.snapshots()?.pop();
     let newest = newest
         .filter(|it| it.generation == generation)
@@ -59,6 +66,7 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
             &pool,
             newest,
             common_parent(&pool, &theirs, newest)?,
+            false,
             &mut output,
         )?;
         let age = unix_time().saturating_sub(pool.complete_until(newest));
@@ -69,14 +77,14 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
 }
 
 /// Serves [`Reading::Snapshots`](crate::sessions::Reading::Snapshots).
-pub(super) fn follow(place: &Place, generation: u64, pass: Pass, to: &MachineId) -> Result<()> {
-    let pool = Pool::open(&place.name)?.context("its image has disappeared")?;
+pub(super) fn follow(volume: &Volume, held: State, pass: Pass, to: &MachineId) -> Result<()> {
+    let pool = Pool::require(&volume.name)?;
     let mut output = connect::accept()?;
     let theirs = read_line(&mut io::stdin().lock())?;
     let mut sender = Sender {
-        place,
+        volume,
         pool,
-        generation,
+        held,
         pass,
         to,
         theirs,
@@ -95,9 +103,9 @@ pub(super) fn follow(place: &Place, generation: u64, pass: Pass, to: &MachineId)
 }
 
 struct Sender<'a> {
-    place: &'a Place,
+    volume: &'a Volume,
     pool: Pool,
-    generation: u64,
+    held: State,
     pass: Pass,
     to: &'a MachineId,
     /// The snapshots that the replica has, the oldest first.
@@ -108,10 +116,11 @@ struct Sender<'a> {
 
 impl Sender<'_> {
     fn round(&mut self, output: &mut impl Write) -> Result<()> {
-        let lock = lock(&self.place.name)?;
+        let lock = lock(&self.volume.name)?;
         let (snapshot, has_all_writes) = self.latest()?;
         let parent = common_parent(&self.pool, &self.theirs, snapshot)?;
-        if parent != Some(snapshot) {
+        let has_diverged = self.has_diverged()?;
+        if parent != Some(snapshot) && !has_diverged {
             self.pool.pin(
                 self.to.as_str(),
                 &Vec::from_iter(parent.into_iter().chain([snapshot])),
@@ -126,16 +135,41 @@ impl Sender<'_> {
             return write_line(output, &Message::Unchanged(snapshot));
         }
         let checked = Instant::now();
-        send_snapshot(&self.pool, snapshot, parent, output)?;
+        send_snapshot(&self.pool, snapshot, parent, has_diverged, output)?;
         let age = if has_all_writes {
             checked.elapsed()
         } else {
-            unix_time().saturating_sub(snapshot.time())
+            unix_time().saturating_sub(self.pool.complete_until(snapshot))
         };
         write_line(output, &Message::End(age))?;
         self.theirs = read_line(&mut io::stdin().lock())?;
         self.pool.pin(self.to.as_str(), &[snapshot]);
         Ok(())
+    }
+
+    /// Whether the replica has a snapshot of this generation that the holder has never sent. The
+    /// holder's disk has then returned to an earlier state, as after the rollback of a virtual machine.
+    fn has_diverged(&self) -> Result<bool> {
+        let (ours, sent) = (
+            self.pool.snapshots()?,
+            self.pool.last_sent(self.to.as_str()),
+        );
+        let theirs = self
+            .theirs
+            .last()
+            .filter(|it| it.generation == self.held.generation && !ours.contains(it));
+        Ok(theirs
+            .zip(sent)
+            .is_some_and(|(theirs, sent)| *theirs > sent))
+    }
+
+    fn take_snapshot(&self) -> Result<Snapshot> {
+        let owners = if self.volume.layout.is_for_container {
+            Owners::default()
+        } else {
+            Owners::of_machine(&self.pool.path(LIVE))?
+        };
+        self.pool.take_snapshot(self.held, owners, &self.theirs)
     }
 
     /// Returns the snapshot for this round, and whether it was just found to have all writes. The sessions
@@ -145,10 +179,10 @@ impl Sender<'_> {
             .pool
             .snapshots()?
             .pop()
-            .filter(|it| it.generation == self.generation);
+            .filter(|it| it.generation == self.held.generation);
         if let Some(last) = last {
             let is_fresh = unix_time()
-                .checked_sub(last.time())
+                .checked_sub(self.pool.complete_until(last))
                 .is_some_and(|age| age < SHARED_FOR);
             if is_fresh && self.pass == Pass::Live && !self.theirs.contains(&last) {
                 return Ok((last, false));
@@ -161,13 +195,11 @@ impl Sender<'_> {
                 return Ok((last, true));
             }
         }
-        let snapshot = self.pool.take_snapshot(self.generation).or_else(|error| {
-            ensure!(self.pool.usage()? >= FULL_PERCENT, error);
+        let snapshot = self.take_snapshot().or_else(|error| {
+            ensure!(self.pool.pressure()? == Pressure::Full, error);
             // the old snapshots may be what fills the image
             self.pool.free_space()?;
-            self.pool
-                .take_snapshot(self.generation)
-                .map_err(|_| anyhow!(FULL))
+            self.take_snapshot().map_err(|_| anyhow!(FULL))
         });
         Ok((snapshot?, false))
     }
@@ -185,6 +217,7 @@ fn send_snapshot(
     pool: &Pool,
     snapshot: Snapshot,
     parent: Option<Snapshot>,
+    has_diverged: bool,
     output: &mut impl Write,
 ) -> Result<()> {
     let is_incremental = parent.is_some();
@@ -193,6 +226,8 @@ fn send_snapshot(
         &Message::Begin {
             snapshot,
             is_incremental,
+            has_diverged,
+            owners: pool.note(snapshot).owners,
         },
     )?;
     let mut send = command!("btrfs", "--quiet", "send");

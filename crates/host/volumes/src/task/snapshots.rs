@@ -2,19 +2,24 @@
 //!
 //! After a power cut, btrfs may show a received snapshot whose files are empty. So a snapshot counts only
 //! when its file `NAME.ok` exists, which is created after all of it is on the disk. The time of that
-//! file says how recent the snapshot is known to be.
+//! file says how recent the snapshot is known to be, and its content is a [`Note`].
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
+use model::volume::{Replica, State};
 use serde::{Deserialize, Serialize};
+use volume_plan::space::Pressure;
 
-use super::command::{command, output, run, space, sync};
-use super::pool::{BACKUP_PREFIX, LIVE, Pool};
+use super::command::{command, output, run, sync};
+use super::owners::Owners;
+use super::pool::{BACKUP_PREFIX, Pool};
+use crate::files::space;
 use crate::unix_time;
 
 pub(super) const DIRECTORY: &str = "snapshots";
@@ -25,14 +30,24 @@ const PIN_PREFIX: &str = "pin-";
 /// Snapshots stay for this long, so that two replicas have one in common after a failover.
 const KEEP_RECENT: Duration = Duration::from_secs(5);
 
-/// How long the snapshots of an absent machine stay; the second time holds when space is short.
-const KEEP_PINNED: [Duration; 2] = [Duration::from_secs(24 * 3600), Duration::from_secs(60)];
+/// What a machine knows of a snapshot beside its name. 1.3.0 wrote no notes.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Note {
+    /// Its generation.
+    pub(super) of: State,
+    /// The accounts of its holder.
+    pub(super) owners: Owners,
+    /// On the holder: the result of [`Pool::capture`].
+    pub(super) nested_changes: u64,
+}
 
 /// The name of a snapshot. A later one is greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Snapshot {
     pub(super) generation: u64,
-    /// The holder's time just before it, in milliseconds since the Unix epoch.
+    /// The holder's time just before it, in milliseconds since the Unix epoch. If the clock was set
+    /// back, it is one more than the previous number.
     pub(super) number: u64,
 }
 
@@ -81,15 +96,43 @@ impl Pool {
         self.path(&format!("{}.ok", snapshot.path()))
     }
 
-    /// Lets a snapshot count that is on the disk, and notes the time before which it has all writes.
-    pub(super) fn confirm(&self, snapshot: Snapshot, complete_until: Duration) -> Result<()> {
-        let mark = File::create(self.mark(snapshot)).and_then(|mark| {
-            mark.set_modified(SystemTime::UNIX_EPOCH + complete_until)?;
-            mark.sync_all()
+    /// Lets a snapshot count that is on the disk.
+    pub(super) fn accept(
+        &self,
+        snapshot: Snapshot,
+        note: &Note,
+        complete_until: Duration,
+    ) -> Result<()> {
+        let (mark, note) = (self.mark(snapshot), serde_json::to_vec(note)?);
+        let new = mark.with_file_name("new");
+        let written = File::create(&new).and_then(|mut file| {
+            file.write_all(&note)?;
+            file.set_modified(SystemTime::UNIX_EPOCH + complete_until)?;
+            fs::rename(&new, &mark)?;
+            file.sync_all()
         });
-        mark.context("cannot record a snapshot")
+        written.context("cannot record a snapshot")
     }
 
+    pub(super) fn note(&self, snapshot: Snapshot) -> Note {
+        serde_json::from_slice(&fs::read(self.mark(snapshot)).unwrap_or_default())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn state(&self, snapshot: Snapshot) -> State {
+        State {
+            generation: snapshot.generation,
+            ..self.note(snapshot).of.at(snapshot.number)
+        }
+    }
+
+    /// Describes the newest snapshot.
+    pub(super) fn replica(&self) -> Result<Replica> {
+        let describe = |it| Replica::of(self.state(it), self.complete_until(it));
+        Ok(self.snapshots()?.pop().map(describe).unwrap_or_default())
+    }
+
+    /// The time before which a snapshot has all writes.
     pub(super) fn complete_until(&self, snapshot: Snapshot) -> Duration {
         let noted = fs::metadata(self.mark(snapshot)).and_then(|it| it.modified());
         noted.map_or(snapshot.time(), crate::since_epoch)
@@ -97,7 +140,8 @@ impl Pool {
 
     /// Whether a snapshot holds deleted data although no replica has asked for a new one lately.
     pub(super) fn has_abandoned_snapshot(&self) -> Result<bool> {
-        let is_old = |it: &Snapshot| it.time() + KEEP_PINNED[1] < unix_time();
+        let is_old =
+            |it: &Snapshot| self.complete_until(*it) + Pressure::Full.pin_time() < unix_time();
         self.snapshots()?
             .pop()
             .filter(is_old)
@@ -106,8 +150,13 @@ impl Pool {
 
     /// Deletes all that only shortens copies and restores, and waits until its space is free.
     pub(super) fn free_space(&self) -> Result<()> {
+        self.free_space_beside(None)
+    }
+
+    /// As [`free_space`](Self::free_space), and keeps one snapshot.
+    pub(super) fn free_space_beside(&self, kept: Option<Snapshot>) -> Result<()> {
         self.delete_backups()?;
-        self.delete_snapshots()?;
+        self.delete_snapshots_where(|it| Some(*it) != kept)?;
         sync(&self.path(""))?;
         run!("btrfs", "subvolume", "sync", self.path(""))?;
         sync(&self.path(""))
@@ -119,30 +168,48 @@ impl Pool {
             .try_for_each(|it| self.delete(it))
     }
 
-    /// Takes a snapshot of `live`.
-    pub(super) fn take_snapshot(&self, generation: u64) -> Result<Snapshot> {
-        let next = self.all_snapshots()?.last().map_or(0, |it| it.number + 1);
-        let number = next.max(u64::try_from(unix_time().as_millis())?);
-        let snapshot = Snapshot { generation, number };
-        run!(
-            "btrfs",
-            "subvolume",
-            "snapshot",
-            "-r",
-            self.path(LIVE),
-            self.path(&snapshot.path())
-        )?;
-        self.confirm(snapshot, snapshot.time()).map(|()| snapshot)
+    /// Takes a snapshot of `live`. Its number is higher than any that a replica has, whatever the clock
+    /// says.
+    pub(super) fn take_snapshot(
+        &self,
+        of: State,
+        owners: Owners,
+        theirs: &[Snapshot],
+    ) -> Result<Snapshot> {
+        let pinned = self
+            .names(PIN_PREFIX)?
+            .into_iter()
+            .flat_map(|it| self.read_pin(&it));
+        let known = pinned
+            .chain(self.all_snapshots()?)
+            .chain(theirs.iter().copied());
+        let (known, now) = (
+            known.filter(|it| it.generation == of.generation),
+            unix_time(),
+        );
+        let number = known
+            .map(|it| it.number.saturating_add(1))
+            .fold(u64::try_from(now.as_millis())?, u64::max);
+        let snapshot = Snapshot {
+            generation: of.generation,
+            number,
+        };
+        let nested_changes = self.capture(&snapshot.path())?;
+        self.accept(
+            snapshot,
+            &Note {
+                of,
+                owners,
+                nested_changes,
+            },
+            now,
+        )
+        .map(|()| snapshot)
     }
 
     /// Whether `live` has changed since a snapshot of it. Only changes on the disk count.
     pub(super) fn has_changed_since(&self, snapshot: Snapshot) -> Result<bool> {
-        let list = run!("btrfs", "subvolume", "list", "-c", self.path(""))?;
-        let (changed, created) = (
-            field(&list, LIVE, "gen"),
-            field(&list, &snapshot.path(), "cgen"),
-        );
-        Ok(changed.is_none() || changed > created)
+        self.differs_from(&snapshot.path(), self.note(snapshot).nested_changes)
     }
 
     /// Writes all changes to the disk. Returns a number that is the same if there were none.
@@ -161,6 +228,16 @@ impl Pool {
     pub(super) fn pin(&self, name: &str, snapshots: &[Snapshot]) {
         let text = String::from_iter(snapshots.iter().map(|it| format!("{it}\n")));
         let _ = fs::write(self.path(&format!("{PIN_PREFIX}{name}")), text);
+    }
+
+    fn read_pin(&self, file: &str) -> Vec<Snapshot> {
+        let text = fs::read_to_string(self.path(file)).unwrap_or_default();
+        text.lines().filter_map(Snapshot::parse).collect()
+    }
+
+    /// The latest snapshot that this machine has begun to send to another one, if it knows that.
+    pub(super) fn last_sent(&self, name: &str) -> Option<Snapshot> {
+        self.read_pin(&format!("{PIN_PREFIX}{name}")).pop()
     }
 
     /// Keeps only this snapshot, for the holder that has sent it.
@@ -183,26 +260,26 @@ impl Pool {
         Ok(())
     }
 
-    /// The share of the image that is in use, in percent.
-    pub(super) fn usage(&self) -> Result<u64> {
-        let (free, total) = space(&self.path(""))?;
-        Ok(100 - 100 * free / total.max(1))
+    pub(super) fn pressure(&self) -> Result<Pressure> {
+        Ok(space(&self.path(""))?.pressure())
     }
 
     /// Deletes the snapshots that no machine needs beside `newest`, and those that are incomplete.
     pub(super) fn prune(&self, newest: Snapshot) -> Result<()> {
-        let is_short = self.usage()? > 80;
+        let pressure = self.pressure()?;
+        let is_short = pressure >= Pressure::Short;
         let mut kept = BTreeSet::from([newest]);
-        for pin in self.names(PIN_PREFIX)?.iter().map(|it| self.path(it)) {
-            let age = fs::metadata(&pin)?
+        for pin in self.names(PIN_PREFIX)? {
+            let age = fs::metadata(self.path(&pin))?
                 .modified()?
                 .elapsed()
                 .unwrap_or_default();
-            if age < KEEP_PINNED[usize::from(is_short)] {
-                kept.extend(fs::read_to_string(pin)?.lines().filter_map(Snapshot::parse));
+            if age < pressure.pin_time() {
+                kept.extend(self.read_pin(&pin));
             }
         }
-        let is_recent = |it: &Snapshot| unix_time() < it.time() + KEEP_RECENT;
+        let is_recent =
+            |it: &Snapshot| unix_time().abs_diff(self.complete_until(*it)) < KEEP_RECENT;
         kept.extend(
             self.snapshots()?
                 .into_iter()
@@ -235,16 +312,4 @@ impl Pool {
             .for_each(|it| drop(fs::remove_file(it.with_extension("ok"))));
         Ok(())
     }
-}
-
-/// Reads a number from a line such as `ID 256 gen 10 cgen 7 top level 5 path live`.
-fn field(list: &str, path: &str, name: &str) -> Option<u64> {
-    let line = list
-        .lines()
-        .find(|it| it.split_once(" path ").is_some_and(|it| it.1 == path))?;
-    line.split(' ')
-        .skip_while(|it| *it != name)
-        .nth(1)?
-        .parse()
-        .ok()
 }

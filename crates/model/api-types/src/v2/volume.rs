@@ -403,6 +403,10 @@ pub enum VolumeAction {
         /// Whether the unit starts without data instead.
         #[serde(default)]
         empty: bool,
+        /// Whether the machine takes its newest state even if it has a directory at the volume's path.
+        /// A request that names no machine implies it.
+        #[serde(default)]
+        newest: bool,
     },
     /// Deletes a volume that no unit uses on a machine.
     Remove {

@@ -59,8 +59,10 @@ pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
     }
     let (before_deployment, backup_times): (Vec<_>, _) =
         backups(section).partition(|value| value == BEFORE_DEPLOYMENT);
+    let states = state_directories(section.file).map(|name| section.expand(&name));
     Some(Box::new(Volumes {
         names,
+        state_directories: states.filter_map(|name| name.parse().ok()).collect(),
         mode: mode(section),
         is_common_to_instances: section.unit.is_some_and(|unit| unit.instance().is_some())
             && !written.iter().all(|name| names_instance(name)),
@@ -120,12 +122,15 @@ fn since_reset<'a>(
 /// The names of the volumes, with their specifiers.
 fn written_names(section: &Section<'_>) -> Vec<String> {
     let file = section.file;
-    let states = since_reset(file, "Service", "StateDirectory").flat_map(words);
-    // a link to the directory may follow a colon
-    let states =
-        states.filter_map(|it| Some(format!("{STATE_DIRECTORY}/{}", it.split(':').next()?)));
+    let states = state_directories(file);
     let paths = since_reset(file, SECTION, VOLUME_PATH).map(str::to_owned);
     states.chain(paths).chain(mounted_names(file)).collect()
+}
+
+fn state_directories(file: &UnitFile) -> impl Iterator<Item = String> {
+    let states = since_reset(file, "Service", "StateDirectory").flat_map(words);
+    // a link to the directory may follow a colon
+    states.filter_map(|it| Some(format!("{STATE_DIRECTORY}/{}", it.split(':').next()?)))
 }
 
 fn mounted_names(file: &UnitFile) -> Vec<String> {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::VolumeName;
-use crate::encoding::{is_default, millis};
-use crate::{MachineId, UnknownFields};
+use super::{KEEP_MOVED, Lineage, State, VolumeName};
+use crate::encoding::{is_default, millis, optional_millis};
+use crate::{Cluster, MachineId, UnknownFields};
 
 /// How long after its time a backup counts as overdue.
 const BACKUP_PATIENCE: u64 = 3600;
@@ -28,6 +28,12 @@ pub struct VolumeRecord {
     /// Whether this generation began as a complete copy of the previous one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_copy: bool,
+    /// What this generation descends from. Read it with [`lineage`](Self::lineage()).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lineage: Lineage,
+    /// Whether the holder has found that its directory or its image is gone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lost: bool,
     /// Whether the holder has stopped using this generation, so that a copy of it is complete.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released: bool,
@@ -35,6 +41,9 @@ pub struct VolumeRecord {
     /// cannot take an earlier generation for the latest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ended: bool,
+    /// Whether it has ended because an operator has deleted it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed: bool,
     /// The copy to the next machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub transfer: Option<Transfer>,
@@ -47,6 +56,9 @@ pub struct VolumeRecord {
     /// The machines that the holder has chosen to keep replicas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replicas: BTreeSet<MachineId>,
+    /// The one machine that may delete its snapshots to make room for a full copy.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rebuilding: Option<MachineId>,
     /// The revision of the record's last write.
     #[serde(skip)]
     pub revision: i64,
@@ -63,14 +75,48 @@ impl VolumeRecord {
             origin,
             generation,
             is_copy: false,
+            lineage: Lineage::default(),
+            lost: false,
             released: false,
             ended: false,
+            removed: false,
             transfer: None,
             failures: BTreeMap::new(),
             size: None,
             replicas: BTreeSet::new(),
+            rebuilding: None,
             revision: 0,
             unknown_fields: UnknownFields::default(),
+        }
+    }
+
+    /// The lineage of the valid directory.
+    pub fn lineage(&self) -> Lineage {
+        if !self.is_from_earlier_release() {
+            return self.lineage.clone();
+        }
+        let end_of = |generation| State {
+            origin: self.origin,
+            generation,
+            branch: 0,
+            snapshot: State::END,
+        };
+        let base = self
+            .is_copy
+            .then(|| end_of(self.generation.saturating_sub(1)));
+        self.lineage.fork(base, end_of(self.generation))
+    }
+
+    /// Whether 1.3.0 has begun the generation. It copies the fields that it does not know from the
+    /// previous one.
+    fn is_from_earlier_release(&self) -> bool {
+        self.lineage.tip().generation != self.generation
+    }
+
+    /// Drops what 1.3.0 has copied from the previous generation into a record that was just read.
+    pub fn drop_outdated_fields(&mut self) {
+        if self.is_from_earlier_release() {
+            (self.lineage, self.lost, self.removed) = (self.lineage(), false, false);
         }
     }
 
@@ -89,6 +135,9 @@ pub struct Transfer {
     /// Whether it has all but the latest changes, so that the units may stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copied: bool,
+    /// The `VolumeSize=` of the units there. A full image must grow before it can be sent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub size: Option<u64>,
 }
 
 /// Why a machine did not get a copy of a volume.
@@ -106,6 +155,12 @@ pub struct CopyFailure {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Replica {
+    /// See [`State::origin`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub origin: u64,
+    /// See [`State::branch`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub branch: u64,
     /// The generation of the snapshot; 0 if the machine has none.
     pub generation: u64,
     /// The number of the snapshot. A later one has a higher number.
@@ -116,12 +171,37 @@ pub struct Replica {
     /// Whether the holder keeps confirming that nothing was written since.
     #[serde(skip_serializing_if = "is_default")]
     pub current: bool,
+    /// While the holder is down: for how long it ran without this replica getting its writes.
+    #[serde(with = "optional_millis", skip_serializing_if = "is_default")]
+    pub loss: Option<Duration>,
     /// Why the machine gets no further snapshots.
     #[serde(skip_serializing_if = "is_default")]
     pub problem: String,
 }
 
 impl Replica {
+    /// The state of the snapshot, if the machine has one.
+    pub fn state(&self) -> Option<State> {
+        (self.generation > 0).then_some(State {
+            origin: self.origin,
+            generation: self.generation,
+            branch: self.branch,
+            snapshot: self.snapshot,
+        })
+    }
+
+    /// Describes a snapshot that has all writes before a time.
+    pub fn of(state: State, complete_until: Duration) -> Replica {
+        Replica {
+            origin: state.origin,
+            generation: state.generation,
+            branch: state.branch,
+            snapshot: state.snapshot,
+            complete_until,
+            ..Replica::default()
+        }
+    }
+
     /// For how long writes may be missing.
     pub fn age(&self, now: Duration) -> Duration {
         if self.current {
@@ -141,6 +221,15 @@ pub struct Inventory {
     /// Whether the machine has btrfs.
     #[serde(skip_serializing_if = "is_default")]
     pub can_replicate: bool,
+    /// The size of each image, in bytes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub images: BTreeMap<VolumeName, u64>,
+    /// About how many bytes the images may grow; none in 1.3.0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub room: Option<u64>,
+    /// The boot in which the machine has looked at its disks; empty in 1.3.0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub boot_id: String,
 }
 
 /// What a machine has of one volume.
@@ -173,13 +262,32 @@ pub struct OldDirectory {
     pub kind: OldKind,
     /// When it was set aside, in seconds since the Unix epoch.
     pub since: u64,
+    /// Its place in the history of the volume, if that is known.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub state: Option<State>,
+    /// When its data was last written, in seconds since the Unix epoch. It is only shown to people.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub written: Option<u64>,
+}
+
+impl OldDirectory {
+    /// From when on it may be deleted, in seconds since the Unix epoch. None if only an operator
+    /// deletes it, because the valid directory does not descend from it.
+    pub fn expires(&self, record: Option<&VolumeRecord>) -> Option<u64> {
+        let lineage = record.filter(|it| !it.lost && !it.removed)?.lineage();
+        let has_descendant = self
+            .state
+            .map_or(lineage.began_without_branches(), |it| lineage.includes(it));
+        (self.kind == OldKind::Moved && has_descendant)
+            .then(|| self.since.saturating_add(KEEP_MOVED.as_secs()))
+    }
 }
 
 /// Why a directory was set aside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OldKind {
-    /// All of it was copied. It is deleted after [`KEEP_MOVED`](super::KEEP_MOVED).
+    /// All of it was copied. See [`OldDirectory::expires`].
     Moved,
     /// It may have data that the valid directory lacks. Only an operator deletes it.
     #[serde(other)]
@@ -287,9 +395,12 @@ impl VolumeRecords {
 
     /// The replicas of the present generation of a volume.
     pub fn replicas_of(&self, name: &VolumeName) -> impl Iterator<Item = (&MachineId, &Replica)> {
-        let generation = self.managed(name).map(|record| record.generation);
+        let tip = self.managed(name).map(|record| record.lineage().tip());
         let replicas = self.replicas.get(name).into_iter().flatten();
-        replicas.filter(move |(_, replica)| Some(replica.generation) == generation)
+        replicas.filter(move |(_, replica)| {
+            tip.zip(replica.state())
+                .is_some_and(|(tip, state)| tip.includes(state))
+        })
     }
 
     /// The machines that may continue when the holder is lost: their replicas lack at most
@@ -302,7 +413,7 @@ impl VolumeRecords {
     ) -> Vec<&MachineId> {
         let recent = self
             .replicas_of(name)
-            .filter(|it| it.1.age(now) <= max_loss);
+            .filter(|it| it.1.loss.unwrap_or(it.1.age(now)) <= max_loss);
         recent.map(|(machine, _)| machine).collect()
     }
 
@@ -316,6 +427,21 @@ impl VolumeRecords {
     pub fn can_replicate(&self, machine: &MachineId) -> bool {
         let inventory = self.inventories.get(machine);
         inventory.is_some_and(|it| it.can_replicate)
+    }
+}
+
+impl Cluster {
+    /// Whether the machine in the record of a volume is registered, and has seen the directory since
+    /// it has booted. Without that, any earlier state may be the last one.
+    pub fn has_valid_directory(&self, name: &VolumeName) -> bool {
+        let check = || {
+            let record = self.volumes.all.get(name).filter(|it| !it.lost)?;
+            let machine = self.machines.get(&record.machine)?;
+            let inventory = self.volumes.inventories.get(&machine.id)?;
+            let is_recent = ["", &machine.boot_id].contains(&&*inventory.boot_id);
+            Some(is_recent && !inventory.volumes.get(name)?.absent)
+        };
+        check().unwrap_or(false)
     }
 }
 

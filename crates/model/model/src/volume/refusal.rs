@@ -10,6 +10,8 @@ use crate::MachineId;
 pub enum VolumeRefusal {
     /// The machine with the volume of this unit is offline, and no replica here is recent enough.
     HolderOffline(UnitName, VolumeName, MachineId),
+    /// That machine has lost the volume of this unit, and no replica here is recent enough.
+    DataLost(UnitName, VolumeName, MachineId),
     /// The volume of this unit is not managed yet, and its data is on that machine.
     DataElsewhere(UnitName, VolumeName, MachineId),
     /// The holder is lost, and only other machines have recent replicas.
@@ -33,6 +35,12 @@ impl VolumeRefusal {
             VolumeRefusal::HolderOffline(_, volume, holder) => {
                 let holder = holder.short();
                 format!("{lacks} {volume}, which is on the offline machine {holder}")
+            }
+            VolumeRefusal::DataLost(_, volume, holder) => {
+                format!(
+                    "{lacks} {volume}, which machine {} has lost",
+                    holder.short()
+                )
             }
             VolumeRefusal::DataElsewhere(_, volume, machine) => {
                 format!("{lacks} {volume}, which is on machine {}", machine.short())
@@ -62,6 +70,10 @@ impl VolumeRefusal {
                  with an older replica (\"fleetctl volume adopt {unit}\") or without data \
                  (\"fleetctl volume adopt --empty {unit}\")",
                 holder.short()
+            ),
+            VolumeRefusal::DataLost(unit, ..) => format!(
+                "continue with a backup (\"fleetctl volume restore {unit}\") or with older data \
+                 (\"fleetctl volume adopt {unit}\")"
             ),
             VolumeRefusal::DataElsewhere(unit, _, machine) => format!(
                 "use that data (\"fleetctl volume adopt --machine {} {unit}\"), or start without it \

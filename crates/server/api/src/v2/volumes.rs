@@ -101,13 +101,34 @@ impl Answer for Volumes {
     }
 }
 
+/// `GET /fleet/v2/volumes/candidates`
+pub(crate) async fn candidates(
+    State(api): State<Arc<Api>>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let unit = query
+        .first("unit")
+        .map(str::to_owned)
+        .ok_or_else(|| ApiError::bad_request("unit is missing"))?;
+    let found = api
+        .query(move |it| choice::candidates(it.cluster(), &unit))
+        .await??;
+    Ok(json::response(&found))
+}
+
 /// `POST /fleet/v2/volumes`
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let VolumeRequest { action, machine_id } = read_json(body).await?;
+    let VolumeRequest {
+        mut action,
+        machine_id,
+    } = read_json(body).await?;
+    if let VolumeAction::Adopt { newest, .. } = &mut action {
+        *newest |= machine_id.is_empty();
+    }
     let selected = (!machine_id.is_empty()).then(|| MachineId::parse(&machine_id));
     let selected = selected.transpose().map_err(ApiError::bad_request)?;
     let (own, (this_machine, _)) = (api.volumes()?, api.this_machine()?);
@@ -165,8 +186,12 @@ fn event(action: &VolumeAction, author: &str) -> Option<Event> {
         VolumeAction::Backup { .. } | VolumeAction::ListBackups { .. } => return None,
         VolumeAction::Export { unit, .. } => (unit, "export of a backup"),
         VolumeAction::Restore { unit, .. } => (unit, "restore of its volumes"),
-        VolumeAction::Adopt { unit, empty: false } => (unit, "adoption of its volumes"),
-        VolumeAction::Adopt { unit, empty: true } => (unit, "start without data"),
+        VolumeAction::Adopt {
+            unit, empty: false, ..
+        } => (unit, "adoption of its volumes"),
+        VolumeAction::Adopt {
+            unit, empty: true, ..
+        } => (unit, "start without data"),
         VolumeAction::Remove { volume, old } => {
             let what = if *old { "what was set aside of " } else { "" };
             let reason = format!("removal of {what}{volume} by {author}");

@@ -73,9 +73,9 @@ Examples:
   fleetctl volume restore --namespace staging db --from db.service";
 
 const ADOPT_HELP: &str = "\
-A unit waits while its latest data is out of reach. This command gives that data up. The unit starts
-with the newest replica, or with a directory that a move has left behind. If the lost machine
-returns, it sets its directory aside.
+A unit waits while its latest data is out of reach. This command lists the replicas and directories
+that are left, and starts the unit on the newest. Nothing is deleted: a machine that has other
+writes sets them aside, even if it returns later.
 
 Examples:
   fleetctl volume adopt db
@@ -128,6 +128,7 @@ pub(super) async fn restore(client: &Client, options: &Restore) -> anyhow::Resul
 
 pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()> {
     let unit = find_argument(client, &options.subject.unit).await.name;
+    print_candidates(client, &unit).await;
     let data = if options.empty {
         "without data"
     } else {
@@ -137,6 +138,7 @@ pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()
     let action = VolumeAction::Adopt {
         unit: unit.clone(),
         empty: options.empty,
+        newest: false,
     };
     let result = options.subject.send(client, action, &question).await;
     let result = result.with_context(|| format!("Unable to adopt the data of {unit}"))?;
@@ -145,6 +147,34 @@ pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()
         false,
     ));
     Ok(())
+}
+
+/// An earlier release has no such list, and the request itself reports a wrong unit.
+async fn print_candidates(client: &Client, unit: &str) {
+    let all = client
+        .volume_candidates(unit)
+        .await
+        .unwrap_or_default()
+        .candidates;
+    if all.is_empty() {
+        return;
+    }
+    let rows = all.into_iter().map(|it| {
+        let time = it.time.map(crate::timestamp::format_seconds);
+        [
+            it.volume,
+            format::machine_id(&it.machine_id, false),
+            format::or_dash(&time.unwrap_or_default()),
+            it.path.unwrap_or_else(|| "replica".to_owned()),
+        ]
+    });
+    output::eprint(&format!(
+        "The machines have this data of {unit}, the newest first:"
+    ));
+    output::eprint(&terminal::table::with_header(
+        ["VOLUME", "MACHINE", "DATA OF", "PLACE"],
+        rows,
+    ));
 }
 
 impl Subject {

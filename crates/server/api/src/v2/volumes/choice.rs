@@ -1,9 +1,10 @@
 //! Checks a request about volumes, and chooses the machine that carries it out.
 
-use api_types::v2::{Volume, VolumeAction, VolumeState};
+use api_types::v2::{Volume, VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
 use model::volume::{VolumeName, Volumes};
-use model::{Cluster, Machine, MachineId, Requirements};
+use model::{Cluster, MachineId, Requirements};
 use unitfile::UnitName;
+use volume_plan::{Location, choose_machine, find_states, machine_for_new_data};
 
 use crate::clock;
 use crate::error::ApiError;
@@ -32,20 +33,28 @@ pub(super) fn choose(
             let holder = Subject::find(cluster, unit)?.holder().cloned();
             holder.ok_or_else(|| ApiError::conflict("it has not run yet, and has no data"))?
         }
-        VolumeAction::Restore { unit, .. } | VolumeAction::Adopt { unit, empty: true } => {
+        VolumeAction::Restore { unit, .. }
+        | VolumeAction::Adopt {
+            unit, empty: true, ..
+        } => {
             let subject = Subject::find(cluster, unit)?;
             selected
-                .or_else(|| subject.machine_for_new_data())
+                .or_else(|| machine_for_new_data(cluster, subject.unit, subject.requirements))
                 .unwrap_or_else(|| here.clone())
         }
-        VolumeAction::Adopt { unit, empty: false } => {
+        VolumeAction::Adopt {
+            unit, empty: false, ..
+        } => {
             let none = || {
                 ApiError::conflict(
                     "no machine that is online has data of it; restore a backup, or add --empty",
                 )
             };
             selected
-                .or(Subject::find(cluster, unit)?.machine_with_data())
+                .or(choose_machine(
+                    cluster,
+                    &Subject::find(cluster, unit)?.volumes.names,
+                ))
                 .ok_or_else(none)?
         }
     };
@@ -94,58 +103,27 @@ impl<'a> Subject<'a> {
             .filter_map(|it| self.cluster.volumes.managed(it));
         records.next().map(|it| &it.machine)
     }
+}
 
-    fn is_online(&self, machine: &MachineId) -> bool {
-        self.cluster.machines.contains_key(machine)
-    }
-
-    /// The holder, or else a machine on which the unit can stay.
-    fn machine_for_new_data(&self) -> Option<MachineId> {
-        let cluster = self.cluster;
-        let could_run = |it: &&Machine| {
-            cluster.is_suitable(it, self.requirements)
-                && self.requirements.other_machine_id(&it.id).is_none()
-        };
-        let load = |it: &&Machine| {
-            (
-                cluster.cordons.contains_key(&it.id),
-                cluster.schedule.get(&it.id).map(|it| it.len()),
-            )
-        };
-        let other = cluster
-            .machines
-            .values()
-            .filter(could_run)
-            .min_by_key(load)
-            .map(|it| &it.id);
-        let mut all = [self.holder(), cluster.targets.get(self.unit), other]
+pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidates, ApiError> {
+    let names = Subject::find(cluster, unit)?.volumes.names.iter();
+    let candidates = names.flat_map(|name| {
+        find_states(cluster, name)
             .into_iter()
-            .flatten();
-        all.find(|it| self.is_online(it)).cloned()
-    }
-
-    /// The holder, or else the machine with the newest replica, directory or old directory.
-    fn machine_with_data(&self) -> Option<MachineId> {
-        let (records, name) = (&self.cluster.volumes, self.volumes.names.first()?);
-        let replicas = records.replicas.get(name).into_iter().flatten();
-        let replicas = replicas.map(|(machine, it)| (it.snapshot / 1000, machine));
-        let directories = records
-            .inventories
-            .iter()
-            .filter_map(|(machine, inventory)| {
-                let entry = inventory.volumes.get(name)?;
-                let old = entry.old.last().filter(|_| entry.absent);
-                Some((old.map_or(entry.used + 1, |it| it.since), machine))
-            });
-        let newest = replicas
-            .chain(directories)
-            .filter(|it| it.0 > 0 && self.is_online(it.1))
-            .max();
-        self.holder()
-            .filter(|it| self.is_online(it))
-            .or(newest.map(|it| it.1))
-            .cloned()
-    }
+            .map(|it| VolumeCandidate {
+                volume: name.to_string(),
+                machine_id: it.machine.to_string(),
+                path: match it.location {
+                    Location::Directory => Some(name.to_string()),
+                    Location::Replica => None,
+                    Location::Old(old) => Some(old.path),
+                },
+                time: it.written,
+            })
+    });
+    Ok(VolumeCandidates {
+        candidates: candidates.collect(),
+    })
 }
 
 fn removal(

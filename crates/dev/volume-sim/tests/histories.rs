@@ -1,38 +1,27 @@
 //! Machines that follow their plans, with faults between any two actions.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
-mod faults;
-mod world;
-
-use std::time::Duration;
-
-use faults::Rollback;
 use model::volume::VolumeMode;
-use testkit::Rng;
-use world::World;
+use volume_sim::{Mix, REPLICATE, Rollback};
 
 /// The number of histories; `VOLUME_SEEDS` sets another.
-const SEEDS: u64 = 1_500;
+const SEEDS: u64 = 400;
 
-/// Each action takes a second.
-const REPLICATE: VolumeMode = VolumeMode::Replicate {
-    size: 1 << 30,
-    max_loss: Duration::from_secs(100),
-};
+fn play(mode: VolumeMode, rollback: Rollback) -> u64 {
+    play_mix(Mix {
+        mode,
+        rollback,
+        has_operator: false,
+    })
+}
 
 /// Returns how many failovers there were for a hundred histories.
-fn play(mode: VolumeMode, rollback: Rollback) -> u64 {
-    let seeds = std::env::var("VOLUME_SEEDS").map_or(SEEDS, |it| it.parse().unwrap());
+fn play_mix(mix: Mix) -> u64 {
+    let seeds = testkit::env_number("VOLUME_SEEDS").unwrap_or(SEEDS);
     let (mut changes, mut failovers) = (0, 0);
     for seed in 0..seeds {
-        let (mut world, mut random) = (World::new(seed, mode), Rng::new(seed));
-        let mut past = world.clone();
-        for _ in 0..600 {
-            faults::act_at_random(&mut world, &mut past, rollback, &mut random);
-        }
-        world.settle();
-        changes += world.generation();
-        failovers += world.failovers;
+        let figures = volume_sim::play(seed, mix).unwrap_or_else(|it| panic!("{it}"));
+        changes += figures.generations;
+        failovers += figures.failovers;
     }
     assert!(
         changes > 2 * seeds,
@@ -61,4 +50,13 @@ fn restored_records_start_no_unit_on_older_data() {
 fn a_clone_starts_no_unit_on_older_data() {
     play(VolumeMode::Follow, Rollback::Disk);
     play(REPLICATE, Rollback::Disk);
+}
+
+#[test]
+fn no_state_goes_without_a_descendant() {
+    assert!(play_mix(Mix::ALL) > 20);
+    play_mix(Mix {
+        mode: VolumeMode::Follow,
+        ..Mix::ALL
+    });
 }

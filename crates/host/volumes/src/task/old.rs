@@ -1,0 +1,163 @@
+//! Sets states of a volume aside, and deletes them.
+//!
+//! The label of a state is written first. It means nothing until the directory has its name.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
+use volume_plan::must_set_aside;
+use volume_plan::space::Pressure;
+
+use super::command::{self, create_directory, rename, require_space, run, sync};
+use super::directory::{create_work, require_replaceable, unmount};
+use super::pool::{LIVE, Pool};
+use super::rsync;
+use crate::files::{has_entries, survey, visit_all};
+use crate::place::{Label, Place};
+
+/// The subvolume in which a diverged snapshot gets this machine's owners.
+const DIVERGED: &str = "diverged";
+
+/// Labels the next directory that is set aside, and returns its path.
+fn label_next(place: &Place, kind: OldKind, label: Label) -> Result<PathBuf> {
+    let path = create_work(place)?.join(place.old_name(kind));
+    if path.is_symlink() {
+        // an interrupted attempt has left it, or it would have been listed
+        fs::remove_file(&path)?;
+    }
+    let text = serde_json::to_vec(&label)?;
+    let written = File::create(Label::path(&path))
+        .and_then(|mut it| it.write_all(&text).and_then(|()| it.sync_all()));
+    written.with_context(|| format!("cannot write to {}", place.work.display()))?;
+    Ok(path)
+}
+
+fn label_of(directory: &Path, state: Option<State>) -> Label {
+    let mut written = None;
+    // a directory that cannot be read must be set aside too
+    let _ = visit_all(directory, |_, metadata| {
+        written = written.max(u64::try_from(metadata.mtime()).ok());
+        Ok(())
+    });
+    Label { state, written }
+}
+
+fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) -> Result<()> {
+    let link = label_next(place, OldKind::Replaced, label_of(&pool.path(name), state))?;
+    let kept = pool.path(&link.file_name().unwrap_or_default().to_string_lossy());
+    symlink(&kept, link)?;
+    sync(&place.work)?;
+    rename(&pool.path(name), &kept)
+}
+
+/// Sets `live` aside, if it exists.
+pub(super) fn keep_live(place: &Place, pool: &Pool, state: Option<State>) -> Result<()> {
+    if !pool.path(LIVE).exists() {
+        return Ok(());
+    }
+    unmount(place)?;
+    keep_subvolume(place, pool, LIVE, state)
+}
+
+/// Sets the newest snapshot aside, unless the tip of `successor` may take its place.
+pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> Result<()> {
+    let Some(newest) = pool.snapshots()?.pop() else {
+        return Ok(());
+    };
+    let state = pool.state(newest);
+    if !must_set_aside(state, successor, &place.old_directories()) {
+        return Ok(());
+    }
+    pool.delete(DIVERGED)?;
+    run!(
+        "btrfs",
+        "subvolume",
+        "snapshot",
+        pool.path(&newest.path()),
+        pool.path(DIVERGED)
+    )?;
+    pool.note(newest).owners.apply(&pool.path(DIVERGED))?;
+    keep_subvolume(place, pool, DIVERGED, Some(state))
+}
+
+/// Sets the plain directory aside, if it has entries. podman cannot use a volume without a directory,
+/// so it gets an empty one.
+pub(super) fn keep_plain(
+    place: &Place,
+    kind: OldKind,
+    state: Option<State>,
+    lineage: &Lineage,
+) -> Result<()> {
+    if !has_entries(&place.directory) {
+        return Ok(());
+    }
+    require_replaceable(place)?;
+    rename(
+        &place.directory,
+        &label_next(place, kind, label_of(&place.directory, state))?,
+    )?;
+    if matches!(place.name, VolumeName::Podman(_)) {
+        create_directory(&place.directory, 0o755)?;
+    }
+    let lineage = state
+        .filter(|_| kind == OldKind::Moved)
+        .map(|it| lineage.of(it));
+    let all = place.old_directories();
+    volume_plan::superseded(&all, &lineage.unwrap_or_default())
+        .into_iter()
+        .try_for_each(|it| remove(place, it))
+}
+
+/// Moves what was set aside out of an image that is getting full.
+pub(super) fn make_room(place: &Place, pool: &Pool) -> Result<()> {
+    if pool.pressure()? >= Pressure::Crowded {
+        move_out_of_image(place)?;
+    }
+    Ok(())
+}
+
+/// Moves what was set aside in the image to the machine's disk, as far as that has room.
+pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
+    let copy = place.work.join("copying");
+    for old in place
+        .old_directories()
+        .iter()
+        .filter(|it| Path::new(&it.path).is_symlink())
+    {
+        command::remove(&copy)?;
+        if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok() {
+            rsync::copy_locally(old.path.as_ref(), &copy)?;
+            rename(
+                &copy,
+                &label_next(
+                    place,
+                    old.kind,
+                    Label {
+                        state: old.state,
+                        written: old.written,
+                    },
+                )?,
+            )?;
+            remove(place, old)?;
+        }
+    }
+    Ok(())
+}
+
+/// A directory loses its name first, so that a part of it is never taken for a complete state.
+pub(super) fn remove(place: &Place, old: &OldDirectory) -> Result<()> {
+    let (path, deleted) = (Path::new(&old.path), place.work.join("deleting"));
+    if path.is_symlink()
+        && let Some(pool) = Pool::open(&place.name)?
+    {
+        pool.delete(&path.file_name().unwrap_or_default().to_string_lossy())?;
+    }
+    command::remove(&deleted)?;
+    rename(path, &deleted)?;
+    command::remove(&Label::path(path)).and_then(|()| command::remove(&deleted))
+}

@@ -1,0 +1,165 @@
+//! Lets files keep the names of their owners on a machine that has other numbers for them.
+//!
+//! rsync does that for a volume that follows its unit. Snapshots and backups have only the numbers.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use nix::unistd::{Group, User};
+use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
+use serde::{Deserialize, Serialize};
+
+use crate::files::visit_all;
+
+const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
+
+/// The tags of an ACL's entries for a named user and a named group.
+const ACL_USER: u8 = 2;
+const ACL_GROUP: u8 = 8;
+
+const CAPABILITIES: &str = "security.capability";
+
+/// The numbers that users and groups have on one machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Owners {
+    users: BTreeMap<String, u32>,
+    groups: BTreeMap<String, u32>,
+}
+
+/// The numbers of users and groups that change.
+struct Renumbering {
+    users: BTreeMap<u32, u32>,
+    groups: BTreeMap<u32, u32>,
+}
+
+impl Owners {
+    /// The machine's local accounts, and the owner of a directory. It reads no file of the volume.
+    pub(super) fn of_machine(directory: &Path) -> Result<Owners> {
+        let read = |path| {
+            let text = fs::read(path).unwrap_or_default();
+            Vec::from_iter(String::from_utf8_lossy(&text).lines().filter_map(|line| {
+                let mut fields = line.split(':');
+                Some((
+                    fields.next()?.to_owned(),
+                    fields.nth(1)?.parse::<u32>().ok()?,
+                ))
+            }))
+        };
+        let top = fs::metadata(directory)?;
+        let mut owners = Owners::named([top.uid()].into(), [top.gid()].into());
+        owners.users.extend(read("/etc/passwd"));
+        owners.groups.extend(read("/etc/group"));
+        Ok(owners)
+    }
+
+    /// The owners of the files in a directory, and those that their ACLs name.
+    pub(super) fn of_directory(directory: &Path) -> Result<Owners> {
+        let (mut users, mut groups) = (BTreeSet::new(), BTreeSet::new());
+        visit_all(directory, |path, metadata| {
+            users.insert(metadata.uid());
+            groups.insert(metadata.gid());
+            for mut acl in ACLS.iter().filter_map(|it| attribute(path, it)) {
+                users.extend(acl_ids(&mut acl, ACL_USER).map(|it| u32::from_le_bytes(*it)));
+                groups.extend(acl_ids(&mut acl, ACL_GROUP).map(|it| u32::from_le_bytes(*it)));
+            }
+            Ok(())
+        })?;
+        Ok(Owners::named(users, groups))
+    }
+
+    fn named(users: BTreeSet<u32>, groups: BTreeSet<u32>) -> Owners {
+        let user = |id: u32| Some((User::from_uid(id.into()).ok()??.name, id));
+        let group = |id: u32| Some((Group::from_gid(id.into()).ok()??.name, id));
+        Owners {
+            users: users.into_iter().filter_map(user).collect(),
+            groups: groups.into_iter().filter_map(group).collect(),
+        }
+    }
+
+    /// Gives the files in a directory this machine's numbers. An owner whose name it lacks keeps its
+    /// number. No program may use the directory, and an interrupted call must not be repeated on it.
+    pub(super) fn apply(&self, directory: &Path) -> Result<()> {
+        let changes = |there: &BTreeMap<String, u32>, here: fn(&str) -> Option<u32>| {
+            let pairs = there
+                .iter()
+                .filter_map(|(name, id)| Some((*id, here(name)?)));
+            pairs
+                .filter(|(from, to)| from != to && *from != 0)
+                .collect()
+        };
+        let renumbering = Renumbering {
+            users: changes(&self.users, |it| {
+                Some(User::from_name(it).ok()??.uid.into())
+            }),
+            groups: changes(&self.groups, |it| {
+                Some(Group::from_name(it).ok()??.gid.into())
+            }),
+        };
+        if renumbering.users.is_empty() && renumbering.groups.is_empty() {
+            return Ok(());
+        }
+        // two users may have each other's numbers, so a file with several names changes once
+        let mut linked = HashSet::new();
+        let changed = visit_all(directory, |path, metadata| {
+            let is_new = metadata.nlink() < 2 || linked.insert((metadata.dev(), metadata.ino()));
+            if is_new {
+                renumbering.apply(path, metadata)
+            } else {
+                Ok(())
+            }
+        });
+        changed.with_context(|| format!("cannot change the owners in {}", directory.display()))
+    }
+}
+
+impl Renumbering {
+    fn apply(&self, path: &Path, metadata: &Metadata) -> io::Result<()> {
+        let (user, group) = (
+            self.users.get(&metadata.uid()),
+            self.groups.get(&metadata.gid()),
+        );
+        if user.or(group).is_some() {
+            // the kernel takes capabilities and set-ID bits from a file that gets another owner
+            let capabilities = attribute(path, CAPABILITIES);
+            lchown(path, user.copied(), group.copied())?;
+            if !metadata.is_symlink() {
+                fs::set_permissions(path, metadata.permissions())?;
+            }
+            if let Some(value) = capabilities {
+                lsetxattr(path, CAPABILITIES, &value, XattrFlags::empty())?;
+            }
+        }
+        for (name, mut acl) in ACLS
+            .into_iter()
+            .filter_map(|it| Some((it, attribute(path, it)?)))
+        {
+            for (tag, changes) in [(ACL_USER, &self.users), (ACL_GROUP, &self.groups)] {
+                for id in acl_ids(&mut acl, tag) {
+                    *id = changes
+                        .get(&u32::from_le_bytes(*id))
+                        .map_or(*id, |it| it.to_le_bytes());
+                }
+            }
+            lsetxattr(path, name, &acl, XattrFlags::empty())?;
+        }
+        Ok(())
+    }
+}
+
+fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
+    let mut value = vec![0; lgetxattr(path, name, &mut [0_u8; 0]).ok()?];
+    lgetxattr(path, name, &mut value[..]).ok().map(|_| value)
+}
+
+/// An ACL has a version of four bytes, and entries of eight: a tag, permissions, and an ID.
+fn acl_ids(acl: &mut [u8], tag: u8) -> impl Iterator<Item = &mut [u8; 4]> {
+    let entries = acl.get_mut(4..).unwrap_or_default().chunks_exact_mut(8);
+    entries
+        .filter(move |it| it[0] == tag)
+        .filter_map(|it| it.last_chunk_mut())
+}

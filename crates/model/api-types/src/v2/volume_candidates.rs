@@ -1,0 +1,26 @@
+//! The states with which the volumes of a unit could continue.
+
+use serde::{Deserialize, Serialize};
+
+/// The answer to `GET /fleet/v2/volumes/candidates`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeCandidates {
+    /// By volume, the newest first.
+    pub candidates: Vec<VolumeCandidate>,
+}
+
+/// A complete state of a volume on a machine that is online.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeCandidate {
+    /// The name of the volume.
+    pub volume: String,
+    /// The machine.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// Where the directory is; none for a replica.
+    pub path: Option<String>,
+    /// The time of its data in seconds since the Unix epoch, if that is known.
+    pub time: Option<u64>,
+}

@@ -1,0 +1,85 @@
+//! Which states of a volume descend from which. No clock takes part in that.
+//!
+//! Each generation begins at a state of an earlier one, or with other data, like a timeline of
+//! PostgreSQL. Here generation 2 has failed over to snapshot 8, so snapshot 9 has *diverged*:
+//!
+//! ```text
+//! generation 1   7 ── 8 ── 9
+//!                      ╲
+//! generation 2          10 ── 11
+//! ```
+
+use serde::{Deserialize, Serialize};
+
+/// The most generations that a lineage names. A state of an earlier one counts as diverged.
+const MAX_GENERATIONS: usize = 32;
+
+/// A point in the history of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    /// See [`VolumeRecord::origin`](super::VolumeRecord::origin); 0 in a snapshot from 1.3.0.
+    pub origin: u64,
+    /// See [`VolumeRecord::generation`](super::VolumeRecord::generation).
+    pub generation: u64,
+    /// Tells two generations with the same number apart, which restored records can cause; 0 if
+    /// 1.3.0 has begun the generation or stored the state.
+    pub branch: u64,
+    /// The number of a snapshot, or [`State::END`]. A later snapshot has a higher number.
+    pub snapshot: u64,
+}
+
+impl State {
+    /// Stands for all writes of a generation.
+    pub const END: u64 = u64::MAX;
+
+    /// Another point of the same generation.
+    pub fn at(self, snapshot: u64) -> State {
+        State { snapshot, ..self }
+    }
+
+    /// Whether `other` is this state, or an earlier one of the same generation.
+    pub fn includes(self, other: State) -> bool {
+        self.generation == other.generation
+            && [0, self.origin].contains(&other.origin)
+            && [0, self.branch].contains(&other.branch)
+            && self.snapshot >= other.snapshot
+    }
+}
+
+/// A state with its ancestors: the last point of each generation that has led to it, in order.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Lineage(Vec<State>);
+
+impl Lineage {
+    /// The state whose lineage this is.
+    pub fn tip(&self) -> State {
+        self.0.last().copied().unwrap_or_default()
+    }
+
+    /// Whether the tip is `state`, or descends from it.
+    pub fn includes(&self, state: State) -> bool {
+        self.0.iter().any(|it| it.includes(state))
+    }
+
+    /// Whether the tip descends from a generation that 1.3.0 has begun.
+    pub(super) fn began_without_branches(&self) -> bool {
+        self.0.first().is_some_and(|it| it.branch == 0)
+    }
+
+    /// The lineage of a state, as far as this one has its ancestors.
+    pub fn of(&self, state: State) -> Lineage {
+        let Some(index) = self.0.iter().position(|it| it.includes(state.at(0))) else {
+            return Lineage(vec![state]);
+        };
+        Lineage([&self.0[..index], &[self.0[index].at(state.snapshot)]].concat())
+    }
+
+    /// The lineage of a generation that begins at `base`, or with other data.
+    pub fn fork(&self, base: Option<State>, tip: State) -> Lineage {
+        let mut states = base.map(|it| self.of(it).0).unwrap_or_default();
+        states.push(tip);
+        Lineage(states.split_off(states.len().saturating_sub(MAX_GENERATIONS)))
+    }
+}

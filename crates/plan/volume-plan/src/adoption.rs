@@ -1,0 +1,153 @@
+//! With which state of a volume an operator continues.
+
+use std::cmp::Reverse;
+
+use model::volume::{OldDirectory, State, VolumeName};
+use model::{Cluster, Machine, MachineId, Requirements};
+use serde::{Deserialize, Serialize};
+use unitfile::UnitName;
+
+/// A complete state of a volume on a registered machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Found {
+    /// The machine.
+    pub machine: MachineId,
+    /// Where it is on that machine.
+    pub location: Location,
+    /// Its place in the history of the volume, if that is known.
+    pub state: Option<State>,
+    /// The time of its data, if that is known, in seconds since the Unix epoch.
+    pub written: Option<u64>,
+}
+
+/// Where a machine has a state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Location {
+    /// At the volume's path.
+    Directory,
+    /// In the newest snapshot of its image.
+    Replica,
+    /// In a directory that was set aside.
+    Old(OldDirectory),
+}
+
+/// A greater rank is newer. No state ranks below one of its ancestors. Of two that have diverged,
+/// the later generation is newer: the units have used it last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Nothing is known of its descent. Only such states are ordered by the time of their last use.
+    Unrelated(u64),
+    Known {
+        generation: u64,
+        snapshot: u64,
+    },
+    /// The directory that the units would use without this command.
+    Present(u64),
+}
+
+/// Lists the states of a volume, the newest first.
+pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
+    let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
+    let origin = records.all.get(name).map(|it| it.origin);
+    let rank = |state: Option<State>, time| {
+        let state = state.filter(|it| origin.is_none_or(|origin| [0, origin].contains(&it.origin)));
+        state.map_or(Rank::Unrelated(time), |it| Rank::Known {
+            generation: it.generation,
+            snapshot: it.snapshot,
+        })
+    };
+    let mut all = Vec::new();
+    for machine in cluster.machines.keys() {
+        let mut add = |rank, location, state, written| {
+            all.push((
+                rank,
+                Found {
+                    machine: machine.clone(),
+                    location,
+                    state,
+                    written,
+                },
+            ));
+        };
+        let replica = records.replicas.get(name).and_then(|it| it.get(machine));
+        if let Some(replica) = replica.filter(|it| it.state().is_some()) {
+            let (state, time) = (replica.state(), replica.complete_until.as_secs());
+            add(rank(state, time), Location::Replica, state, Some(time));
+        }
+        let inventory = records.inventories.get(machine);
+        let entry = inventory.and_then(|it| it.volumes.get(name));
+        let held = record.filter(|it| it.machine == *machine);
+        let used = entry.filter(|it| !it.absent).map(|it| it.used);
+        match (held, used) {
+            (Some(held), _) if !held.lost => add(
+                Rank::Present(0),
+                Location::Directory,
+                Some(held.lineage().tip()),
+                None,
+            ),
+            (None, Some(used)) if record.is_some() => {
+                add(Rank::Unrelated(used), Location::Directory, None, None)
+            }
+            (_, Some(used)) => add(Rank::Present(used), Location::Directory, None, None),
+            (_, None) => {}
+        }
+        for old in entry.iter().flat_map(|it| &it.old) {
+            add(
+                rank(old.state, old.since),
+                Location::Old(old.clone()),
+                old.state,
+                old.written,
+            );
+        }
+    }
+    all.sort_by(|one, other| other.0.cmp(&one.0));
+    all.into_iter().map(|(_, found)| found).collect()
+}
+
+/// The machine with the newest states, of those that have the most volumes of a unit.
+pub fn choose_machine(cluster: &Cluster, names: &[VolumeName]) -> Option<MachineId> {
+    let states = Vec::from_iter(names.iter().map(|it| find_states(cluster, it)));
+    let key = |machine: &&MachineId| {
+        let place = |all: &Vec<Found>| all.iter().position(|it| it.machine == **machine);
+        let places = Vec::from_iter(states.iter().filter_map(place));
+        (Reverse(places.len()), places)
+    };
+    states
+        .iter()
+        .flatten()
+        .map(|it| &it.machine)
+        .min_by_key(key)
+        .cloned()
+}
+
+/// The machine that gets a backup or an empty directory: the holder, or else one on which the unit can
+/// stay.
+pub fn machine_for_new_data(
+    cluster: &Cluster,
+    unit: &UnitName,
+    requirements: &Requirements,
+) -> Option<MachineId> {
+    let could_run = |it: &&Machine| {
+        cluster.is_suitable(it, requirements) && requirements.other_machine_id(&it.id).is_none()
+    };
+    let load = |it: &&Machine| {
+        (
+            cluster.cordons.contains_key(&it.id),
+            cluster.schedule.get(&it.id).map(|it| it.len()),
+        )
+    };
+    let other = cluster.machines.values().filter(could_run).min_by_key(load);
+    let record = requirements
+        .volume_names()
+        .iter()
+        .find_map(|it| cluster.volumes.managed(it));
+    let all = [
+        record.map(|it| &it.machine),
+        cluster.targets.get(unit),
+        other.map(|it| &it.id),
+    ];
+    all.into_iter()
+        .flatten()
+        .find(|it| cluster.machines.contains_key(*it))
+        .cloned()
+}

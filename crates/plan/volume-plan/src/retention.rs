@@ -1,0 +1,38 @@
+//! Which states of a volume may be deleted.
+//!
+//! A state goes only if a complete state exists that descends from it, or an operator deletes it.
+
+use std::time::Duration;
+
+use model::Cluster;
+use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
+
+/// Whether a machine must set its newest snapshot aside before the tip of `successor` takes its
+/// place. `old` is what the machine has already set aside.
+pub fn must_set_aside(snapshot: State, successor: &Lineage, old: &[OldDirectory]) -> bool {
+    let kept = old.iter().filter(|it| it.kind == OldKind::Replaced);
+    let mut kept = kept.filter_map(|it| it.state);
+    !successor.includes(snapshot) && !kept.any(|it| it.includes(snapshot))
+}
+
+/// What earlier moves have left behind on a machine that has just set the tip of `successor` aside.
+pub fn superseded<'a>(old: &'a [OldDirectory], successor: &Lineage) -> Vec<&'a OldDirectory> {
+    let is_ancestor = |it: State| it != successor.tip() && successor.includes(it);
+    let moved = old.iter().filter(|it| it.kind == OldKind::Moved);
+    moved
+        .filter(|it| it.state.is_some_and(is_ancestor))
+        .collect()
+}
+
+/// What moves have left behind, and may be deleted now. A wrong clock only changes when that happens.
+pub fn expired<'a>(
+    cluster: &Cluster,
+    name: &VolumeName,
+    old: &'a [OldDirectory],
+    now: Duration,
+) -> Vec<&'a OldDirectory> {
+    let record = cluster.volumes.all.get(name);
+    let record = record.filter(|_| cluster.has_valid_directory(name));
+    let is_due = |it: &&OldDirectory| it.expires(record).is_some_and(|time| time <= now.as_secs());
+    old.iter().filter(is_due).collect()
+}

@@ -1,0 +1,84 @@
+//! What fits on a disk or in an image, and when a replicated volume grows.
+
+use std::time::Duration;
+
+use model::Cluster;
+use model::volume::{VolumeMode, VolumeName, VolumeRecord, shortfalls};
+
+/// The bytes of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Space {
+    /// The bytes that are not in use.
+    pub free: u64,
+    /// All bytes.
+    pub total: u64,
+}
+
+/// How full an image is. Each level gives up more of what only saves time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pressure {
+    /// All stays.
+    Low,
+    /// What was set aside moves to the machine's disk.
+    Crowded,
+    /// Only the snapshots stay that a connected machine needs.
+    Short,
+    /// An operator is warned. The holder deletes its snapshots: its directory descends from them.
+    Full,
+}
+
+impl Space {
+    /// The bytes that volumes may take of a disk. The rest stays free for the machine.
+    pub fn room(self) -> u64 {
+        self.free.saturating_sub((self.total / 50).min(1 << 30))
+    }
+
+    /// The room to publish. A disk changes all the time, so a figure stays while it is nearly right.
+    pub fn room_to_publish(self, published: Option<u64>) -> u64 {
+        let room = self.room();
+        published
+            .filter(|it| it.abs_diff(room) <= room / 20)
+            .unwrap_or(room)
+    }
+
+    /// How full an image with this space is.
+    pub fn pressure(self) -> Pressure {
+        match self.free / (self.total / 100).max(1) {
+            0..=10 => Pressure::Full,
+            11..20 => Pressure::Short,
+            20..30 => Pressure::Crowded,
+            _ => Pressure::Low,
+        }
+    }
+}
+
+impl Pressure {
+    /// How long the snapshot stays from which an absent machine could continue.
+    pub fn pin_time(self) -> Duration {
+        Duration::from_secs(if self < Pressure::Short {
+            24 * 3600
+        } else {
+            60
+        })
+    }
+}
+
+/// The size that the units of a volume ask for, on its holder (`mode`) or on their next machine.
+pub fn wanted_size(record: &VolumeRecord, mode: Option<VolumeMode>) -> Option<u64> {
+    let elsewhere = record.transfer.as_ref().and_then(|it| it.size);
+    mode.and_then(VolumeMode::size).max(elsewhere)
+}
+
+/// The wanted size, if all images of the volume can grow to it. An image never shrinks, so a holder
+/// that grew alone would outgrow its replicas for good.
+pub fn size_to_grow_to(
+    cluster: &Cluster,
+    name: &VolumeName,
+    mode: Option<VolumeMode>,
+) -> Option<u64> {
+    let wanted = wanted_size(cluster.volumes.managed(name)?, mode)?;
+    let is_blocked = shortfalls(cluster, name, wanted)
+        .iter()
+        .any(|it| it.has_image);
+    (!is_blocked).then_some(wanted)
+}

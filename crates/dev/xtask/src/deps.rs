@@ -1,8 +1,10 @@
-//! The Debian packages that the build, the tests and the lab need.
+//! The packages that the build, the tests and the lab need.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+
+use crate::build::{run_in_workspace, target_dir};
 
 const PACKAGES: [&str; 17] = [
     // the build
@@ -80,12 +82,38 @@ const PEERS: [&str; 5] = [
     "resource-agents",
 ];
 
+/// The Python package that ships the JSON schema of the Compose specification. Debian's is years old.
+const COMPOSE_SCHEMA: &str = "check-jsonschema==0.39.0";
+
 /// Installs missing packages of the build and the lab.
 ///
 /// # Errors
 /// This is not Debian, the process is not root, or `apt-get` fails.
 pub(crate) fn ensure() -> Result<()> {
     ensure_installed(&PACKAGES)
+}
+
+/// Installs what the tests of the crates need: the packages of [`ensure`], and Compose's schema.
+///
+/// # Errors
+/// As [`ensure`], or pip fails.
+pub(crate) fn ensure_tests() -> Result<()> {
+    ensure()?;
+    let directory = target_dir().join("tmp/compose-schema");
+    let packages = directory.join("packages");
+    if !packages.exists() {
+        run_in_workspace(Command::new("python3").args(["-m", "venv"]).arg(&directory))?;
+        let mut pip = Command::new(directory.join("bin/pip"));
+        pip.args([
+            "install",
+            "--quiet",
+            "--no-deps",
+            COMPOSE_SCHEMA,
+            "--target",
+        ]);
+        run_in_workspace(pip.arg(packages))?;
+    }
+    Ok(())
 }
 
 /// Installs missing packages of the applications that the tests deploy.

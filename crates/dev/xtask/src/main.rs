@@ -47,7 +47,7 @@ enum Command {
     Package(package::Options),
     /// Build the earlier releases, for the tests of upgrades and of compatibility
     PreviousRelease,
-    /// Install the Debian packages that the other commands need
+    /// Install the packages that the other commands need
     Deps,
 }
 
@@ -71,6 +71,6 @@ fn run(command: Command) -> Result<()> {
         Command::Lab(options) => lab::run(options),
         Command::Package(options) => package::run(&options),
         Command::PreviousRelease => previous_release::build(),
-        Command::Deps => deps::ensure(),
+        Command::Deps => deps::ensure_tests(),
     }
 }

@@ -56,7 +56,7 @@ pub(crate) fn run(&Options { all, quick }: &Options) -> Result<()> {
         quick || is_root,
         "tests on real machines need root; skip them with --quick"
     );
-    step("required packages", deps::ensure)?;
+    step("required packages", deps::ensure_tests)?;
     step("format", || cargo("fmt --all -- --check"))?;
     // machines use the host's /usr, which must not change while they run
     let install = || {

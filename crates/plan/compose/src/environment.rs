@@ -1,5 +1,7 @@
 //! The variables of a service. Those that may be secret become a credential.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::unit::{Unit, safe_name};
 use crate::variables::{is_secret, kept_in};
 use crate::yaml::{Node, Value};
@@ -7,11 +9,10 @@ use crate::{Converter, Entry, Output};
 
 impl Converter<'_> {
     pub(crate) fn convert_environment(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
-        let mut secrets = Vec::new();
+        let mut secrets = BTreeMap::new();
         for file in service.take_items("env_file") {
             secrets.extend(self.read_env_file(&file));
         }
-        let mut secrets = std::collections::BTreeMap::from_iter(secrets);
         for (variable, value) in self.with_values(service.take_entries("environment")) {
             let text = value.text();
             secrets.remove(&variable);
@@ -56,7 +57,7 @@ impl Converter<'_> {
     /// Gives systemd the secrets that it puts into the commands of a service.
     pub(crate) fn convert_command_secrets(&mut self, name: &str, service: &Node, unit: &mut Unit) {
         let nodes = service.descendants().into_iter();
-        let kept = std::collections::BTreeSet::from_iter(nodes.flat_map(|it| kept_in(it.text())));
+        let kept = BTreeSet::from_iter(nodes.flat_map(|it| kept_in(it.text())));
         let line = |variable| Some(format!("{variable}={}\n", self.variables.get(variable)?));
         let lines = String::from_iter(kept.into_iter().filter_map(line));
         if !lines.is_empty() {
@@ -71,11 +72,12 @@ impl Converter<'_> {
         }
     }
 
-    fn read_env_file(&mut self, file: &Node) -> Vec<(String, String)> {
+    fn read_env_file(&mut self, file: &Node) -> BTreeMap<String, String> {
+        self.note_ignored(file, "env_file", &["path", "required", "format"]);
         let path = file.get("path").unwrap_or(file).text();
         let is_optional = file.get("required").is_some_and(|it| !it.is_true());
         if is_optional && self.project.entry(path) == Entry::Nothing {
-            return Vec::new();
+            return BTreeMap::new();
         }
         if let Some(format) = file.get("format") {
             self.report(
@@ -84,16 +86,19 @@ impl Converter<'_> {
             );
         }
         self.variables.read_file(path).unwrap_or_else(|error| {
-            self.report(file, format!("{error}; correct that, and convert again"));
-            Vec::new()
+            self.report(file, error);
+            BTreeMap::new()
         })
     }
 
     /// A variable without a value gets the caller's, or is left out.
-    pub(crate) fn with_values(&self, entries: Vec<(String, Node)>) -> Vec<(String, Node)> {
+    pub(crate) fn with_values(&mut self, entries: Vec<(String, Node)>) -> Vec<(String, Node)> {
         let complete = entries.into_iter().filter_map(|(variable, mut node)| {
             if matches!(node.value, Value::Null) {
                 node.value = Value::Text(self.variables.get(&variable)?);
+            } else if let Some(value) = crate::types::resolved(&node) {
+                self.note(&node, format!("{variable} is rewritten as a number or a boolean, as Compose does; add quotes to keep its spelling"));
+                node.value = Value::Text(value);
             }
             Some((variable, node))
         });

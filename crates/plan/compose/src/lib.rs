@@ -1,24 +1,33 @@
 //! Converts a Compose or Swarm stack file to a directory of Quadlets.
 //!
 //! Each key is taken out of the document when it is converted. What remains at the end is reported,
-//! so no key can be dropped silently.
+//! so no key can be dropped silently. `tests/convert/schema.rs` checks that for each key of the
+//! specification.
 //!
 //! | file | content |
 //! |---|---|
 //! | `yaml` | the document, with the line of each value |
+//! | `merge` | several documents in one file |
+//! | `printed` | the output of `docker compose config` |
 //! | `variables` | `${NAME}`, and the syntax of `.env` |
 //! | `types` | values that must be booleans, numbers or plain text |
-//! | `service`, `options`, `environment`, `lifecycle`, `networks`, `storage` | the keys of a service |
+//! | `service`, `options`, `environment`, `lifecycle`, `restart`, `networks` | the keys of a service |
+//! | `mounts`, `project_paths`, `secrets` | its volumes and files |
 //! | `unit` | the text of a Quadlet |
 //!
 //! The crate has no clock, no randomness and no I/O: a [`Project`] reads the files.
 
 mod environment;
 mod lifecycle;
+mod merge;
+mod mounts;
 mod networks;
 mod options;
+mod printed;
+mod project_paths;
+mod restart;
+mod secrets;
 mod service;
-mod storage;
 mod types;
 mod unit;
 mod variables;
@@ -30,8 +39,13 @@ use unit::Unit;
 use variables::Variables;
 use yaml::Node;
 
+/// Prints a project as one file, without this computer's paths and secrets.
+pub const PRINT_COMMAND: &str = "docker compose config --no-interpolate --no-path-resolution";
+
 /// The directory of a Compose file. Paths are relative to it.
 pub trait Project {
+    /// Its absolute path.
+    fn directory(&self) -> String;
     /// Reads a text file.
     ///
     /// # Errors
@@ -63,6 +77,8 @@ pub enum Output {
     Text(String),
     /// It is a copy of this file or directory of the project.
     Copy(String),
+    /// It is a directory, which may stay empty.
+    Directory,
 }
 
 /// Something in the Compose file that needs a person.
@@ -82,7 +98,7 @@ pub struct Conversion {
     pub files: BTreeMap<String, Output>,
     /// What the files lack.
     pub problems: BTreeSet<Problem>,
-    /// What works in another way than with Compose, and needs no edit.
+    /// What works in another way than with Compose.
     pub notes: BTreeSet<Problem>,
 }
 
@@ -92,12 +108,40 @@ pub struct Conversion {
 /// # Errors
 /// The text is no Compose file.
 pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversion, Problem> {
-    let mut document = yaml::parse(text)?;
+    let lines = (1..).zip(text.lines()).filter(|it| it.1.contains('\u{a0}'));
+    let suspects = BTreeSet::from_iter(lines.map(|it| it.0));
+    // text from a web page has this invisible cause, which may show a line earlier or later
+    let explain = |Problem { line, mut message }| {
+        if let Some(near) = suspects.range(line.saturating_sub(1)..=line + 1).next() {
+            message +=
+                &format!(" (line {near} has a no-break space, U+00A0; replace it with a space)");
+        }
+        Problem { line, message }
+    };
+    let converted =
+        yaml::parse(text).and_then(|it| convert_document(merge::documents(it), name, project));
+    let mut conversion = converted.map_err(explain)?;
+    conversion.problems = conversion.problems.into_iter().map(explain).collect();
+    Ok(conversion)
+}
+
+fn convert_document(
+    mut document: Node,
+    name: &str,
+    project: &dyn Project,
+) -> Result<Conversion, Problem> {
     let mut result = Conversion::default();
     let variables = Variables::of(project, &mut result.problems);
     // anchors have been resolved
     document.take_extensions();
+    printed::restore(
+        &mut document,
+        &project.directory(),
+        &variables,
+        &mut result.notes,
+    );
     variables.interpolate(&mut document, &[], &mut result.problems);
+    variables.check_limit()?;
     result.problems.extend(types::check(&mut document));
     let services = document.take("services").map(Node::into_entries);
     let services = services.filter(|it| !it.is_empty());
@@ -115,12 +159,16 @@ pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversi
         secrets: definitions("secrets"),
         configs: definitions("configs"),
         services: BTreeMap::from_iter(services),
+        left_out: BTreeSet::new(),
+        project_paths: BTreeMap::new(),
+        implied_volumes: BTreeMap::new(),
         result,
     };
     document.take("version");
     document.take("name");
     converter.report_rest(document, "");
     converter.convert_services();
+    converter.variables.check_limit()?;
     Ok(converter.result)
 }
 
@@ -134,6 +182,11 @@ struct Converter<'a> {
     volumes: BTreeMap<String, Node>,
     secrets: BTreeMap<String, Node>,
     configs: BTreeMap<String, Node>,
+    /// The services of profiles that are not active.
+    left_out: BTreeSet<String>,
+    project_paths: BTreeMap<String, project_paths::Users>,
+    /// What each volume stands for that the file does not define, by its name.
+    implied_volumes: BTreeMap<String, String>,
     result: Conversion,
 }
 
@@ -166,6 +219,21 @@ impl Converter<'_> {
 
     fn note(&mut self, node: &Node, message: impl Into<String>) {
         self.result.notes.insert(node.problem(message));
+    }
+
+    /// Notes the keys of a map other than `used`, where the service works without them.
+    fn note_ignored(&mut self, node: &Node, path: &str, used: &[&str]) {
+        for (key, value) in node.keys().into_iter().zip(node.children()) {
+            if !used.contains(&key) && !key.starts_with("x-") {
+                self.note(
+                    value,
+                    format!(
+                        "{path}.{key} is ignored; the keys that count here are {}",
+                        used.join(", ")
+                    ),
+                );
+            }
+        }
     }
 
     /// Reports the keys that no conversion has taken. `path` is that of the node.

@@ -1,11 +1,11 @@
-//! When a service starts, restarts and counts as healthy, and Swarm's `deploy`.
+//! When a service starts, stops and counts as healthy, and Swarm's `deploy`.
 
 use crate::Converter;
 use crate::unit::Unit;
 use crate::yaml::{Node, Value};
 
 const HEALTHY: &str = "service_healthy";
-const COMPLETED: &str = "service_completed_successfully";
+pub(crate) const COMPLETED: &str = "service_completed_successfully";
 
 const HEALTH_OPTIONS: [(&str, &str); 4] = [
     ("interval", "HealthInterval"),
@@ -16,7 +16,19 @@ const HEALTH_OPTIONS: [(&str, &str); 4] = [
 
 impl Converter<'_> {
     pub(crate) fn convert_lifecycle(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
-        for (needed, condition) in service.take_entries("depends_on") {
+        let mut dependencies = service.take_entries("depends_on");
+        for link in service.take_items("links") {
+            let needed = link.text().split(':').next().unwrap_or_default();
+            if self.services.contains_key(needed) {
+                dependencies.push((needed.to_owned(), link));
+            } else {
+                self.note(
+                    &link,
+                    format!("there is no service {needed:?}, so the link is left out"),
+                );
+            }
+        }
+        for (needed, condition) in dependencies {
             self.convert_dependency(&needed, &condition, unit);
         }
         if let Some(check) = service.take("healthcheck") {
@@ -26,48 +38,12 @@ impl Converter<'_> {
             self.convert_stop_period(&period, unit);
         }
         let mut deploy = service.take("deploy").unwrap_or_default();
-        let mut policy = deploy.take("restart_policy").unwrap_or_default();
-        let restart = service
-            .take_text("restart")
-            .or(policy.take_text("condition"));
-        if self.is_awaited(name, COMPLETED) {
-            unit.add_to("Service", "Type", "oneshot");
-            unit.add_to("Service", "RemainAfterExit", "yes");
-        } else {
-            match restart.as_deref().and_then(|it| it.split(':').next()) {
-                Some("no" | "none" | "false") => {}
-                Some("on-failure") => unit.add_to("Service", "Restart", "on-failure"),
-                // Swarm's default
-                None if !deploy.is_map() => {}
-                None | Some("always" | "unless-stopped" | "any") => {
-                    unit.add_to("Service", "Restart", "always");
-                }
-                Some(other) => {
-                    let remedy = "use no, always, on-failure or unless-stopped";
-                    self.report(
-                        service,
-                        format!("{name} has the unknown restart policy {other:?}; {remedy}"),
-                    );
-                }
-            }
-        }
-        if let Some(delay) = policy.take_text("delay") {
-            unit.add_to("Service", "RestartSec", &delay);
-        }
-        for (key, option) in [
-            ("max_attempts", "StartLimitBurst"),
-            ("window", "StartLimitIntervalSec"),
-        ] {
-            if let Some(value) = policy.take_text(key) {
-                unit.add_to("Unit", option, &value);
-            }
-        }
+        self.convert_restart(name, service, &mut deploy, unit);
         if self.is_awaited(name, HEALTHY) {
             unit.add("Notify", "healthy");
             unit.add_to("Service", "TimeoutStartSec", "15min");
         }
         service.take("scale");
-        self.report_rest(policy, &format!("{name}.deploy.restart_policy"));
         self.convert_deploy(name, deploy, unit);
     }
 
@@ -83,7 +59,7 @@ impl Converter<'_> {
     }
 
     /// Whether another service depends on this one with a condition.
-    fn is_awaited(&self, name: &str, condition: &str) -> bool {
+    pub(crate) fn is_awaited(&self, name: &str, condition: &str) -> bool {
         let services = self.services.values();
         let mut conditions =
             services.filter_map(|it| it.get("depends_on")?.get(name)?.get("condition"));
@@ -92,6 +68,17 @@ impl Converter<'_> {
 
     /// With `Requires=`, each restart of a database would restart its clients.
     fn convert_dependency(&mut self, needed: &str, details: &Node, unit: &mut Unit) {
+        self.note_ignored(
+            details,
+            &format!("depends_on.{needed}"),
+            &["condition", "required", "restart"],
+        );
+        if self.left_out.contains(needed) || self.replicas(needed) == 0 {
+            return self.note(
+                details,
+                format!("{needed} does not run, so the start does not wait for it"),
+            );
+        }
         if !self.services.contains_key(needed) {
             return self.report(
                 details,
@@ -105,10 +92,12 @@ impl Converter<'_> {
             self.report(condition, message);
         }
         let (own_name, replicas) = (self.own_name(needed), self.replicas(needed));
-        let is_required = details
+        let is_optional = details.get("required").is_some_and(|it| !it.is_true());
+        let follows_restarts = details.get("restart").is_some_and(Node::is_true);
+        let awaits_job = details
             .get("condition")
-            .is_some_and(|it| it.text() == COMPLETED)
-            || details.get("restart").is_some_and(Node::is_true);
+            .is_some_and(|it| it.text() == COMPLETED);
+        let is_required = !is_optional && (awaits_job || follows_restarts);
         let instance = if replicas > 1 { "@1" } else { "" };
         let service = format!("{own_name}{instance}.service");
         unit.add_to(
@@ -116,6 +105,9 @@ impl Converter<'_> {
             if is_required { "Requires" } else { "Wants" },
             &service,
         );
+        if is_optional && follows_restarts {
+            unit.add_to("Unit", "PartOf", &service);
+        }
         unit.add_to("Unit", "After", &service);
     }
 
@@ -146,10 +138,16 @@ impl Converter<'_> {
             if check.get("interval").is_none() {
                 unit.add("HealthInterval", "30s");
             }
+            self.note(&check, "an unhealthy container is restarted, unlike with Compose; HealthCheckAction=report in [X-Fleet] prevents that");
+        } else {
+            self.note(
+                &check,
+                "the cluster does not use the check of an image; add \"test\"",
+            );
         }
         for (key, option) in HEALTH_OPTIONS {
             // Docker takes 0 for the default, and podman refuses it
-            if let Some(value) = check.take_text(key).filter(|it| it != "0") {
+            if let Some(value) = check.take_text(key).filter(|it| it != "0" && it != "0s") {
                 unit.add(option, &value);
             }
         }
@@ -168,13 +166,10 @@ impl Converter<'_> {
 
     fn convert_deploy(&mut self, name: &str, mut deploy: Node, unit: &mut Unit) {
         let mut add = |option, value: &str| unit.add_to("X-Fleet", option, value);
-        match (self.replicas(name), deploy.take("replicas")) {
-            (0, Some(replicas)) => self.report(
-                &replicas,
-                format!("{name} will run once; remove its file to run none"),
-            ),
-            (0 | 1, _) => {}
-            (replicas, _) => add("Instances", &replicas.to_string()),
+        deploy.take("replicas");
+        let replicas = self.replicas(name);
+        if replicas != 1 {
+            add("Instances", &replicas.to_string());
         }
         match deploy.take("mode") {
             Some(mode) if mode.text() == "global" => add("Global", "true"),
@@ -185,14 +180,14 @@ impl Converter<'_> {
             _ => {}
         }
         let mut updates = deploy.take("update_config").unwrap_or_default();
-        for (key, option) in [
-            ("parallelism", "UpdateParallelism"),
-            ("delay", "UpdateSettleSec"),
-            ("monitor", "UpdateSettleSec"),
-        ] {
-            if let Some(value) = updates.take_text(key) {
-                add(option, &value);
-            }
+        match updates.take_text("parallelism").as_deref() {
+            // all at once
+            Some("0") => add("UpdateParallelism", &replicas.max(1).to_string()),
+            Some(number) => add("UpdateParallelism", number),
+            None => {}
+        }
+        if let Some(time) = updates.take_text("monitor").or(updates.take_text("delay")) {
+            add("UpdateSettleSec", &time);
         }
         if updates
             .get("failure_action")
@@ -248,15 +243,22 @@ impl Converter<'_> {
     }
 }
 
-/// Reads a duration of whole hours, minutes and seconds.
-fn seconds(text: &str) -> Option<u64> {
-    let mut parts = text.split_inclusive(['h', 'm', 's']);
-    parts.try_fold(0, |sum, part| {
-        let (number, unit) = part.split_at_checked(part.len() - 1)?;
-        let factor = [("h", 3600), ("m", 60), ("s", 1)]
-            .iter()
-            .find(|it| it.0 == unit)?
-            .1;
-        Some(sum + u64::from(number.parse::<u32>().ok()?) * factor)
-    })
+/// Reads a duration such as `1m30s` or `1.5s`, and rounds it up.
+fn seconds(mut text: &str) -> Option<u64> {
+    let units = [
+        ("us", 1e-6),
+        ("ms", 1e-3),
+        ("s", 1.0),
+        ("m", 60.0),
+        ("h", 3600.0),
+    ];
+    let mut sum = 0.0;
+    while !text.is_empty() {
+        let (number, rest) =
+            text.split_at(text.find(|it: char| !it.is_ascii_digit() && it != '.')?);
+        let (unit, factor) = units.iter().find(|it| rest.starts_with(it.0))?;
+        sum += number.parse::<f64>().ok()? * factor;
+        text = &rest[unit.len()..];
+    }
+    Some(u64::from(sum.ceil() as u32))
 }

@@ -7,20 +7,26 @@ use crate::unit::{Unit, safe_name};
 use crate::variables::{CLOSE, OPEN};
 use crate::yaml::Node;
 
+/// Docker lets every user of a container listen on any port, and podman does not.
+const FIRST_USER_PORT: &str = "net.ipv4.ip_unprivileged_port_start";
+
 impl Converter<'_> {
     pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let mut first_instance = Unit::new("Container");
         let mut line = None;
-        let has_own_ports = service.get("network_mode").is_none();
+        let has_own_ports = service
+            .get("network_mode")
+            .is_none_or(|it| ["", "bridge"].contains(&it.text()));
         for port in service.take_items("ports") {
             let Some(text) = self.convert_port(name, port.clone()) else {
                 continue;
             };
+            if !has_own_ports {
+                self.note(&port, "podman ignores this port, because of network_mode");
+            }
             if let Some((address, target)) = without_published_port(&text) {
                 if has_own_ports {
                     self.publish_automatic_port(&port, address, target, unit);
-                } else {
-                    self.note(&port, "podman ignores this port, because of network_mode");
                 }
             } else if self.replicas(name) > 1 {
                 let message = "there is no routing mesh, so only the first instance publishes this port; the others are reached in the network";
@@ -35,18 +41,25 @@ impl Converter<'_> {
             let path = format!("{}@1.container.d/ports.conf", self.own_name(name));
             self.write_unit(line, path, &first_instance);
         }
-        for link in service.take_items("links") {
-            let needed = link.text().split(':').next().unwrap_or_default();
-            unit.add_to(
-                "Unit",
-                "After",
-                &format!("{}.service", self.own_name(needed)),
-            );
+        let sysctls = service
+            .get("sysctls")
+            .cloned()
+            .unwrap_or_default()
+            .into_entries();
+        if has_own_ports
+            && !self.joins_host(service)
+            && sysctls.iter().all(|it| it.0 != FIRST_USER_PORT)
+        {
+            unit.add("Sysctl", &format!("{FIRST_USER_PORT}=0"));
         }
         if let Some(mode) = service.take_text("network_mode") {
             let shared = mode.strip_prefix("service:");
             let shared = shared.map(|other| format!("{}.container", self.own_name(other)));
             return unit.add("Network", &shared.unwrap_or(mode));
+        }
+        if self.joins_host(service) {
+            service.take("networks");
+            return unit.add("Network", "host");
         }
         let mut networks = service.take_entries("networks");
         if networks.is_empty() {
@@ -61,13 +74,28 @@ impl Converter<'_> {
                     .map(|it| it.text().to_owned()),
             );
             let mut options = Vec::from_iter(aliases.iter().map(|it| format!("alias={it}")));
-            for (key, option) in [("ipv4_address", "ip"), ("ipv6_address", "ip6")] {
+            for (key, option) in [
+                ("ipv4_address", "ip"),
+                ("ipv6_address", "ip6"),
+                ("mac_address", "mac"),
+            ] {
                 options.extend(details.take_text(key).map(|it| format!("{option}={it}")));
             }
             let joined = self.network(&network, &details);
             unit.add("Network", &format!("{joined}:{}", options.join(",")));
             self.report_rest(details, &format!("{name}.networks.{network}"));
         }
+    }
+
+    /// A stack of Swarm asks for the machine's network as the external network `host`.
+    fn joins_host(&self, service: &Node) -> bool {
+        let networks = service
+            .get("networks")
+            .cloned()
+            .unwrap_or_default()
+            .into_entries();
+        let external = |name: &str| external_name(name, self.networks.get(name)?);
+        matches!(&networks[..], [(name, _)] if external(name).as_deref() == Some("host"))
     }
 
     /// Publishes a port of the container at one that its machine chooses. The cluster does not learn
@@ -121,16 +149,22 @@ impl Converter<'_> {
             );
         }
         if let Some(existing) = external_name(name, &network) {
+            self.note(&network, format!("podman must have the network {existing} on the unit's machine; for that of another set, write Network=NAME.network"));
             return existing;
         }
         let mut unit = Unit::new("Network");
         if let Some(name) = network.take_text("name") {
             unit.add("NetworkName", &name);
         }
-        // the containers of a network run on one machine, so an overlay is a bridge
-        let driver = network.take_text("driver");
-        if let Some(driver) = driver.filter(|it| !["bridge", "overlay"].contains(&it.as_str())) {
-            unit.add("Driver", &driver);
+        match network.take_text("driver").as_deref() {
+            None | Some("bridge") => {}
+            Some("overlay") => self.note(
+                &network,
+                format!(
+                    "the overlay {name} becomes a bridge, so its containers run on one machine"
+                ),
+            ),
+            Some(driver) => unit.add("Driver", driver),
         }
         network.take("attachable");
         network.take("external");
@@ -178,11 +212,6 @@ impl Converter<'_> {
         if port.is_map() {
             let [address, published, target] = ["host_ip", "published", "target"]
                 .map(|key| port.take_text(key).unwrap_or_default());
-            let address = if address.contains(':') {
-                format!("[{address}]")
-            } else {
-                address
-            };
             text = format!("{address}:{published}:{target}");
             text.extend(port.take_text("protocol").map(|it| format!("/{it}")));
             // descriptions, and the choice of a routing mesh, which the cluster does not have
@@ -191,14 +220,33 @@ impl Converter<'_> {
             }
             self.report_rest(port.clone(), &format!("{name}.ports"));
         }
-        let text = text.trim_start_matches(':');
-        let numbers = text.split('/').next().unwrap_or_default();
-        let number = numbers.rsplit([':', '-']).next().unwrap_or_default();
-        if number.parse::<u16>().is_err() {
+        let mut fields = text.trim_end_matches("/tcp").rsplitn(3, ':');
+        let [target, mut published, address] = [(); 3].map(|()| fields.next().unwrap_or_default());
+        if target.split(['/', '-']).next()?.parse::<u16>().is_err() {
             self.report(&port, "expected a port such as 8080:80");
             return None;
         }
-        Some(text.to_owned())
+        if let Some((first, _)) = published.split_once('-').filter(|_| !target.contains('-')) {
+            self.note(
+                &port,
+                format!("podman does not choose among {published}, so the port is {first}"),
+            );
+            published = first;
+        }
+        let address = address.trim_matches(['[', ']']);
+        if address.starts_with("127.") || address == "::1" {
+            self.note(&port, format!("{address} is open only on the machine that the cluster chooses; for a proxy on another machine, remove the address"));
+        } else if !["", "0.0.0.0", "::"].contains(&address) {
+            self.note(&port, format!("the unit's machine must have {address}; add MachineID= or Address= in [X-Fleet]"));
+        }
+        if address.contains(':') {
+            return Some(format!("[{address}]:{published}:{target}"));
+        }
+        Some(
+            format!("{address}:{published}:{target}")
+                .trim_start_matches(':')
+                .to_owned(),
+        )
     }
 }
 

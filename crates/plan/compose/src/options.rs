@@ -1,5 +1,6 @@
 //! The keys of a service that map directly to an option, and remedies for keys without one.
 
+use crate::PRINT_COMMAND;
 use crate::unit::Unit;
 use crate::yaml::{Node, Value};
 
@@ -29,12 +30,10 @@ const KEYS: &[(&str, Target)] = &[
     ("dns", Single("DNS")),
     ("dns_search", Single("DNSSearch")),
     ("dns_opt", Single("DNSOption")),
-    ("tmpfs", Single("Tmpfs")),
     ("expose", Single("ExposeHostPort")),
     ("userns_mode", Single("UserNS")),
     ("cap_add", Word("AddCapability")),
     ("cap_drop", Word("DropCapability")),
-    ("devices", Word("AddDevice")),
     ("sysctls", Word("Sysctl")),
     ("labels", Word("Label")),
     ("annotations", Word("Annotation")),
@@ -55,6 +54,8 @@ const KEYS: &[(&str, Target)] = &[
     ("memswap_limit", Argument("memory-swap")),
     ("cpus", Argument("cpus")),
     ("cpu_shares", Argument("cpu-shares")),
+    ("cpu_period", Argument("cpu-period")),
+    ("cpu_quota", Argument("cpu-quota")),
     ("cpuset", Argument("cpuset-cpus")),
     ("oom_score_adj", Argument("oom-score-adj")),
     ("device_cgroup_rules", Argument("device-cgroup-rule")),
@@ -66,6 +67,10 @@ pub(crate) fn convert(service: &mut Node, unit: &mut Unit) {
         let Some(values) = service.get(key).and_then(values) else {
             continue;
         };
+        // podman needs the name of a container, which depends on the namespace
+        if ["ipc", "pid"].contains(key) && values.iter().any(|it| it.starts_with("service:")) {
+            continue;
+        }
         service.take(key);
         for value in values.iter().filter(|it| !it.is_empty()) {
             match target {
@@ -83,9 +88,16 @@ pub(crate) fn convert(service: &mut Node, unit: &mut Unit) {
         };
         unit.add("Ulimit", &format!("{name}={limit}"));
     }
-    for (host, address) in service.take_entries("extra_hosts") {
-        let entry = format!("--add-host={host}:{}", address.text());
-        unit.add_argument(entry.trim_end_matches(':'));
+    for (host, addresses) in service.take_entries("extra_hosts") {
+        let addresses = values(&addresses).unwrap_or_default();
+        for address in addresses {
+            let entry = if address.is_empty() {
+                host.clone()
+            } else {
+                format!("{host}:{address}")
+            };
+            unit.add_argument(&format!("--add-host={}", entry.replace(['[', ']'], "")));
+        }
     }
 }
 
@@ -105,13 +117,16 @@ fn values(node: &Node) -> Option<Vec<String>> {
 }
 
 /// What to do about a key that is not converted.
-pub(crate) fn remedy(key: &str) -> &'static str {
-    match key {
-        "extends" | "include" => "convert the output of \"docker compose config\"",
+pub(crate) fn remedy(key: &str) -> String {
+    let remedy = match key {
+        "extends" | "include" => return format!("convert the output of \"{PRINT_COMMAND}\""),
+        "ipc" | "pid" => "put both containers into a .pod",
+        "jobs" => "write a .container with Type=oneshot, and a .timer",
         "logging" => "the output goes to the journal; remove the key, and forward the journal",
         "volumes_from" => "list the volumes in this service",
         "gpus" | "runtime" | "devices" => "name the device with AddDevice=",
         "preferences" | "max_replicas_per_node" => "use Spread= or Conflicts= in [X-Fleet]",
         _ => "find its option in podman-systemd.unit(5), or add PodmanArgs=",
-    }
+    };
+    remedy.to_owned()
 }

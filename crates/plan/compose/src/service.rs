@@ -6,17 +6,25 @@ use crate::{Converter, Entry, Output, options};
 
 impl Converter<'_> {
     pub(crate) fn convert_services(&mut self) {
-        for (name, mut service) in self.services.clone() {
-            let profiles = service.take("profiles");
-            match profiles.filter(|it| !it.clone().into_items().is_empty()) {
-                Some(profiles) => {
-                    let message = format!(
-                        "{name} is left out, as Compose starts it only on request; remove \"profiles\" to run it"
-                    );
-                    self.note(&profiles, message);
+        let active = self.variables.get("COMPOSE_PROFILES").unwrap_or_default();
+        let is_active = |profile: &Node| {
+            active
+                .split(',')
+                .any(|it| ["*", profile.text()].contains(&it.trim()))
+        };
+        for (name, mut service) in std::mem::take(&mut self.services) {
+            let profiles = service.take_items("profiles");
+            match profiles.first() {
+                Some(first) if !profiles.iter().any(is_active) => {
+                    self.note(first, format!("{name} is left out, as Compose starts it only on request; set COMPOSE_PROFILES={} to run it", first.text()));
+                    self.left_out.insert(name);
                 }
-                None => self.convert_service(&name, service),
+                _ => drop(self.services.insert(name, service)),
             }
+        }
+        self.project_paths = self.find_project_paths();
+        for (name, service) in self.services.clone() {
+            self.convert_service(&name, service);
         }
     }
 
@@ -31,7 +39,8 @@ impl Converter<'_> {
         self.convert_command_secrets(name, &service, &mut unit);
         self.convert_command(&mut service, &mut unit);
         self.convert_networks(name, &mut service, &mut unit);
-        self.convert_storage(name, &mut service, &mut unit);
+        self.convert_mounts(name, &mut service, &mut unit);
+        self.convert_secrets(&mut service, &mut unit);
         self.convert_lifecycle(name, &mut service, &mut unit);
         self.convert_logging(&mut service, &mut unit);
         if let Some(develop) = service.take("develop") {
@@ -41,7 +50,7 @@ impl Converter<'_> {
             );
         }
         options::convert(&mut service, &mut unit);
-        let template = if self.replicas(name) > 1 { "@" } else { "" };
+        let template = if self.replicas(name) == 1 { "" } else { "@" };
         let path = format!("{}{template}.container", self.own_name(name));
         self.write_unit(service.line, path, &unit);
         self.report_rest(service, name);
@@ -65,9 +74,14 @@ impl Converter<'_> {
 
     fn convert_image(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let image = service.take_text("image");
-        // a version of a unit has one image, which only `apply --pull` changes
-        if service.take_text("pull_policy").as_deref() == Some("never") {
-            unit.add("Pull", "never");
+        let policy = service.take("pull_policy").unwrap_or_default();
+        match policy.text() {
+            "" | "missing" | "if_not_present" => {}
+            "never" => unit.add("Pull", "never"),
+            _ => self.note(
+                &policy,
+                "pull_policy is left out: a unit keeps its image until \"fleetctl apply --pull\"",
+            ),
         }
         match (service.take("build"), image) {
             (Some(build), _) => unit.add("Image", &self.convert_build(name, build)),
@@ -154,15 +168,39 @@ impl Converter<'_> {
         }
     }
 
-    /// Compose splits a text as a shell would, but runs no shell.
+    /// Compose splits a text much as a shell would, but knows no comments, and runs no shell.
     fn words(&mut self, command: &Node) -> Vec<String> {
         if let Value::List(items) = &command.value {
             return Vec::from_iter(items.iter().map(|it| it.text().to_owned()));
         }
-        shlex::split(command.text()).unwrap_or_else(|| {
+        let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+        let mut chars = command.text().chars();
+        while let Some(char) = chars.next() {
+            match (char, quote) {
+                ('\\', None | Some('"')) => match chars.next() {
+                    None | Some('\n') => {}
+                    Some('n') => word.get_or_insert_default().push('\n'),
+                    Some('t') => word.get_or_insert_default().push('\t'),
+                    Some(escaped) => word.get_or_insert_default().push(escaped),
+                },
+                ('"' | '\'', None) => {
+                    quote = Some(char);
+                    word.get_or_insert_default();
+                }
+                _ if quote == Some(char) => quote = None,
+                (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
+                (';' | '&' | '|' | '<' | '>', None) => {
+                    self.note(command, format!("the program gets {char} and the rest as arguments, which Compose would drop; use sh -c for a shell"));
+                    word.get_or_insert_default().push(char);
+                }
+                _ => word.get_or_insert_default().push(char),
+            }
+        }
+        if quote.is_some() {
             self.report(command, "the command lacks a closing quote");
-            Vec::new()
-        })
+        }
+        words.extend(word);
+        words
     }
 }
 

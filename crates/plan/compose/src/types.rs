@@ -1,7 +1,7 @@
 //! Checks the types of values, which are all text in the document.
 
-use crate::Problem;
 use crate::yaml::{Node, Value};
+use crate::{Converter, Problem};
 
 const BOOLEANS: [&str; 12] = [
     "attachable",
@@ -28,7 +28,7 @@ const COUNTS: [&str; 6] = [
 ];
 
 /// The keys whose own keys are names that the author has chosen.
-const PAIRS: [&str; 7] = [
+pub(crate) const PAIRS: [&str; 7] = [
     "annotations",
     "args",
     "driver_opts",
@@ -65,7 +65,8 @@ fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
         }
         Value::Map(_) => check(node),
         _ if BOOLEANS.contains(&key) => {
-            let is_false = ["false", "no", "off"].contains(&node.text().to_lowercase().as_str());
+            let is_false =
+                ["false", "no", "n", "off"].contains(&node.text().to_lowercase().as_str());
             if !is_false && !node.is_true() {
                 return vec![expected(node, "true or false")];
             }
@@ -76,5 +77,48 @@ fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
             vec![expected(node, "a whole number")]
         }
         _ => check(node),
+    }
+}
+
+/// What Compose makes of a number or a boolean without quotes, if that differs from the text.
+pub(crate) fn resolved(node: &Node) -> Option<String> {
+    let text = node.is_plain.then(|| node.text())?;
+    let value = if ["True", "TRUE", "False", "FALSE"].contains(&text) {
+        text.to_lowercase()
+    } else if let Some(number) = integer(text) {
+        number.to_string()
+    } else {
+        // beyond these, Compose loses digits or prints an exponent, which no author intends
+        let is_usual = |it: &f64| *it == 0.0 || (1e-4..1e6).contains(&it.abs());
+        text.parse().ok().filter(is_usual)?.to_string()
+    };
+    (value != text).then_some(value)
+}
+
+fn integer(text: &str) -> Option<i64> {
+    let digits = (!text.starts_with('_')).then(|| text.replace('_', ""))?;
+    let prefixes = [("0x", 16), ("0o", 8), ("0b", 2), ("0", 8), ("", 10)];
+    prefixes
+        .iter()
+        .find_map(|(prefix, radix)| i64::from_str_radix(digits.strip_prefix(prefix)?, *radix).ok())
+}
+
+impl Converter<'_> {
+    /// Removes the key `mode`, and returns it in octal. A number without a leading zero is decimal.
+    pub(crate) fn take_mode(&mut self, parent: &mut Node) -> Option<String> {
+        let mode = parent.take("mode").filter(|it| !it.text().is_empty())?;
+        let text = mode.text();
+        let Some(number) = integer(text).filter(|_| mode.is_plain) else {
+            return Some(text.replace("0o", "0"));
+        };
+        if !text.starts_with('0') && !text.contains(['8', '9']) {
+            self.note(
+                &mode,
+                format!(
+                    "the mode {text} is decimal, and means 0{number:o}; an octal mode begins with 0"
+                ),
+            );
+        }
+        Some(format!("0{number:o}"))
     }
 }

@@ -2,6 +2,9 @@
 
 use crate::variables::{CLOSE, OPEN};
 
+/// Stands for `%i` until the Quadlet is written.
+pub(crate) const INSTANCE: char = '\u{e002}';
+
 /// The order of the sections.
 const SECTIONS: [&str; 7] = [
     "Unit",
@@ -61,7 +64,10 @@ impl Unit {
     /// Adds an option as it is. It stays on one line, whatever the Compose file had.
     pub(crate) fn add_to(&mut self, section: &'static str, option: &str, value: &str) {
         let value = value.replace(['\n', '\r'], " ");
-        let value = value.replace(OPEN, "${").replace(CLOSE, "}");
+        let value = value
+            .replace(OPEN, "${")
+            .replace(CLOSE, "}")
+            .replace(INSTANCE, "%i");
         let line = (
             section,
             format!("{option}={}", value.trim_end_matches([' ', '\\'])),

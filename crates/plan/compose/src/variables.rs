@@ -1,5 +1,6 @@
 //! `${NAME}` in the values of a Compose file, and the syntax of `.env`.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::yaml::{Node, Value};
@@ -9,8 +10,11 @@ use crate::{Entry, Problem, Project};
 const MAX_LENGTH: usize = 1 << 20;
 const MAX_NESTING: usize = 16;
 
+/// The bytes that all uses of variables and their files may add up to.
+const MAX_TOTAL: usize = 32 << 20;
+
 /// The keys in which a secret stays a variable, which systemd replaces when it starts the container.
-const COMMANDS: [&str; 3] = ["command", "entrypoint", "healthcheck"];
+pub(crate) const COMMANDS: [&str; 3] = ["command", "entrypoint", "healthcheck"];
 
 /// They enclose the name of such a variable until the Quadlet is written.
 pub(crate) const OPEN: char = '\u{e000}';
@@ -41,6 +45,10 @@ pub(crate) fn is_secret(name: &str) -> bool {
 pub(crate) struct Variables<'a> {
     project: &'a dyn Project,
     file: BTreeMap<String, String>,
+    /// The variables of the `env_file` that is being read.
+    local: BTreeMap<String, String>,
+    /// The bytes that count against [`MAX_TOTAL`].
+    used: Cell<usize>,
 }
 
 /// A text with its variables replaced.
@@ -51,12 +59,18 @@ struct Expansion {
     /// Whether the text is part of a command.
     keeps_secrets: bool,
     problems: Vec<String>,
+    /// The variables without a value that are not required with `?`.
+    unset: Vec<String>,
 }
 
 impl<'a> Variables<'a> {
     pub(crate) fn of(project: &'a dyn Project, problems: &mut BTreeSet<Problem>) -> Self {
-        let file = BTreeMap::new();
-        let mut variables = Variables { project, file };
+        let mut variables = Variables {
+            project,
+            file: BTreeMap::new(),
+            local: BTreeMap::new(),
+            used: Cell::new(0),
+        };
         if project.entry(".env") == Entry::File {
             match variables.read_file(".env") {
                 Ok(entries) => variables.file.extend(entries),
@@ -71,8 +85,39 @@ impl<'a> Variables<'a> {
         if name == "PWD" {
             return Some(".".to_owned());
         }
-        let own = || self.file.get(name).cloned();
-        self.project.variable(name).or_else(own)
+        let own = || self.local.get(name).or(self.file.get(name)).cloned();
+        let value = self
+            .spend(0)
+            .then(|| self.project.variable(name).or_else(own))?;
+        value.filter(|it| self.spend(it.len()))
+    }
+
+    /// Counts bytes, and returns whether the limit allows them.
+    fn spend(&self, bytes: usize) -> bool {
+        self.used.set(self.used.get().saturating_add(bytes));
+        self.used.get() <= MAX_TOTAL
+    }
+
+    /// Beyond the limit, variables have no values, so the conversion is void.
+    pub(crate) fn check_limit(&self) -> Result<(), Problem> {
+        let message = format!(
+            "the variables expand to more than {} MiB; put large values into files",
+            MAX_TOTAL >> 20
+        );
+        self.spend(0)
+            .then_some(())
+            .ok_or(Problem { line: 1, message })
+    }
+
+    /// The names and values of the secrets in `.env` that can stay variables in a command.
+    pub(crate) fn secrets(&self) -> Vec<(&str, &str)> {
+        let all = self
+            .file
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        Vec::from_iter(all.filter(|(name, value)| {
+            is_secret(name) && is_word(value) && self.get(name).as_deref() == Some(value)
+        }))
     }
 
     /// Replaces the variables in a node. `path` has the keys that lead to it.
@@ -96,8 +141,12 @@ impl<'a> Variables<'a> {
                     ..Expansion::default()
                 };
                 self.expand(text, 0, &mut expansion);
+                node.is_plain &= *text == expansion.text;
                 *text = expansion.text;
-                node.has_secret = expansion.has_secret;
+                expansion
+                    .problems
+                    .extend(expansion.unset.iter().map(|it| not_set(it)));
+                node.has_secret |= expansion.has_secret;
                 problems.extend(expansion.problems.into_iter().map(|it| node.problem(it)));
             }
         }
@@ -105,7 +154,7 @@ impl<'a> Variables<'a> {
 
     fn expand(&self, mut text: &str, nesting: usize, result: &mut Expansion) {
         while let Some((before, after)) = text.split_once('$') {
-            if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH {
+            if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH || !self.spend(0) {
                 return result
                     .problems
                     .push("the variables make this value too large".to_owned());
@@ -116,6 +165,10 @@ impl<'a> Variables<'a> {
                 self.substitute(inner, nesting, result);
                 rest
             } else if name.is_empty() {
+                if after.starts_with('{') {
+                    // the search for the closing brace has read all of it
+                    self.spend(after.len());
+                }
                 result.text.push('$');
                 after.strip_prefix('$').unwrap_or(after)
             } else {
@@ -133,14 +186,7 @@ impl<'a> Variables<'a> {
         if operation.starts_with(':') {
             value = value.filter(|it| !it.is_empty());
         }
-        // the quotes around the variable are chosen without its value
-        let is_word = |it: &String| {
-            !it.is_empty()
-                && it
-                    .chars()
-                    .all(|c| c.is_ascii_graphic() && !"\"'\\".contains(c))
-        };
-        if result.keeps_secrets && is_secret(name) && value.as_ref().is_some_and(is_word) {
+        if result.keeps_secrets && is_secret(name) && value.as_deref().is_some_and(is_word) {
             value = Some(format!("{OPEN}{name}{CLOSE}"));
         } else {
             result.has_secret |= is_secret(name);
@@ -153,9 +199,8 @@ impl<'a> Variables<'a> {
             (Some(("+", _)), None) => {}
             (Some(("-" | "?", _)), Some(value)) => result.text += &value,
             (None, Some(value)) if operation.is_empty() => result.text += &value,
-            (Some(("?", _)) | None, None) if !name.is_empty() => result.problems.push(format!(
-                "the variable {name} is not set; set it in .env, and convert again"
-            )),
+            (Some(("?", _)), None) if !name.is_empty() => result.problems.push(not_set(name)),
+            (None, None) if !name.is_empty() => result.unset.push(name.to_owned()),
             _ => result
                 .problems
                 .push(format!("malformed variable ${{{inner}}}; write $$ for a $")),
@@ -163,45 +208,59 @@ impl<'a> Variables<'a> {
     }
 
     /// Reads a file in the syntax of `.env`. podman would keep its quotes and comments.
-    pub(crate) fn read_file(&self, path: &str) -> Result<Vec<(String, String)>, String> {
+    pub(crate) fn read_file(&mut self, path: &str) -> Result<BTreeMap<String, String>, String> {
+        self.check_limit().map_err(|it| it.message)?;
         let text = self.project.read(path);
-        let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
-        let (project, file) = (self.project, self.file.clone());
-        let (mut scope, mut entries) = (Variables { project, file }, Vec::new());
-        let mut rest = text.as_str();
+        let text = text.map_err(|error| {
+            format!("cannot read {path}: {error}; correct that, and convert again")
+        })?;
+        self.spend(text.len());
+        let line_end = if text.trim_end().contains('\n') {
+            "\r\n"
+        } else {
+            "\r"
+        };
+        let text = text.trim_start_matches('\u{feff}').replace(line_end, "\n") + "\n";
+        let read = self.read_lines(&text, path);
+        let entries = std::mem::take(&mut self.local);
+        read.map(|()| entries)
+    }
+
+    fn read_lines(&mut self, mut rest: &str, path: &str) -> Result<(), String> {
         while let Some((line, next)) = rest.split_once('\n') {
             let is_comment = line.trim_start().starts_with('#');
             let end = line.find(['=', ':']).filter(|_| !is_comment);
             let name = line[..end.unwrap_or(line.len())].trim();
             let name = name.strip_prefix("export ").unwrap_or(name).trim();
             let (value, next) = match end {
-                Some(end) => scope
-                    .value_at(&rest[end + 1..])
-                    .map(|(value, next)| (Some(value), next))
-                    .ok_or_else(|| {
-                        format!("the value of {name} in {path} lacks its closing quote")
-                    })?,
+                Some(end) => {
+                    let (value, next) = self.value_at(&rest[end + 1..]).ok_or_else(|| {
+                        format!("the value of {name} in {path} lacks its closing quote; add it")
+                    })?;
+                    if let Some(problem) = value.problems.first() {
+                        return Err(format!("{name} in {path}: {problem}"));
+                    }
+                    (Some(value.text), next)
+                }
                 None => (
-                    scope.get(name).filter(|_| !is_comment && !name.is_empty()),
+                    self.get(name).filter(|_| !is_comment && !name.is_empty()),
                     next,
                 ),
             };
             if let Some(value) = value {
-                scope.file.insert(name.to_owned(), value.clone());
-                entries.push((name.to_owned(), value));
+                self.local.insert(name.to_owned(), value);
             }
             rest = next;
         }
-        Ok(entries)
+        Ok(())
     }
 
     /// Returns the value at the beginning of a text, and the lines after it.
-    fn value_at<'t>(&self, text: &'t str) -> Option<(String, &'t str)> {
+    fn value_at<'t>(&self, text: &'t str) -> Option<(Expansion, &'t str)> {
         let expanded = |text: &str| {
             let mut expansion = Expansion::default();
             self.expand(text, 0, &mut expansion);
-            expansion.text
+            expansion
         };
         let start = text.trim_start_matches([' ', '\t']);
         let Some(quote) = start.chars().next().filter(|it| ['"', '\''].contains(it)) else {
@@ -214,6 +273,7 @@ impl<'a> Variables<'a> {
                 '\\' => match (chars.next()?, quote) {
                     (char, _) if char == quote => value.push(char),
                     ('n', '"') => value.push('\n'),
+                    ('r', '"') => value.push('\r'),
                     ('t', '"') => value.push('\t'),
                     ('\\', '"') => value.push('\\'),
                     ('$', '"') => value += "$$",
@@ -226,10 +286,25 @@ impl<'a> Variables<'a> {
         let value = if quote == '"' {
             expanded(&value)
         } else {
-            value
+            Expansion {
+                text: value,
+                ..Expansion::default()
+            }
         };
         Some((value, chars.as_str().split_once('\n')?.1))
     }
+}
+
+fn not_set(name: &str) -> String {
+    format!("the variable {name} is not set; set it in .env, and convert again")
+}
+
+/// Whether a value needs no quotes. Those around a variable are chosen without its value.
+fn is_word(value: &str) -> bool {
+    !value.is_empty()
+        && value
+            .chars()
+            .all(|it| it.is_ascii_graphic() && !"\"'\\".contains(it))
 }
 
 fn name_at(text: &str) -> &str {

@@ -1,15 +1,11 @@
 //! A YAML document whose values know their lines. Aliases and `<<` are resolved.
 
-use std::collections::BTreeMap;
+mod dialect;
+mod parse;
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+pub(crate) use parse::parse;
 
 use crate::Problem;
-
-const MAX_DEPTH: usize = 32;
-
-/// The greatest size of a document with its aliases expanded.
-const MAX_SIZE: usize = 16 << 20;
 
 /// A value. Numbers and booleans stay the text that they were written as.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +15,20 @@ pub(crate) struct Node {
     pub(crate) value: Value,
     /// Whether a variable with a secret was put into the text.
     pub(crate) has_secret: bool,
+    /// Whether the text has neither quotes nor a tag, so that Compose may read a number or a boolean.
+    pub(crate) is_plain: bool,
+    pub(crate) merge: Merge,
+}
+
+/// What a value does to that of an earlier document.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) enum Merge {
+    #[default]
+    Extend,
+    /// `!override`
+    Override,
+    /// `!reset`
+    Reset,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -31,11 +41,11 @@ pub(crate) enum Value {
 }
 
 impl Node {
-    fn new(line: usize, value: Value) -> Node {
+    pub(crate) fn new(line: usize, value: Value) -> Node {
         Node {
             line,
             value,
-            has_secret: false,
+            ..Node::default()
         }
     }
 
@@ -55,7 +65,7 @@ impl Node {
     }
 
     pub(crate) fn is_true(&self) -> bool {
-        ["true", "yes", "on"].contains(&self.text().to_lowercase().as_str())
+        ["true", "yes", "y", "on"].contains(&self.text().to_lowercase().as_str())
     }
 
     pub(crate) fn is_map(&self) -> bool {
@@ -67,6 +77,31 @@ impl Node {
             return None;
         };
         entries.iter().find(|it| it.0 == key).map(|it| &it.1)
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        let Value::Map(entries) = &mut self.value else {
+            return None;
+        };
+        entries
+            .iter_mut()
+            .find(|it| it.0 == key)
+            .map(|it| &mut it.1)
+    }
+
+    pub(crate) fn keys(&self) -> Vec<&str> {
+        match &self.value {
+            Value::Map(entries) => Vec::from_iter(entries.iter().map(|it| it.0.as_str())),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The entries of the map at a key.
+    pub(crate) fn entries_mut(&mut self, key: &str) -> &mut [(String, Node)] {
+        match self.get_mut(key).map(|it| &mut it.value) {
+            Some(Value::Map(entries)) => entries,
+            _ => &mut [],
+        }
     }
 
     /// Removes a key of a map.
@@ -124,134 +159,38 @@ impl Node {
                 Some((key, value)) => (key, Value::Text(value.to_owned())),
                 None => (item.text(), Value::Null),
             };
-            (key.to_owned(), Node { value, ..item })
+            (
+                key.to_owned(),
+                Node {
+                    value,
+                    is_plain: false,
+                    ..item
+                },
+            )
         });
         entries.collect()
     }
 
-    /// The value and all that it contains.
-    pub(crate) fn descendants(&self) -> Vec<&Node> {
-        let children = match &self.value {
+    /// The items of a list, or the values of a map.
+    pub(crate) fn children(&self) -> Vec<&Node> {
+        match &self.value {
             Value::List(items) => Vec::from_iter(items),
             Value::Map(entries) => Vec::from_iter(entries.iter().map(|it| &it.1)),
             Value::Null | Value::Text(_) => Vec::new(),
-        };
-        let below = children.into_iter().flat_map(Node::descendants);
+        }
+    }
+
+    pub(crate) fn children_mut(&mut self) -> Vec<&mut Node> {
+        match &mut self.value {
+            Value::List(items) => Vec::from_iter(items),
+            Value::Map(entries) => Vec::from_iter(entries.iter_mut().map(|it| &mut it.1)),
+            Value::Null | Value::Text(_) => Vec::new(),
+        }
+    }
+
+    /// The value and all that it contains.
+    pub(crate) fn descendants(&self) -> Vec<&Node> {
+        let below = self.children().into_iter().flat_map(Node::descendants);
         std::iter::once(self).chain(below).collect()
     }
-}
-
-/// A node with the memory that it takes, roughly, and with its depth.
-#[derive(Clone)]
-struct Measured {
-    node: Node,
-    size: usize,
-    depth: usize,
-}
-
-/// A list or a map whose end has not been read. A map has its keys and values in turns.
-struct Open {
-    line: usize,
-    anchor: usize,
-    items: Vec<Measured>,
-}
-
-/// Reads the first document.
-pub(crate) fn parse(text: &str) -> Result<Node, Problem> {
-    let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::<usize, Measured>::new());
-    let mut total = 0;
-    for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
-        let (event, span) = event.map_err(|error| Problem {
-            line: error.marker().line(),
-            message: format!("malformed YAML: {}", error.info()),
-        })?;
-        let line = span.start.line();
-        let problem = |message: &str| Node::new(line, Value::Null).problem(message);
-        let (complete, anchor) = match event {
-            Event::Scalar(text, style, anchor, _) => (scalar(line, &text, style), anchor),
-            Event::Alias(anchor) => {
-                let found = anchors.get(&anchor).cloned();
-                (
-                    found.ok_or_else(|| problem("an alias refers to its own anchor"))?,
-                    0,
-                )
-            }
-            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
-                let items = Vec::new();
-                open.push(Open {
-                    line,
-                    anchor,
-                    items,
-                });
-                continue;
-            }
-            Event::SequenceEnd | Event::MappingEnd => {
-                let Some(ended) = open.pop() else { continue };
-                total -= ended.items.iter().map(|it| it.size).sum::<usize>();
-                let anchor = ended.anchor;
-                (ended.close(event == Event::MappingEnd)?, anchor)
-            }
-            _ => continue,
-        };
-        total += complete.size * if anchor == 0 { 1 } else { 2 };
-        if total > MAX_SIZE || open.len() + complete.depth > MAX_DEPTH {
-            return Err(problem(
-                "the file is nested too deeply, or its aliases make it too large",
-            ));
-        }
-        if anchor != 0 {
-            anchors.insert(anchor, complete.clone());
-        }
-        match open.last_mut() {
-            Some(parent) => parent.items.push(complete),
-            None => return Ok(complete.node),
-        }
-    }
-    Ok(Node::new(1, Value::Null))
-}
-
-fn scalar(line: usize, text: &str, style: ScalarStyle) -> Measured {
-    let value = match (text, style) {
-        ("" | "~" | "null", ScalarStyle::Plain) => Value::Null,
-        _ => Value::Text(text.to_owned()),
-    };
-    Measured {
-        node: Node::new(line, value),
-        size: size_of::<Node>() + text.len(),
-        depth: 0,
-    }
-}
-
-impl Open {
-    fn close(self, is_map: bool) -> Result<Measured, Problem> {
-        let size = size_of::<Node>() + self.items.iter().map(|it| it.size).sum::<usize>();
-        let depth = 1 + self.items.iter().map(|it| it.depth).max().unwrap_or(0);
-        let items = self.items.into_iter().map(|it| it.node);
-        let value = if is_map {
-            Value::Map(entries(items)?)
-        } else {
-            Value::List(items.collect())
-        };
-        let node = Node::new(self.line, value);
-        Ok(Measured { node, size, depth })
-    }
-}
-
-/// A map's own keys override those of `<<`, and earlier maps of `<<` override later ones.
-fn entries(mut items: impl Iterator<Item = Node>) -> Result<Vec<(String, Node)>, Problem> {
-    let (mut entries, mut merged) = (Vec::new(), Vec::new());
-    let mut keys = std::collections::BTreeSet::new();
-    while let (Some(key), Some(value)) = (items.next(), items.next()) {
-        let (name, line) = (key.text().to_owned(), key.line);
-        if name == "<<" {
-            merged.extend(value.into_items().into_iter().flat_map(Node::into_entries));
-        } else if keys.insert(name.clone()) {
-            entries.push((name, Node { line, ..value }));
-        } else {
-            return Err(key.problem(format!("{name:?} is defined twice; remove one")));
-        }
-    }
-    merged.retain(|(name, _)| keys.insert(name.clone()));
-    merged.append(&mut entries);
-    Ok(merged)
 }

@@ -8,12 +8,15 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
-use compose::{Entry, Output, Problem, Project};
+use compose::{Entry, Output, PRINT_COMMAND, Problem, Project};
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use terminal::output;
 
 /// Files that are left out of a copied directory. The variables have become credentials.
 const NOT_COPIED: [&str; 2] = [".git", ".env"];
+
+/// Files that only keep an empty directory in version control.
+const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 /// A writable directory with more entries counts as data.
 const MAX_TEXT_ENTRIES: usize = 100;
@@ -33,7 +36,7 @@ Variables come from the environment and from .env beside the file. Secrets, env_
 that look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
 
 A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
-A note names what works in another way, and needs no edit.
+A note names what works in another way than with Docker.
 
 Example:
   fleetctl convert compose.yaml paperless
@@ -78,7 +81,7 @@ pub(crate) fn run(Options { file, directory }: &Options) -> anyhow::Result<ExitC
     let overrides = ["override.yaml", "override.yml"].map(|it| file.with_extension(it));
     problems.extend(overrides.iter().filter(|it| it.exists()).map(|it| {
         format!(
-            "{} is not merged; convert the output of \"docker compose config\"",
+            "{} is not merged; convert the output of \"{PRINT_COMMAND}\"",
             it.display()
         )
     }));
@@ -94,14 +97,22 @@ fn read_text(path: &Path) -> io::Result<String> {
 struct Directory(PathBuf);
 
 impl Project for Directory {
+    fn directory(&self) -> String {
+        let path = self.0.canonicalize().unwrap_or_else(|_| self.0.clone());
+        path.to_string_lossy().into_owned()
+    }
+
     fn read(&self, path: &str) -> Result<String, String> {
         read_text(&self.0.join(path)).map_err(|error| error.to_string())
     }
 
     fn entry(&self, path: &str) -> Entry {
         let path = self.0.join(path);
+        let is_placeholder = |it: io::Result<fs::DirEntry>| {
+            it.is_ok_and(|it| PLACEHOLDERS.iter().any(|name| it.file_name() == *name))
+        };
         // a directory that cannot be read is most likely that of a database
-        let has_files = || fs::read_dir(&path).map_or(true, |mut it| it.next().is_some());
+        let has_files = || fs::read_dir(&path).map_or(true, |mut it| !it.all(is_placeholder));
         match fs::metadata(&path) {
             Ok(found) if found.is_file() => Entry::File,
             Ok(found) if found.is_dir() && has_files() => Entry::Directory,
@@ -129,6 +140,11 @@ impl Directory {
             .create(target.with_file_name(""))?;
         let bytes = match content {
             Output::Text(text) => text.clone().into_bytes(),
+            Output::Directory if target.symlink_metadata().is_ok() => return Ok(()),
+            Output::Directory => {
+                return fs::create_dir(&target)
+                    .and_then(|()| fs::write(target.join(".gitkeep"), ""));
+            }
             Output::Copy(source) if is_secret => fs::read(self.0.join(source))?,
             // a mount of its directory has brought it already
             Output::Copy(_) if target.exists() => return Ok(()),

@@ -3,6 +3,9 @@
 //! `> PATH: LINE` adds a line to another file of the project. `UPDATE=1 cargo test -p compose` rewrites
 //! the output.
 
+mod schema;
+mod syntax;
+
 use std::collections::BTreeMap;
 
 use compose::{Entry, Output, Project, convert};
@@ -11,6 +14,10 @@ use compose::{Entry, Output, Project, convert};
 struct Files(BTreeMap<String, String>);
 
 impl Project for Files {
+    fn directory(&self) -> String {
+        "/home/alice/shop".to_owned()
+    }
+
     fn read(&self, path: &str) -> Result<String, String> {
         let text = self.0.get(path.trim_start_matches("./")).cloned();
         text.ok_or_else(|| "no such file".to_owned())
@@ -45,6 +52,7 @@ fn describe(text: &str, files: &Files) -> String {
     };
     let files = conversion.files.iter().map(|(path, output)| match output {
         Output::Text(text) => format!("== {path}\n{}\n", text.trim_end().replace("\n\n", "\n")),
+        Output::Directory => format!("== {path} is a directory\n"),
         Output::Copy(source) => format!("== {path} is a copy of {source}\n"),
     });
     let problems = conversion.problems.iter().map(|it| format!("line {it}\n"));
@@ -73,20 +81,4 @@ fn conversions_match_scenarios() {
             String::new()
         }
     });
-}
-
-#[test]
-fn aliases_and_depth_are_limited() {
-    let mut laughs = "a0: &a0 lol\n".to_owned();
-    for level in 1..20 {
-        let earlier = format!("*a{}, ", level - 1).repeat(9);
-        laughs += &format!("a{level}: &a{level} [{earlier}]\n");
-    }
-    for text in [laughs, "[".repeat(100) + &"]".repeat(100)] {
-        let result = describe(&text, &Files::default());
-        assert!(
-            result.contains("nested too deeply, or its aliases"),
-            "{result}"
-        );
-    }
 }

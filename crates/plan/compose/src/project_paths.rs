@@ -1,0 +1,225 @@
+//! Mounts of the project's own files and directories.
+//!
+//! With Docker, all containers see one directory tree. In the cluster, each unit has its own relative
+//! directories, so those that containers share become volumes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::quadlet::normalize;
+
+use crate::mounts::{Mount, looks_like_file};
+use crate::service::build_context;
+use crate::unit::Unit;
+use crate::yaml::Node;
+use crate::{Converter, Entry, Output};
+
+/// The services that mount a path of the project.
+#[derive(Default)]
+pub(crate) struct Users {
+    readers: BTreeSet<String>,
+    writers: BTreeSet<String>,
+}
+
+impl Converter<'_> {
+    pub(crate) fn find_project_paths(&self) -> BTreeMap<String, Users> {
+        let mut paths = BTreeMap::<String, Users>::new();
+        for (name, service) in &self.services {
+            for mount in service
+                .get("volumes")
+                .into_iter()
+                .flat_map(Node::children)
+                .map(Mount::of)
+            {
+                if let Some(path) = self.project_path(&mount.source) {
+                    let Users { readers, writers } = paths.entry(path).or_default();
+                    let users = if mount.is_writable() {
+                        writers
+                    } else {
+                        readers
+                    };
+                    users.insert(name.clone());
+                }
+            }
+        }
+        paths
+    }
+
+    /// Returns the path without `./`, if a source is below the project's directory.
+    fn project_path(&self, source: &str) -> Option<String> {
+        let path = match source.strip_prefix("~/") {
+            // a home directory without data is as good as any other place
+            Some(below) => {
+                let in_home = format!("{}/{below}", self.project.variable("HOME")?);
+                [&in_home, below]
+                    .iter()
+                    .all(|it| self.project.entry(it) == Entry::Nothing)
+                    .then_some(below)
+            }
+            None => source.starts_with('.').then_some(source),
+        };
+        path.map(normalize)
+            .filter(|path| path != "." && path.split('/').all(|it| it != ".."))
+    }
+
+    /// Returns the source for `Volume=`.
+    pub(crate) fn project_source(
+        &mut self,
+        name: &str,
+        item: &Node,
+        mount: &Mount,
+        unit: &mut Unit,
+    ) -> String {
+        let source = &mount.source;
+        let build = self.services.get(name).and_then(|it| it.get("build"));
+        if source == "." && build.is_some_and(|it| build_context(it) == ".") {
+            return format!("./build/{}", self.own_name(name));
+        }
+        let Some(path) = self.project_path(source) else {
+            self.report(item, format!("{source} cannot travel with the unit; mount a subdirectory, or an absolute path of the machine"));
+            return source.clone();
+        };
+        let entry = self.project.entry(&path);
+        if entry == Entry::Nothing && !mount.creates_source {
+            self.note(
+                item,
+                format!("{source} has no files, and starts empty despite create_host_path"),
+            );
+        }
+        let is_volume = self.is_shared_data(&path);
+        let shipped = match entry {
+            Entry::Nothing if looks_like_file(&path) => {
+                self.note(
+                    item,
+                    format!(
+                        "{source} does not exist; if it is a file, create it and convert again"
+                    ),
+                );
+                None
+            }
+            Entry::Nothing if is_volume || mount.is_writable() => None,
+            Entry::Nothing => {
+                self.note(
+                    item,
+                    format!("{source} has no files, so the container gets an empty directory"),
+                );
+                self.write(item.line, path.clone(), Output::Directory);
+                Some(path.clone())
+            }
+            Entry::File | Entry::Directory => self.ship(name, item, mount, &path),
+        };
+        for inner in self.mount_inner_paths(name, item, mount, &path, unit) {
+            // podman cannot create a mount point among the files of a unit
+            if let Some(shipped) = &shipped {
+                self.write(item.line, format!("{shipped}/{inner}"), Output::Directory);
+            }
+        }
+        if is_volume {
+            return self.implied_volume(item, &path);
+        }
+        format!("./{}", shipped.unwrap_or(path))
+    }
+
+    /// Whether a path has no files, and several containers or kinds of mounts see it, directly or
+    /// through a directory around it.
+    fn is_shared_data(&self, path: &str) -> bool {
+        let around = Vec::from_iter(self.mounts_around(path));
+        let readers = BTreeSet::from_iter(around.iter().flat_map(|it| &it.1.readers));
+        let writers = BTreeSet::from_iter(around.iter().flat_map(|it| &it.1.writers));
+        let is_empty = |path: &str| self.project.entry(path) == Entry::Nothing;
+        is_empty(path)
+            && (readers.len() + writers.len() > 1
+                || writers.iter().any(|it| self.replicas(it) > 1)
+                || !around.iter().all(|it| is_empty(it.0)))
+    }
+
+    /// The mounted paths that contain a path, including itself.
+    fn mounts_around(&self, path: &str) -> impl Iterator<Item = (&String, &Users)> {
+        let around = std::path::Path::new(path).ancestors();
+        around.filter_map(|it| self.project_paths.get_key_value(it.to_str()?))
+    }
+
+    /// Mounts the volumes that stand for directories within `path`. Returns their paths below it.
+    fn mount_inner_paths(
+        &mut self,
+        name: &str,
+        item: &Node,
+        mount: &Mount,
+        path: &str,
+        unit: &mut Unit,
+    ) -> Vec<String> {
+        let prefix = format!("{path}/");
+        let below = self.project_paths.range(prefix.clone()..).map(|it| it.0);
+        let shared = below
+            .take_while(|it| it.starts_with(&prefix))
+            .filter(|it| self.is_shared_data(it));
+        let shared = Vec::from_iter(shared.map(|it| it[prefix.len()..].to_owned()));
+        for inner in &shared {
+            let target = format!("{}/{inner}", mount.target.trim_end_matches('/'));
+            let own = self.services.get(name).and_then(|it| it.get("volumes"));
+            if own
+                .into_iter()
+                .flat_map(Node::children)
+                .any(|it| Mount::of(it).target == target)
+            {
+                continue;
+            }
+            self.note(item, format!("./{path}/{inner} becomes a volume of its own, so hard links and renames cannot cross into {target}"));
+            let source = self.implied_volume(item, &format!("{path}/{inner}"));
+            unit.add(
+                "Volume",
+                &Mount {
+                    source,
+                    target,
+                    ..mount.clone()
+                }
+                .to_value(),
+            );
+        }
+        shared
+    }
+
+    /// Copies files that travel with the unit, and returns their path. Every viewer can read them, so
+    /// data must not become such files.
+    fn ship(&mut self, name: &str, item: &Node, mount: &Mount, path: &str) -> Option<String> {
+        let (source, is_directory) = (&mount.source, self.project.entry(path) == Entry::Directory);
+        let is_changed = is_directory && mount.is_writable();
+        if is_changed && !self.project.is_public_text(path) {
+            self.report(item, format!("{source} may hold data, and is not copied; add :ro to ship it with the unit, or bring the data to the unit's machine"));
+            return None;
+        }
+        if path.split('/').next() == Some("credentials") {
+            self.report(
+                item,
+                format!("{source} would become a credential; use \"secrets\""),
+            );
+            return None;
+        }
+        if is_changed {
+            self.note(item, format!("{source} travels with the unit, and every viewer can read it; the container's changes stay on its machine"));
+        } else if mount.is_writable() {
+            self.note(
+                item,
+                format!("{source} travels with the unit, and is mounted read-only"),
+            );
+        }
+        let shares = |users: &Users| {
+            users.writers.iter().any(|it| it != name)
+                || (is_changed && users.readers.iter().any(|it| it != name))
+        };
+        if is_directory && self.mounts_around(path).any(|it| shares(it.1)) {
+            self.note(item, format!("the containers that mount {source} do not see each other's changes; use a volume if they must"));
+        }
+        // only one unit may write to a relative directory
+        let first = self
+            .project_paths
+            .get(path)
+            .and_then(|it| it.writers.first());
+        let copy = if is_changed && first.is_some_and(|it| it != name) {
+            format!("copies/{}/{path}", self.own_name(name))
+        } else {
+            path.to_owned()
+        };
+        self.write(item.line, copy.clone(), Output::Copy(path.to_owned()));
+        Some(copy)
+    }
+}

@@ -1,0 +1,142 @@
+//! What happens when the container of a service exits.
+
+use crate::Converter;
+use crate::lifecycle::COMPLETED;
+use crate::unit::Unit;
+use crate::yaml::Node;
+
+/// Docker's pause grows from 100 ms to a minute, and shrinks when the container runs again.
+/// `RestartSteps=` would never shrink it.
+const PAUSE: &str = "2s";
+
+#[derive(Clone, Copy, PartialEq)]
+enum Restart {
+    No,
+    OnFailure,
+    Always,
+}
+
+impl Converter<'_> {
+    pub(crate) fn convert_restart(
+        &mut self,
+        name: &str,
+        service: &mut Node,
+        deploy: &mut Node,
+        unit: &mut Unit,
+    ) {
+        let mut policy = deploy.take("restart_policy").unwrap_or_default();
+        let text = policy
+            .take_text("condition")
+            .or(service.take_text("restart"))
+            .unwrap_or_default();
+        let (condition, attempts) = text.split_once(':').unwrap_or((&text, ""));
+        let is_job = self.is_awaited(name, COMPLETED);
+        let restart = match condition {
+            "no" | "none" | "false" => Restart::No,
+            "on-failure" => Restart::OnFailure,
+            "" if is_job || !deploy.is_map() => Restart::No,
+            "" if policy.is_map() => Restart::Always,
+            "" => self.default_restart(name, deploy),
+            _ if is_job => {
+                self.note(
+                    service,
+                    format!("{name} is awaited as a job, so it restarts only after a failure"),
+                );
+                Restart::OnFailure
+            }
+            "always" | "unless-stopped" | "any" => Restart::Always,
+            other => {
+                let remedy = "use no, always, on-failure or unless-stopped";
+                self.report(
+                    service,
+                    format!("{name} has the unknown restart policy {other:?}; {remedy}"),
+                );
+                Restart::No
+            }
+        };
+        if is_job {
+            unit.add_to("Service", "Type", "oneshot");
+            unit.add_to("Service", "RemainAfterExit", "yes");
+        }
+        self.note_early_exit(name, restart, is_job);
+        let [delay, limit, window] =
+            ["delay", "max_attempts", "window"].map(|key| policy.take_text(key));
+        self.report_rest(policy, &format!("{name}.deploy.restart_policy"));
+        match restart {
+            Restart::No => return,
+            Restart::OnFailure => unit.add_to("Service", "Restart", "on-failure"),
+            Restart::Always => unit.add_to("Service", "Restart", "always"),
+        }
+        unit.add_to("Service", "RestartSec", delay.as_deref().unwrap_or(PAUSE));
+        match limit.as_deref().unwrap_or(attempts).parse::<u32>() {
+            // systemd counts the first start too
+            Ok(attempts @ 1..) => {
+                unit.add_to(
+                    "Unit",
+                    "StartLimitBurst",
+                    &attempts.saturating_add(1).to_string(),
+                );
+                unit.add_to(
+                    "Unit",
+                    "StartLimitIntervalSec",
+                    window.as_deref().unwrap_or("infinity"),
+                );
+            }
+            _ => unit.add_to("Unit", "StartLimitIntervalSec", "0"),
+        }
+    }
+
+    /// Swarm restarts a service by default, and Compose does not. Both read `deploy.resources`.
+    fn default_restart(&mut self, name: &str, deploy: &Node) -> Restart {
+        let deploys = self.services.values().filter_map(|it| it.get("deploy"));
+        let (restart, effect) = if deploys.flat_map(Node::keys).all(|it| it == "resources") {
+            (
+                Restart::No,
+                "is not restarted, as with Compose but not Swarm",
+            )
+        } else {
+            (
+                Restart::Always,
+                "always restarts, as with Swarm but not Compose",
+            )
+        };
+        self.note(
+            deploy,
+            format!("{name} {effect}; set \"restart\" to choose"),
+        );
+        restart
+    }
+
+    /// `docker compose up` succeeds whatever becomes of a container; a deployment does not. The file
+    /// does not say which containers exit, so the likely ones get a note.
+    fn note_early_exit(&mut self, name: &str, restart: Restart, is_job: bool) {
+        let Some(service) = self.services.get(name) else {
+            return;
+        };
+        let has = |keys: &[&str]| keys.iter().any(|key| service.get(key).is_some());
+        let may_be_job = has(&["command", "entrypoint", "restart", "depends_on"])
+            && !has(&["ports", "expose", "healthcheck"]);
+        let mut needed = service
+            .get("depends_on")
+            .into_iter()
+            .flat_map(Node::children);
+        let starts_early = needed.any(|it| {
+            it.get("condition")
+                .is_none_or(|it| it.text() == "service_started")
+        });
+        let message = match restart {
+            Restart::No if is_job => return,
+            _ if is_job => format!(
+                "a failure of {name} fails the deployment, even if a later attempt would succeed"
+            ),
+            Restart::No | Restart::OnFailure if may_be_job => format!(
+                "if {name} exits when its work is done, add Type=oneshot and RemainAfterExit=yes in [Service]; otherwise its exit fails the deployment"
+            ),
+            Restart::OnFailure | Restart::Always if starts_early => format!(
+                "if {name} crashes until its dependencies are ready, the deployment fails; wait for them with \"condition: service_healthy\""
+            ),
+            _ => return,
+        };
+        self.result.notes.insert(service.problem(message));
+    }
+}

@@ -1,0 +1,87 @@
+//! The `secrets` and `configs` of a service.
+
+use crate::networks::external_name;
+use crate::unit::{Unit, safe_name};
+use crate::variables::is_secret;
+use crate::yaml::Node;
+use crate::{Converter, Entry, Output};
+
+/// The keys of a definition that say where its value is.
+const SOURCES: [&str; 5] = ["file", "environment", "content", "external", "name"];
+
+impl Converter<'_> {
+    pub(crate) fn convert_secrets(&mut self, service: &mut Node, unit: &mut Unit) {
+        for secret in service.take_items("secrets") {
+            self.convert_secret(secret, unit);
+        }
+        for config in service.take_items("configs") {
+            self.convert_config(config, unit);
+        }
+    }
+
+    fn convert_secret(&mut self, mut item: Node, unit: &mut Unit) {
+        let name = item
+            .take_text("source")
+            .unwrap_or_else(|| item.text().to_owned());
+        let definition = self.secrets.get(&name).cloned().unwrap_or_default();
+        self.note_ignored(&definition, &format!("secrets.{name}"), &SOURCES);
+        let credential = external_name(&name, &definition).unwrap_or_else(|| {
+            let credential = self.own_name(&name);
+            self.write_content(&item, &definition, format!("credentials/{credential}"));
+            credential
+        });
+        let target = item.take_text("target").unwrap_or(name);
+        let target = target.strip_prefix("/run/secrets/").unwrap_or(&target);
+        let mut value = format!("{credential},target={target}");
+        for key in ["uid", "gid"] {
+            value.extend(item.take_text(key).map(|it| format!(",{key}={it}")));
+        }
+        value.extend(self.take_mode(&mut item).map(|it| format!(",mode={it}")));
+        unit.add("Secret", &value);
+        if item.is_map() {
+            self.report_rest(item, "secrets");
+        }
+    }
+
+    fn convert_config(&mut self, mut item: Node, unit: &mut Unit) {
+        let name = item
+            .take_text("source")
+            .unwrap_or_else(|| item.text().to_owned());
+        let definition = self.configs.get(&name).cloned().unwrap_or_default();
+        let path = format!("configs/{}", safe_name(&name));
+        self.note_ignored(&definition, &format!("configs.{name}"), &SOURCES);
+        if definition.get("content").is_some_and(|it| it.has_secret)
+            || definition
+                .get("environment")
+                .is_some_and(|it| is_secret(it.text()))
+        {
+            self.note(&definition, format!("{path} has a secret, and every viewer of the cluster can read it; use \"secrets\""));
+        }
+        self.write_content(&item, &definition, path.clone());
+        let target = item.take_text("target").unwrap_or(name);
+        let target = target.trim_start_matches('/');
+        unit.add("Volume", &format!("./{path}:/{target}:ro"));
+        if item.is_map() {
+            self.report_rest(item, "configs");
+        }
+    }
+
+    /// Writes the value of a secret or a config.
+    fn write_content(&mut self, user: &Node, definition: &Node, path: String) {
+        let text = |key| definition.get(key).map(Node::text);
+        let file = text("file").filter(|it| self.project.entry(it) == Entry::File);
+        let variable = text("environment").and_then(|it| self.variables.get(it));
+        let content = text("content").map(str::to_owned).or(variable);
+        match file
+            .map(|it| Output::Copy(it.to_owned()))
+            .or(content.map(Output::Text))
+        {
+            Some(output) => self.write(user.line, path, output),
+            None if external_name("", definition).is_some() => self.report(
+                user,
+                format!("the cluster has no external configs; put the value into {path}"),
+            ),
+            None => self.report(user, format!("its value was not found; put it into {path}")),
+        }
+    }
+}

@@ -61,7 +61,45 @@ fn story(cluster: &mut Cluster, registry: &ImageRegistry) -> Result<()> {
     .map(drop)
 }
 
+const DEFAULTS: &str = r#"
+services:
+  reader:
+    image: 10.99.0.1:5000/box:1
+    init: true
+    user: "1000"
+    command: httpd -f -p 80 -h /data
+    volumes: ["./data:/data:ro"]
+  writer:
+    image: 10.99.0.1:5000/box:1
+    init: true
+    restart: always
+    volumes: [./data/uploads:/uploads, /anonymous]
+"#;
+
+/// A user listens on port 80, sees another container's directory within its own, and an anonymous
+/// volume outlasts a restart.
+fn defaults(cluster: &mut Cluster, registry: &ImageRegistry) -> Result<()> {
+    push(cluster, registry, "box:1", "exec sleep 99999")?;
+    cluster.write_unit("old/compose.yaml", DEFAULTS)?;
+    cluster.fleetctl("convert old/compose.yaml shop")?;
+    cluster.fleetctl("apply shop")?;
+    cluster
+        .fleetctl("exec shop-writer sh -c 'echo shared >/uploads/a; echo kept >/anonymous/a'")?;
+    cluster.fleetctl("restart shop-writer")?;
+    let seen = cluster
+        .fleetctl("exec shop-writer sh -c 'wget -qO- http://reader/uploads/a; cat /anonymous/a'")?;
+    ensure!(seen == "shared\nkept\n", "{seen}");
+    Ok(())
+}
+
 mod long {
+    #[test]
+    fn a_converted_application_has_the_defaults_of_docker() -> anyhow::Result<()> {
+        crate::quadlets::run("compose-defaults", 1, |cluster, registry| {
+            super::defaults(cluster, &registry)
+        })
+    }
+
     #[test]
     fn a_converted_application_runs_and_can_be_entered() -> anyhow::Result<()> {
         crate::quadlets::run("compose", 2, |cluster, registry| {

@@ -90,12 +90,24 @@ impl<'a> Database<'a> {
                 "echo metadata=postgres=yes >>/etc/fleet/fleet.conf && systemctl reload fleet";
             machine.read(["sh", "-c", label])?;
         }
+        Database::apply_patroni(cluster, "")?;
+        Database::open(cluster, "postgres", "5432")
+    }
+
+    /// Applies the example with Patroni, with further options of `fleetctl apply`.
+    ///
+    /// # Errors
+    /// The command fails.
+    pub fn apply_patroni(cluster: &Cluster, options: &str) -> Result<()> {
         cluster
             .fleetctl_machine()?
             .copy_example("examples/postgres-ha")?;
         cluster.write_unit("secrets.env", PATRONI_VARIABLES)?;
-        cluster.fleetctl("apply --var-file secrets.env examples/postgres-ha")?;
-        Database::open(cluster, "postgres", "5432")
+        cluster
+            .fleetctl(&format!(
+                "apply {options} --var-file secrets.env examples/postgres-ha"
+            ))
+            .map(drop)
     }
 
     fn open(cluster: &'a Cluster, user: &'static str, port: &'static str) -> Result<Self> {

@@ -2,6 +2,8 @@
 //!
 //! With `--nocapture`, the stories print for how long no client could write.
 
+mod recovery;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;

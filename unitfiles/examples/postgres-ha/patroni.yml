@@ -32,7 +32,7 @@ postgresql:
     wal_sender_timeout: 5s
     wal_receiver_timeout: 10s
     wal_retrieve_retry_interval: 1s
-    # A standby that stays away must not fill the disks of the others.
+    # A standby that falls behind must not fill the disks of the others.
     max_slot_wal_keep_size: 10GB
   pg_hba:
     - local all all peer
@@ -59,6 +59,9 @@ bootstrap:
     failsafe_mode: false
     postgresql:
       use_pg_rewind: true
+      parameters:
+        # Patroni drops the slot of a member that is away, so only this log lets it catch up.
+        wal_keep_size: 10GB
 
 watchdog:
   mode: "off"

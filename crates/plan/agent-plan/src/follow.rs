@@ -41,6 +41,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         };
         let mut has_changed = follow_intent(unit, intent, intents.basis, now);
         has_changed |= follow_start_request(unit, now, &mut note);
+        has_changed |= follow_other_data(unit, now, &mut note);
         has_changed |= follow_stop(unit, intents.basis, &mut note);
         let order = intent.hash().and(intents.orders.get(name).copied());
         has_changed |= follow_order(unit, order, intents.basis, now, &mut note);
@@ -147,6 +148,22 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
         note(Note::StartRequest(start_request));
     }
     true
+}
+
+/// Makes another start due if a service has failed on data that is being replaced. Returns whether it has.
+fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    if unit.attempt.is_changing() || !std::mem::take(&mut unit.order.gets_other_data) {
+        return false;
+    }
+    let is_service = unit.spec().is_some_and(|it| !it.requirements.is_job);
+    let has_failed = unit.phase.is_launched() && !unit.may_be_up() && unit.launch.ending.is_none();
+    let starts = is_service && has_failed && unit.order.intent.is_run();
+    if starts {
+        unit.restart_backoff = RestartBackoff::default();
+        unit.start_again(now);
+        note(Note::NotLaunched);
+    }
+    starts
 }
 
 /// Takes the latest order, and ends it if it needs no action. Returns whether an order has ended.

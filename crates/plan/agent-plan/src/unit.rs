@@ -79,6 +79,8 @@ pub(crate) struct Order {
     pub(crate) is_operator_stop: bool,
     /// The latest request to start the unit that was handled; none before the first intent.
     pub(crate) start_request: Option<u64>,
+    /// Its volume is being replaced while it is down.
+    pub(crate) gets_other_data: bool,
 }
 
 /// Facts about the running processes of a unit that its file and status do not show. They end with

@@ -49,10 +49,11 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
 
 pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
     let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
-    for unit in state.units.values_mut().filter(|it| it.may_be_up()) {
+    for unit in state.units.values_mut() {
         let spec = unit.file.version().map(|it| &it.spec);
         if spec.is_some_and(|it| it.requirements.volume_names().iter().any(is_revoked)) {
-            unit.origin.has_lost_claim = true;
+            unit.origin.has_lost_claim |= unit.may_be_up();
+            unit.order.gets_other_data = !unit.may_be_up();
         }
     }
     state.volumes = volumes;

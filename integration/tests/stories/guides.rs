@@ -66,7 +66,14 @@ mod long {
     fn volumes() -> Result<()> {
         let cluster = boot("guide-volumes")?;
         follow(&cluster, "volumes", &["Let the data follow"])?;
-        guide::follow(&cluster, "guides/volume-backups.md")?;
+        let sections = [
+            "Back up now",
+            "Verify",
+            "Restore",
+            "Delete backups",
+            "Keep backups outside of the cluster",
+        ];
+        follow(&cluster, "volume-backups", &sections)?;
         cluster.machine("m2")?.kill()?;
         follow(&cluster, "volumes", &["When the machine is lost"])
     }

@@ -42,6 +42,8 @@ impl Volumes {
             sources
                 .extend(prepared(Task::Upkeep(volume, upkeep).run().await?).map(|it| (it.0, base)));
         }
+        self.keep_backups(&subject.unit, self.holds(subject))
+            .await?;
         self.claim(subject, &sources, progress).await?;
         texts.dedup();
         Ok(format!(

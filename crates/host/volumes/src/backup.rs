@@ -1,23 +1,43 @@
-//! Makes the backups of a unit's volumes, on the machine that holds them.
+//! Makes the backups of a unit's volumes, on the machine that holds them. `volume_plan::backups` decides.
+//!
+//! | file | content |
+//! |---|---|
+//! | `schedule` | makes and verifies backups on time |
+//! | `dump` | stores the output of `VolumeDump=` |
+//! | `repositories` | the target, the key, and where a backup goes |
+//! | `catalog` | finds, lists and selects backups |
+//! | `restore` | restores, exports and verifies a backup |
+//! | `removal` | deletes backups, or keeps them |
 
+mod catalog;
 mod dump;
+mod removal;
 mod repositories;
+mod restore;
 mod schedule;
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use api_types::v2::VolumeBackup;
 use model::event::{Event, EventKind};
 use model::volume::{Access, BackupRecord};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+use unitfile::UnitName;
+use volume_plan::backups::{self, Backup};
 
+use crate::Volumes;
 use crate::machine::Lock;
 use crate::requests::{Progress, Subject};
-use crate::task::{Location, Report, Repository, ResticTask, Task, Writer};
-use crate::{Volumes, unix_time};
+use crate::task::{Listing, Location, Report, Repository, ResticTask, Store, Writer};
 
 /// The name of the output of `VolumeDump=` in a backup.
 pub(crate) const DUMP_PATH: &str = "/dump";
 
 const DAY: u64 = 24 * 3600;
+
+/// A request that waits longer for another one says so.
+const QUIET_WAIT: Duration = Duration::from_secs(5);
 
 /// A time in seconds since the Unix epoch, for people.
 pub(crate) fn date(seconds: u64) -> String {
@@ -25,14 +45,23 @@ pub(crate) fn date(seconds: u64) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
+/// A backup that was made just now.
+struct Made {
+    backup: Backup,
+    repository: Repository,
+    listing: Listing,
+    /// The result for people.
+    text: String,
+}
+
 impl Volumes {
     /// Makes a backup, and records the result. Returns it for people.
     pub(crate) async fn back_up(&self, subject: &Subject, progress: &Progress) -> Result<String> {
-        let requests = self.lock(subject.names().map(Lock::Request)).await;
+        let requests = self
+            .take_turn(subject.names().map(Lock::Request).collect(), progress)
+            .await;
         let unit = &subject.unit;
         self.require_holder(subject)?;
-        let mut record = self.registry.backup_record(unit).await?;
-        let is_new_day = record.time > 0 && record.time / DAY != unix_time().as_secs() / DAY;
         let mut access = self.link.access.subscribe();
         let has_left = access.wait_for(|all| {
             subject
@@ -40,42 +69,82 @@ impl Volumes {
                 .any(|it| all.get(&it) != Some(&Access::Granted))
         });
         let result = tokio::select! {
-            result = self.store(subject, &record, progress) => result,
+            result = Box::pin(self.store(subject, progress)) => result,
             () = async { drop(has_left.await) } => Err(anyhow!("its volume is leaving the machine")),
         };
-        let event = match &result {
-            Ok((repository, backup, text)) => {
-                if let Some(machine) = self.keeper_of(repository) {
-                    record.machines.retain(|it| *it != machine);
-                    record.machines.insert(0, machine);
-                }
-                (record.time, record.problem) = (backup.time, String::new());
-                record.due = schedule::next_time(&record.schedule)
-                    .await
-                    .unwrap_or(record.due);
-                Event::new(EventKind::BackedUp).with_reason(text)
-            }
+        let made = match result {
+            Ok(made) => made,
             Err(error) => {
-                record.problem = format!("{error:#}");
-                Event::new(EventKind::BackupFailed).with_reason(&record.problem)
+                let problem = format!("{error:#}");
+                let event = Event::new(EventKind::BackupFailed).with_reason(&problem);
+                self.update_backup_record(unit, Some(event), |it| it.backup.problem = problem)
+                    .await?;
+                return Err(error);
             }
         };
-        let event = event.for_unit(unit).on_machine(&self.machine);
-        self.membership()?
-            .put_backup_record(unit, &record, Some(event))
-            .await?;
-        let (repository, _, text) = result?;
-        let unit = unit.clone();
+        let due = schedule::next_time(&subject.options.backup_times)
+            .await
+            .unwrap_or(0);
+        let event = Event::new(EventKind::BackedUp).with_reason(&made.text);
+        let note = |record: &mut BackupRecord| {
+            if let Some(machine) = self.keeper_of(&made.repository) {
+                record.machines.retain(|it| *it != machine);
+                record.machines.insert(0, machine);
+            }
+            let is_new_day =
+                record.backup.time > 0 && record.backup.time / DAY != made.backup.time / DAY;
+            (record.backup.due, record.backup.problem) = (due, String::new());
+            backups::made(record, &made.backup);
+            is_new_day
+        };
+        let is_new_day = self.update_backup_record(unit, Some(event), note).await?;
+        let (volumes, unit, text) = (self.clone(), unit.clone(), made.text.clone());
         tokio::spawn(async move {
-            if let Err(error) = Task::Restic(repository, ResticTask::Thin(is_new_day))
-                .run()
-                .await
-            {
+            if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
                 tracing::warn!(%unit, %error, "cannot thin out backups");
             }
             drop(requests);
         });
         Ok(text)
+    }
+
+    async fn take_turn(&self, locks: Vec<Lock>, progress: &Progress) -> Vec<OwnedMutexGuard<()>> {
+        let mut turn = std::pin::pin!(self.lock(locks));
+        if let Ok(guards) = timeout(QUIET_WAIT, &mut turn).await {
+            return guards;
+        }
+        progress
+            .say("Waiting for earlier work on the unit's data or backups".to_owned())
+            .await;
+        turn.await
+    }
+
+    async fn update_backup_record<T>(
+        &self,
+        unit: &UnitName,
+        event: Option<Event>,
+        change: impl FnOnce(&mut BackupRecord) -> T,
+    ) -> Result<T> {
+        let _lock = self.lock([Lock::BackupRecord(unit.clone())]).await;
+        let before = self.registry.backup_record(unit).await?;
+        let mut record = before.clone();
+        let result = change(&mut record);
+        if record != before || event.is_some() {
+            let event = event.map(|it| it.for_unit(unit).on_machine(&self.machine));
+            let is_written = self
+                .membership()?
+                .put_backup_record(unit, &record, event)
+                .await?;
+            ensure!(
+                is_written,
+                "the machine has lost its registration; try again"
+            );
+        }
+        Ok(result)
+    }
+
+    pub(crate) fn holds(&self, subject: &Subject) -> bool {
+        self.require_holder(subject).is_ok()
     }
 
     fn require_holder(&self, subject: &Subject) -> Result<()> {
@@ -91,38 +160,57 @@ impl Volumes {
         Ok(())
     }
 
-    async fn store(
-        &self,
-        subject: &Subject,
-        record: &BackupRecord,
-        progress: &Progress,
-    ) -> Result<(Repository, VolumeBackup, String)> {
-        let repository = self.repository_for_backup(&subject.unit, record).await?;
+    async fn store(&self, subject: &Subject, progress: &Progress) -> Result<Made> {
+        let (unit, target) = (&subject.unit, self.backup_target().await?);
+        let repository = self.repository_for_backup(unit, &target).await?;
         let place = match &repository.location {
             Location::Here => "on its own machine, as the cluster has no other".to_owned(),
             Location::Machine(machine) => format!("on machine {}", machine.short()),
             Location::Outside(..) => "at the backup target".to_owned(),
         };
         progress.say(format!("Storing the data {place}")).await;
-        let reports = if let Some(command) = &subject.options.dump {
-            self.store_dump(&subject.unit, command, &repository).await?
-        } else {
-            let task = ResticTask::Store(subject.volumes(), self.writers(subject));
-            Task::Restic(repository.clone(), task).run().await?
+        let present = repository.listing(ResticTask::Open).await?.backups();
+        let (target, random) = (repositories::hash_of(&target), crate::random_text(4)?);
+        let begin = |record: &mut BackupRecord| {
+            let parent = present
+                .iter()
+                .rfind(|it| it.is_own(record))
+                .map(|it| it.id.clone());
+            (backups::begin(record, &present, &target, &random), parent)
         };
-        let (mut snapshot, mut remarks) = (String::new(), String::new());
-        for report in reports {
+        let (position, parent) = self.update_backup_record(unit, None, begin).await?;
+        let task = match &subject.options.dump {
+            Some(command) => ResticTask::Complete(
+                self.store_dump(unit, command, &repository, &position)
+                    .await?,
+            ),
+            None => ResticTask::Store(Store {
+                volumes: subject.volumes(),
+                writers: self.writers(subject),
+                position: position.clone(),
+                parent,
+            }),
+        };
+        let (mut listing, mut remarks) = (Listing::default(), String::new());
+        for report in repository.task(task).run().await? {
             match report {
-                Report::Stored(id) => snapshot = id,
+                Report::Listing(reported) => listing = reported,
                 Report::Progress(remark) => remarks += &format!(", {remark}"),
                 _ => {}
             }
         }
-        ensure!(!snapshot.is_empty(), "restic has stored no snapshot");
-        let mut backups = repositories::list(&repository, ResticTask::Complete(snapshot)).await?;
-        let backup = backups.pop().context("restic has stored no snapshot")?;
-        let text = format!("backup {} {place}{remarks}", backup.short_id());
-        Ok((repository, backup, text))
+        let backup = listing
+            .backups()
+            .into_iter()
+            .rfind(|it| it.position == position);
+        let backup = backup.context("restic has stored no snapshot")?;
+        let text = format!("backup {:.8} {place}{remarks}", backup.id);
+        Ok(Made {
+            backup,
+            repository,
+            listing,
+            text,
+        })
     }
 
     /// The machine's units that have one of the subject's volumes.

@@ -42,9 +42,11 @@ impl Task {
         ]);
         command.arg(format!("--unit=fleet-volume-{}", crate::random_text(4)?));
         command.args(PROPERTIES.map(|it| format!("--property={it}")));
-        if matches!(self, Task::Restic(_, ResticTask::Store(..))) {
+        if matches!(self, Task::Restic(..)) {
             let program = unitfile::quote_argument(&program.to_string_lossy());
             command.arg(format!("--property=ExecStopPost={program} volume thaw"));
+        }
+        if matches!(self, Task::Restic(_, ResticTask::Store(..))) {
             command.arg("--property=PrivateMounts=yes");
         }
         command

@@ -16,7 +16,7 @@
 //! | `place`, `images`, `files` | where a volume is, and its image; walks through its files |
 //! | `inventory` | finds the volumes on the disks, and publishes them |
 //! | `keeper` | follows the plan for one managed volume |
-//! | `backup` | makes backups on time, and finds them |
+//! | `backup` | makes, finds, verifies, restores and deletes backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |
 //! | `adopt` | continues with a state that the machine has |
 //! | `sessions` | both ends of a session in fleetd |

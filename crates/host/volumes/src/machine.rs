@@ -78,6 +78,12 @@ pub(crate) enum Lock {
     Custody(VolumeName),
     /// Back up, restore, adopt or remove a volume.
     Request(VolumeName),
+    /// Fetch or delete the backups of a unit.
+    Backups(unitfile::UnitName),
+    /// Verify or delete them. A restore does not wait for a verification.
+    Verification(unitfile::UnitName),
+    /// Change the record about these backups.
+    BackupRecord(unitfile::UnitName),
 }
 
 impl Deref for Volumes {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `incoming` | the copy from the holder |
 //! | `restored` | a backup that is about to replace the volume |
+//! | `scratch-ID` | the temporary files of a backup or a restore |
 //! | `moved-TIME`, `replaced-TIME` | what was set aside; a link if that is in the volume's image |
 //! | `.moved-TIME`, `.replaced-TIME` | the [`Label`] of each |
 

@@ -1,26 +1,22 @@
-//! Backs up, restores, adopts and removes volumes for an operator.
+//! Takes the requests of operators; adopts and removes volumes.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use api_types::v2::{VolumeAction, VolumeReply};
 use model::volume::{State, VolumeName, VolumeRecord};
 use model::{MachineId, Requirements};
 use records::RecordKind;
-use tokio::io::AsyncBufReadExt;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::{Custody, Source};
 
 use crate::adopt::Wish;
-use crate::backup::{DUMP_PATH, date};
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
 use crate::place::{Layout, Volume};
-use crate::task::{Report, Repository, ResticTask, Task, Upkeep};
+use crate::task::{Report, Task, Upkeep};
 use crate::{Volumes, unix_time};
 
 /// systemd's default for the stop of a unit, and a little more.
@@ -30,7 +26,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(100);
 pub(crate) struct Subject {
     pub(crate) unit: UnitName,
     pub(crate) options: model::volume::Volumes,
-    layout: Layout,
+    pub(crate) layout: Layout,
 }
 
 impl Subject {
@@ -67,7 +63,7 @@ impl Progress {
     }
 
     /// Returns whether the client is still there.
-    async fn send(&self, reply: VolumeReply) -> bool {
+    pub(crate) async fn send(&self, reply: VolumeReply) -> bool {
         match &self.0 {
             Some(client) => client.send(reply).await.is_ok(),
             None => false,
@@ -103,20 +99,27 @@ impl Volumes {
             VolumeAction::Backup { unit } => {
                 self.back_up(&self.subject(&unit).await?, progress).await
             }
-            VolumeAction::ListBackups { unit } => {
-                for (backup, _) in self
-                    .find_backups(&UnitName::parse(&unit)?, progress)
-                    .await?
-                    .0
-                {
-                    progress.send(VolumeReply::Backup(backup)).await;
-                }
-                Ok(self.backups_of_former_units().await)
+            VolumeAction::ListBackups { unit } if unit.is_empty() => {
+                self.list_latest_backups(progress).await
             }
-            VolumeAction::Export { unit, backup } => self.export(&unit, &backup, progress).await,
+            VolumeAction::ListBackups { unit } => self.list_backups(&unit.parse()?, progress).await,
+            VolumeAction::Verify { unit, backup } => {
+                self.verify(&unit.parse()?, &backup, progress).await
+            }
+            VolumeAction::RemoveBackups {
+                unit,
+                backups,
+                foreign,
+            } => {
+                self.remove_backups(&unit.parse()?, &backups, foreign, progress)
+                    .await
+            }
+            VolumeAction::Export { unit, backup } => {
+                self.export(&unit.parse()?, &backup, progress).await
+            }
             VolumeAction::Restore { unit, backup, from } => {
                 let from = if from.is_empty() { &unit } else { &from };
-                self.restore(&self.subject(&unit).await?, from, &backup, progress)
+                self.restore(&unit.parse()?, &from.parse()?, &backup, progress)
                     .await
             }
             VolumeAction::Adopt {
@@ -148,100 +151,6 @@ impl Volumes {
         requirements
             .and_then(|it| Subject::new(&unit, it))
             .context("it has no managed volume")
-    }
-
-    /// An empty `id` stands for the latest backup, which must then be known.
-    async fn select_backup(
-        &self,
-        unit: &str,
-        id: &str,
-        progress: &Progress,
-    ) -> Result<(VolumeBackup, Repository)> {
-        let (mut all, is_complete) = self.find_backups(&UnitName::parse(unit)?, progress).await?;
-        let list = format!("\"fleetctl volume backups {unit}\"");
-        all.retain(|(backup, _)| backup.id.starts_with(id));
-        match (all.pop(), id.is_empty()) {
-            (None, true) => bail!(
-                "no backup of {unit} was found{}",
-                self.backups_of_former_units().await
-            ),
-            (None, false) => bail!("{unit} has no backup {id}; {list} lists its backups"),
-            (Some(_), true) if !is_complete => {
-                bail!("the latest backup may be out of reach; name one from {list}")
-            }
-            (Some(_), false) if !all.is_empty() => {
-                bail!("several backups begin with {id}; {list} lists them")
-            }
-            (Some(found), _) => Ok(found),
-        }
-    }
-
-    /// The end of a sentence that leads to the backups from before a unit was renamed.
-    async fn backups_of_former_units(&self) -> String {
-        let Ok(cluster) = self
-            .registry
-            .snapshot(&[RecordKind::Backups, RecordKind::Units])
-            .await
-        else {
-            return String::new();
-        };
-        let former = cluster
-            .volumes
-            .backups
-            .iter()
-            .filter(|it| it.1.time > 0 && !cluster.units.contains_key(it.0));
-        match &Vec::from_iter(former.map(|it| it.0.as_str()))[..] {
-            [] => String::new(),
-            units => format!(
-                "; \"restore --from\" takes those of former units: {}",
-                model::text::names(units)
-            ),
-        }
-    }
-
-    async fn export(&self, unit: &str, id: &str, progress: &Progress) -> Result<String> {
-        let (backup, repository) = self.select_backup(unit, id, progress).await?;
-        let mut running = Task::Restic(repository, ResticTask::Export(backup.id.clone()))
-            .serve()
-            .await?;
-        loop {
-            let bytes = running.output.fill_buf().await?;
-            let (length, data) = (bytes.len(), VolumeReply::Data(STANDARD.encode(bytes)));
-            if length == 0 {
-                return running.finish().await.map(|()| describe(&backup));
-            }
-            running.output.consume(length);
-            ensure!(progress.send(data).await, "the client has left");
-        }
-    }
-
-    async fn restore(
-        &self,
-        subject: &Subject,
-        from: &str,
-        id: &str,
-        progress: &Progress,
-    ) -> Result<String> {
-        let _requests = self.lock(subject.names().map(Lock::Request)).await;
-        let (backup, repository) = self.select_backup(from, id, progress).await?;
-        ensure!(
-            backup.paths != [DUMP_PATH],
-            "the backup is the output of VolumeDump=; fetch it with --to DIRECTORY, and load it with \"fleetctl exec\""
-        );
-        progress
-            .say(format!(
-                "Fetching {} to machine {}",
-                describe(&backup),
-                self.machine.short()
-            ))
-            .await;
-        let task = Task::Restic(
-            repository,
-            ResticTask::Restore(backup.id.clone(), subject.volumes()),
-        );
-        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it.0, None)));
-        self.claim(subject, &sources, progress).await?;
-        Ok(describe(&backup))
     }
 
     /// Claims all volumes of a unit with one note, and waits until their keepers have installed them.
@@ -348,6 +257,7 @@ impl Volumes {
             .record(name)
             .filter(|it| it.machine == *holder && !it.removed)
         {
+            self.keep_backups_of(name, holder).await?;
             let ended = VolumeRecord {
                 ended: true,
                 removed: true,
@@ -360,10 +270,6 @@ impl Volumes {
         }
         Ok(())
     }
-}
-
-fn describe(backup: &VolumeBackup) -> String {
-    format!("backup {} of {}", backup.short_id(), date(backup.time))
 }
 
 pub(crate) fn prepared(reports: Vec<Report>) -> impl Iterator<Item = (Source, String)> {

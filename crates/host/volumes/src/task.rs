@@ -39,17 +39,18 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use api_types::v2::VolumeBackup;
 use model::MachineId;
 use model::volume::{OldDirectory, OldKind, Replica, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use volume_plan::{Claim, Pass, Pull, Source};
 
+pub(crate) use self::backup::{ResticTask, Store};
 pub(crate) use self::command::is_installed;
 pub(crate) use self::directory::History;
 pub(crate) use self::freeze::Writer;
-pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY};
+pub(crate) use self::restic::snapshots::{Listing, Snapshot};
+pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY, Target};
 use crate::place::{Place, Volume};
 use crate::sessions::Reading;
 
@@ -63,7 +64,7 @@ pub(crate) enum Task {
     /// Looks after a volume, beside these changes.
     Upkeep(Volume, Upkeep),
     /// Uses a repository.
-    Restic(Repository, ResticTask),
+    Restic(Box<Repository>, ResticTask),
     /// Serves a session: lets a machine read this generation of a volume.
     Send {
         volume: Volume,
@@ -114,27 +115,6 @@ pub(crate) enum Upkeep {
     Expire(Vec<OldDirectory>),
 }
 
-/// Something to do with a repository.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum ResticTask {
-    /// Creates the repository, or opens it.
-    Open,
-    /// Stores volumes, and reports the snapshot.
-    Store(Vec<Volume>, Vec<Writer>),
-    /// Stores the rest of the input, and reports the snapshot.
-    StoreDump,
-    /// Makes a backup of this snapshot, and reports all backups.
-    Complete(String),
-    /// Forgets old backups; with `true`, it also frees their space.
-    Thin(bool),
-    /// Reports all backups.
-    List,
-    /// Prints a backup as a tar archive.
-    Export(String),
-    /// Puts a backup beside the volumes, and reports the source of a claim for each.
-    Restore(String, Vec<Volume>),
-}
-
 /// A line that a task prints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Report {
@@ -154,15 +134,17 @@ pub(crate) enum Report {
     Prepared(Source, String),
     /// The ID of a snapshot of restic.
     Stored(String),
-    /// The backups in a repository, the oldest first.
-    Backups(Vec<VolumeBackup>),
+    /// What a repository has.
+    Listing(Listing),
+    /// The rest of the output is a tar archive.
+    Archive,
 }
 
 /// Runs `fleetd volume ARGUMENTS`. Only fleetd and its tasks use that command.
 pub fn main(arguments: &[String]) -> ExitCode {
     let result = match arguments.split_first() {
         Some((verb, _)) if verb == "task" => read_task().and_then(Task::carry_out),
-        Some((verb, _)) if verb == "thaw" => freeze::thaw(),
+        Some((verb, _)) if verb == "thaw" => freeze::thaw().and_then(|()| backup::remove_scratch()),
         Some((verb, rest)) if verb == "connect" => connect::relay(rest),
         _ => Err(anyhow::anyhow!("did you mean \"fleetctl volume\"?")),
     };
@@ -221,7 +203,7 @@ impl Task {
             Task::Send { .. }
                 | Task::SendReplica(..)
                 | Task::KeepBackups
-                | Task::Restic(_, ResticTask::StoreDump)
+                | Task::Restic(_, ResticTask::StoreDump(_))
         )
     }
 }

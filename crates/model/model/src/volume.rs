@@ -5,6 +5,7 @@
 //! [`VolumeRecord`] names the one machine whose directory is valid. The crate `volume-plan` has the
 //! steps in which that machine changes.
 
+mod backup_record;
 mod lineage;
 mod name;
 mod records;
@@ -14,11 +15,12 @@ mod ties;
 
 use std::time::Duration;
 
+pub use backup_record::{BackupHistory, BackupJob, BackupRecord};
 pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
 pub use records::{
-    BackupRecord, CopyFailure, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer,
-    VolumeChange, VolumeRecord, VolumeRecords,
+    CopyFailure, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer, VolumeChange,
+    VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
 pub use size::{Shortfall, shortfalls};
@@ -68,6 +70,8 @@ pub struct Volumes {
     pub backup_times: Vec<String>,
     /// `VolumeBackup=deployment`.
     pub backup_before_deployment: bool,
+    /// The calendar times of `VolumeVerify=`.
+    pub verify_times: Vec<String>,
     /// `VolumeDump=`.
     pub dump: Option<String>,
 }

@@ -24,8 +24,10 @@
 //! | `succession`, `loss` | whether a replica may take over |
 //! | `adoption` | with which state an operator continues |
 //! | `replicas`, `space` | where the replicas are; what fits, and when a volume grows |
+//! | `backups` | when a backup is due, which one is restored, and which expire |
 
 mod adoption;
+pub mod backups;
 mod custody;
 mod holder;
 mod loss;

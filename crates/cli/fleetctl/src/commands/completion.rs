@@ -43,6 +43,7 @@ _fleetctl_units() {
     load | start) ;;
     cat | destroy | exec | history | journal | move | restart | runs | status | stop | undo | unload | why)
         compopt +o default +o bashdefault 2>/dev/null ;;
+    volume) [[ $3 =~ ^(backups?|verify|restore|remove-backups)$ ]] || return ;;
     *) return ;;
     esac
     # bash passes only what follows the last @

@@ -4,6 +4,7 @@ mod backups;
 mod list;
 mod remove;
 mod replace;
+mod restore;
 mod target;
 
 use std::process::ExitCode;
@@ -26,9 +27,11 @@ enum VolumeCommand {
     List(list::Options),
     Backup(backups::Backup),
     Backups(backups::List),
-    Restore(replace::Restore),
+    Verify(backups::Verify),
+    Restore(restore::Options),
     Adopt(replace::Adopt),
     Remove(remove::Options),
+    RemoveBackups(backups::Remove),
     Target(target::Options),
 }
 
@@ -48,7 +51,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(VolumeCommand::List(options)) => list::run(client, options).await,
         Some(VolumeCommand::Backup(options)) => backups::back_up(client, options).await,
         Some(VolumeCommand::Backups(options)) => backups::list(client, options).await,
-        Some(VolumeCommand::Restore(options)) => replace::restore(client, options).await,
+        Some(VolumeCommand::Restore(options)) => restore::run(client, options).await,
+        Some(VolumeCommand::Verify(options)) => backups::verify(client, options).await,
+        Some(VolumeCommand::RemoveBackups(options)) => backups::remove(client, options).await,
         Some(VolumeCommand::Adopt(options)) => replace::adopt(client, options).await,
         Some(VolumeCommand::Remove(options)) => remove::run(client, options).await,
         Some(VolumeCommand::Target(options)) => target::run(client, options).await,

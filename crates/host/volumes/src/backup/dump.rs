@@ -2,28 +2,47 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use api_types::v2::exec::{Frame, Start};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use unitfile::UnitName;
+use volume_plan::backups::Position;
 
 use crate::Volumes;
-use crate::task::{Report, Repository, ResticTask, Task};
+use crate::task::{Report, Repository, ResticTask};
 
 /// Runs `$0` so that a failure anywhere in a pipeline counts, as in `pg_dump | gzip`. Debian's sh cannot.
 const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefail -c "$0"; (set -o pipefail) 2>/dev/null && set -o pipefail; set -e; eval "$0""#;
 
+/// Runs the script `$0` with `$1`, and prints `$2` after its success. systemd counts an end by SIGTERM or
+/// SIGPIPE as a success, so only that trailer shows that a dump is whole.
+const WITH_TRAILER: &str = r#"/bin/sh -c "$0" "$1" && printf %s "$2""#;
+
 impl Volumes {
+    /// Returns the ID of a snapshot with the whole output.
     pub(super) async fn store_dump(
         &self,
         unit: &UnitName,
         command: &str,
         repository: &Repository,
-    ) -> Result<Vec<Report>> {
-        let mut restic = Task::Restic(repository.clone(), ResticTask::StoreDump)
+        position: &Position,
+    ) -> Result<String> {
+        let mut restic = repository
+            .task(ResticTask::StoreDump(position.clone()))
             .start()
             .await?;
         let mut to_restic = restic.input.take().context("no pipe")?;
-        let command = Vec::from(["/bin/sh", "-c", STRICT_SHELL, command].map(str::to_owned));
+        let trailer = crate::random_text(16)?;
+        let command = Vec::from(
+            [
+                "/bin/sh",
+                "-c",
+                WITH_TRAILER,
+                STRICT_SHELL,
+                command,
+                &trailer,
+            ]
+            .map(str::to_owned),
+        );
         let ((input, received), (sent, mut output)) = (mpsc::channel(1), mpsc::channel(4));
         let start = Start {
             command,
@@ -36,14 +55,20 @@ impl Volumes {
         // the end of its input; without the sender, the command would be killed
         input.send(Frame::Input(Vec::new())).await.ok();
         let (mut last_message, mut is_empty) = (String::new(), true);
+        // the last bytes, which may be the trailer
+        let mut held = Vec::new();
         let problem = loop {
-            match output
-                .recv()
-                .await
-                .ok_or_else(|| anyhow!("VolumeDump= has ended"))?
-            {
+            let frame = tokio::select! {
+                frame = output.recv() => frame.context("VolumeDump= was cut off")?,
+                // the task prints nothing before the end of its input
+                _ = restic.output.fill_buf() => return restic.reports().await.and(Err(anyhow!("restic has ended"))),
+            };
+            match frame {
                 Frame::Output(bytes) => {
-                    is_empty = false;
+                    held.extend(bytes);
+                    let rest = held.split_off(held.len().saturating_sub(trailer.len()));
+                    let bytes = std::mem::replace(&mut held, rest);
+                    is_empty &= bytes.is_empty();
                     if to_restic.write_all(&bytes).await.is_err() {
                         restic.reports().await?;
                         bail!("restic has ended");
@@ -60,10 +85,14 @@ impl Volumes {
                         .take(200)
                         .collect();
                 }
+                Frame::Exit(0) if held != trailer.as_bytes() => break "was cut off".to_owned(),
                 Frame::Exit(0) if is_empty => break "has printed nothing".to_owned(),
                 Frame::Exit(0) => {
                     drop(to_restic);
-                    return restic.reports().await;
+                    return match restic.reports().await?.pop() {
+                        Some(Report::Stored(id)) => Ok(id),
+                        _ => Err(anyhow!("restic has stored no snapshot")),
+                    };
                 }
                 Frame::Exit(status) => break format!("has exited with {status}: {last_message}"),
                 Frame::Failure(problem) => break format!("has failed: {problem}"),

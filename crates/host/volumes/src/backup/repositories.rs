@@ -1,23 +1,29 @@
-//! Where the backups of a unit go, and where they are.
+//! The target and the key of backups, and the repository to which a backup goes.
 
 use anyhow::{Context, Result, anyhow, bail};
-use api_types::v2::{BackupTarget, VolumeBackup};
-use futures_util::future::join_all;
+use api_types::v2::BackupTarget;
 use model::credentials::UsedCredential;
-use model::volume::{BACKUP_KEY, BACKUP_TARGET, BackupRecord};
+use model::volume::{BACKUP_KEY, BACKUP_TARGET};
 use model::{Machine, MachineId, protocol};
 use records::RecordKind;
 use unitfile::UnitName;
 
 use crate::Volumes;
-use crate::requests::Progress;
-use crate::task::{Location, Report, Repository, ResticTask, TEST_REPOSITORY, Task};
+use crate::task::{
+    Listing, Location, Report, Repository, ResticTask, TEST_REPOSITORY, Target, Task,
+};
 
-/// Runs a task that reports backups.
-pub(super) async fn list(repository: &Repository, task: ResticTask) -> Result<Vec<VolumeBackup>> {
-    match Task::Restic(repository.clone(), task).run().await?.pop() {
-        Some(Report::Backups(backups)) => Ok(backups),
-        _ => bail!("restic has not listed its backups"),
+impl Repository {
+    pub(super) fn task(&self, task: ResticTask) -> Task {
+        Task::Restic(Box::new(self.clone()), task)
+    }
+
+    /// Runs a task that reports a listing.
+    pub(super) async fn listing(&self, task: ResticTask) -> Result<Listing> {
+        match self.task(task).run().await?.pop() {
+            Some(Report::Listing(listing)) => Ok(listing),
+            _ => bail!("restic has not listed its backups"),
+        }
     }
 }
 
@@ -64,7 +70,7 @@ impl Volumes {
         })
     }
 
-    /// Checks that this machine can write to a target, and that its key opens what is there.
+    /// Checks that this machine can use a target, and that its key opens what is there.
     ///
     /// # Errors
     /// Has the message of restic.
@@ -74,27 +80,24 @@ impl Volumes {
             TEST_REPOSITORY,
             target,
         );
-        Task::Restic(repository, ResticTask::Open)
-            .run()
-            .await
-            .map(drop)
+        repository.listing(ResticTask::Open).await.map(drop)
     }
 
     /// Without a target, that is another machine: in another zone, and the same as before.
     pub(super) async fn repository_for_backup(
         &self,
         unit: &UnitName,
-        record: &BackupRecord,
+        target: &BackupTarget,
     ) -> Result<Repository> {
-        let target = self.backup_target().await?;
-        if let Some(location) = outside(&target) {
-            return Ok(repository(location, unit.as_str(), &target));
+        if let Some(location) = outside(target) {
+            return Ok(repository(location, unit.as_str(), target));
         }
         let machines = self
             .registry
             .snapshot(&[RecordKind::Machines])
             .await?
             .machines;
+        let record = self.registry.backup_record(unit).await?;
         let zone = machines.get(&self.machine).map_or("", |it| &it.zone);
         let rank = |it: &&Machine| {
             let earlier = record.machines.iter().position(|id| *id == it.id);
@@ -111,14 +114,10 @@ impl Volumes {
             .values()
             .filter(|it| it.protocols.include(protocol::VOLUMES) && !it.leaving);
         let machine = able.min_by_key(rank).map_or(&self.machine, |it| &it.id);
-        Ok(repository(
-            self.location_of(machine),
-            unit.as_str(),
-            &target,
-        ))
+        Ok(repository(self.location_of(machine), unit.as_str(), target))
     }
 
-    fn location_of(&self, machine: &MachineId) -> Location {
+    pub(super) fn location_of(&self, machine: &MachineId) -> Location {
         if *machine == self.machine {
             Location::Here
         } else {
@@ -134,91 +133,32 @@ impl Volumes {
             Location::Outside(..) => None,
         }
     }
+}
 
-    /// The backups of a unit in all repositories, the oldest first. A repository that cannot be read is
-    /// named in the progress, and in the second result.
-    pub(crate) async fn find_backups(
-        &self,
-        unit: &UnitName,
-        progress: &Progress,
-    ) -> Result<(Vec<(VolumeBackup, Repository)>, bool)> {
-        let (target, record) = (
-            self.backup_target().await?,
-            self.registry.backup_record(unit).await?,
-        );
-        let online = self
-            .registry
-            .snapshot(&[RecordKind::Machines])
-            .await?
-            .machines;
-        let mut is_complete = true;
-        for machine in record
-            .machines
-            .iter()
-            .filter(|it| !online.contains_key(*it))
-        {
-            progress
-                .say(format!(
-                    "Machine {} has backups of {unit}, and is offline",
-                    machine.short()
-                ))
-                .await;
-        }
-        // restored records may not know the latest machine
-        let machines = online
-            .values()
-            .filter(|it| it.protocols.include(protocol::VOLUMES))
-            .map(|it| &it.id);
-        let machines = machines.filter(|it| record.machines.contains(it) || online.len() <= 8);
-        let locations = outside(&target)
-            .into_iter()
-            .chain(machines.map(|it| self.location_of(it)));
-        let repositories =
-            Vec::from_iter(locations.map(|it| repository(it, unit.as_str(), &target)));
-        let lists = join_all(repositories.iter().map(|it| list(it, ResticTask::List))).await;
-        let mut all = Vec::new();
-        for (repository, backups) in repositories.iter().zip(lists) {
-            let machine = self.keeper_of(repository);
-            match backups {
-                Ok(backups) => all.extend(backups.into_iter().map(|backup| {
-                    let machine_id = machine.iter().map(ToString::to_string).collect();
-                    (
-                        VolumeBackup {
-                            machine_id,
-                            ..backup
-                        },
-                        repository.clone(),
-                    )
-                })),
-                Err(_)
-                    if machine
-                        .as_ref()
-                        .is_some_and(|it| !record.machines.contains(it) && *it != self.machine) => {
-                }
-                Err(error) => {
-                    is_complete = false;
-                    let place = machine.map_or("the backup target".to_owned(), |it| {
-                        format!("machine {}", it.short())
-                    });
-                    progress
-                        .say(format!("Cannot read the backups at {place}: {error:#}"))
-                        .await;
-                }
-            }
-        }
-        all.sort_by_key(|(backup, _)| backup.time);
-        is_complete &= all.last().map_or(0, |it| it.0.time) >= record.time;
-        Ok((all, is_complete))
+/// Stands for a target in the records. Its location may contain a password, so the key is hashed too.
+pub(super) fn hash_of(target: &BackupTarget) -> String {
+    match target.repository.trim_end_matches('/') {
+        "" => String::new(),
+        base => unitfile::Hash::of(&format!("{base} {}", target.key)).to_string(),
     }
 }
 
-fn outside(target: &BackupTarget) -> Option<Location> {
-    let location = Location::Outside(target.repository.clone(), target.environment.clone());
+pub(super) fn outside(target: &BackupTarget) -> Option<Location> {
+    let location = Location::Outside(Target {
+        base: target.repository.clone(),
+        environment: target.environment.clone(),
+        ca: target.ca.clone(),
+    });
     (!target.repository.is_empty()).then_some(location)
 }
 
-fn repository(location: Location, name: &str, target: &BackupTarget) -> Repository {
+pub(super) fn repository(location: Location, name: &str, target: &BackupTarget) -> Repository {
     Repository {
+        // a target refuses a wrong key
+        former_keys: match location {
+            Location::Outside(_) => Vec::new(),
+            Location::Here | Location::Machine(_) => target.former_keys.clone(),
+        },
         location,
         name: name.to_owned(),
         key: target.key.clone(),

@@ -1,121 +1,151 @@
-//! Makes the backups of `VolumeBackup=` on time. The records have the next time, so that it survives a
-//! move, and a backup that was missed is made up for.
+//! Carries out `VolumeBackup=` and `VolumeVerify=`. The records have the next times, so that these survive
+//! a move, and a run that was missed is made up for.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use model::volume::{Access, BackupRecord};
+use anyhow::{Context, Result, ensure};
+use model::volume::BackupRecord;
 use tokio::process::Command;
-use tokio::time::sleep;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use unitfile::UnitName;
+use volume_plan::backups::{is_due, reschedule};
 
 use crate::requests::{Progress, Subject};
 use crate::{Volumes, unix_time};
 
-/// The pause after a failed backup, in seconds.
-const RETRY_DELAY: u64 = 600;
+/// The longest pause after a failure, and between two looks at a record.
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// The clock may be set, so no sleep is longer.
-const MAX_SLEEP: u64 = 60;
+const MAX_SLEEP: Duration = Duration::from_secs(5);
+
+/// The machine runs one job at a time, but a job that hangs delays the others only for so long.
+const MAX_QUEUE_TIME: Duration = Duration::from_secs(60);
+static TURN: Semaphore = Semaphore::const_new(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    Backup,
+    Verification,
+}
+
+impl Job {
+    fn schedule(self, subject: &Subject) -> &[String] {
+        match self {
+            Job::Backup => &subject.options.backup_times,
+            Job::Verification => &subject.options.verify_times,
+        }
+    }
+}
 
 impl Volumes {
-    /// Makes one backup at a time.
     pub(crate) async fn back_up_on_time(&self) -> Infallible {
         let (mut changes, mut access) = (self.changes(), self.link.access.subscribe());
-        // the calendar times of each unit, and when to look at it next
-        let mut times: BTreeMap<UnitName, (Vec<String>, u64)> = BTreeMap::new();
+        let mut running = BTreeMap::new();
         loop {
-            let subjects = self.scheduled_subjects();
-            times.retain(|unit, it| {
-                subjects
-                    .iter()
-                    .any(|s| s.unit == *unit && s.options.backup_times == it.0)
-            });
-            for subject in &subjects {
-                if times
-                    .get(&subject.unit)
-                    .is_none_or(|it| it.1 <= unix_time().as_secs())
-                {
-                    let next = self.back_up_if_due(subject).await.unwrap_or_else(|error| {
-                        tracing::warn!(unit = %subject.unit, error = format!("{error:#}"), "a backup has failed");
-                        unix_time().as_secs() + if error.is::<records::Error>() { MAX_SLEEP } else { RETRY_DELAY }
-                    });
-                    times.insert(
-                        subject.unit.clone(),
-                        (subject.options.backup_times.clone(), next),
-                    );
+            let mut earlier = std::mem::take(&mut running);
+            for subject in self.held_subjects() {
+                for job in [Job::Backup, Job::Verification] {
+                    let key = (subject.unit.clone(), job, job.schedule(&subject).to_vec());
+                    let start = || {
+                        AbortOnDropHandle::new(tokio::spawn(
+                            self.clone().repeat(subject.unit.clone(), job),
+                        ))
+                    };
+                    running
+                        .entry(key)
+                        .or_insert_with_key(|key| earlier.remove(key).unwrap_or_else(start));
                 }
             }
-            let waits = times
-                .values()
-                .map(|it| it.1.saturating_sub(unix_time().as_secs()));
+            drop(earlier);
             tokio::select! {
                 () = changes.next() => {}
                 _ = access.changed() => {}
-                () = sleep(Duration::from_secs(waits.fold(MAX_SLEEP, u64::min))) => {}
             }
         }
     }
 
-    /// The units with calendar times whose volumes this machine holds.
-    fn scheduled_subjects(&self) -> Vec<Subject> {
-        let (users, access) = (
-            self.link.users.borrow().clone(),
-            self.link.access.borrow().clone(),
-        );
+    /// The units whose volumes this machine holds.
+    fn held_subjects(&self) -> Vec<Subject> {
+        let users = self.link.users.borrow().clone();
         let assigned = users
             .iter()
             .flatten()
             .filter(|it| it.is_assigned)
             .map(|it| &it.version.spec);
         let subjects = assigned.filter_map(|it| Subject::new(&it.names.record, &it.requirements));
-        let is_held = |it: &Subject| {
-            it.names()
-                .all(|name| access.get(&name) == Some(&Access::Granted))
-        };
-        subjects
-            .filter(|it| !it.options.backup_times.is_empty() && is_held(it))
-            .collect()
+        subjects.filter(|it| self.holds(it)).collect()
     }
 
-    /// Returns when to look again.
-    async fn back_up_if_due(&self, subject: &Subject) -> Result<u64> {
-        let (unit, schedule) = (&subject.unit, &subject.options.backup_times);
-        let mut record = self.registry.backup_record(unit).await?;
-        if record.schedule != *schedule {
-            record = match next_time(schedule).await {
-                Ok(due) => BackupRecord {
-                    due,
-                    schedule: schedule.clone(),
-                    problem: String::new(),
-                    ..record
-                },
-                Err(error) => BackupRecord {
-                    due: 0,
-                    schedule: Vec::new(),
-                    problem: error.to_string(),
-                    ..record
-                },
-            };
-            self.membership()?
-                .put_backup_record(unit, &record, None)
-                .await?;
-        } else if record.due > 0 && record.due <= unix_time().as_secs() {
-            self.back_up(subject, &Progress::default()).await?;
-            record = self.registry.backup_record(unit).await?;
+    async fn repeat(self, unit: UnitName, job: Job) {
+        loop {
+            match Box::pin(self.run_if_due(&unit, job)).await {
+                Ok(Some(time)) => sleep_until(time).await,
+                Ok(None) => return,
+                Err(error) => {
+                    tracing::debug!(%unit, %error, "cannot update the record about backups");
+                    sleep(MAX_SLEEP).await;
+                }
+            }
         }
+    }
+
+    /// Returns when to look again; none without a schedule.
+    async fn run_if_due(&self, unit: &UnitName, job: Job) -> Result<Option<u64>> {
+        let Some(subject) = self.held_subjects().into_iter().find(|it| it.unit == *unit) else {
+            return Ok(Some((unix_time() + MAX_SLEEP).as_secs()));
+        };
+        let schedule = job.schedule(&subject);
+        let next = next_time(schedule).await.map_err(|it| format!("{it:#}"));
         let now = unix_time().as_secs();
-        Ok(if record.due > now {
-            record.due
-        } else {
-            now + RETRY_DELAY
-        })
+        let update = |record: &mut BackupRecord| {
+            let state = match job {
+                Job::Backup => &mut record.backup,
+                // the first verification follows the first backup
+                Job::Verification if record.backup.time == 0 => {
+                    record.verification = Default::default();
+                    return false;
+                }
+                Job::Verification => &mut record.verification,
+            };
+            reschedule(state, schedule, &next, now);
+            is_due(state, now)
+        };
+        if !self.update_backup_record(unit, None, update).await? {
+            return Ok((!schedule.is_empty()).then(|| next.unwrap_or(u64::MAX)));
+        }
+        let (_turn, progress) = (
+            timeout(MAX_QUEUE_TIME, TURN.acquire()).await,
+            Progress::default(),
+        );
+        let result = match job {
+            Job::Backup => self.back_up(&subject, &progress).await,
+            Job::Verification => self.verify(unit, "", &progress).await,
+        };
+        match result {
+            Ok(_) => Ok(Some(now)),
+            Err(error) => {
+                tracing::warn!(%unit, ?job, error = format!("{error:#}"), "a job on backups has failed");
+                Ok(Some(next_time(schedule).await.unwrap_or(u64::MAX)))
+            }
+        }
     }
 }
 
-/// The next of these calendar times, in seconds since the Unix epoch; 0 if there is none.
+/// Sleeps until a time of the clock, for up to [`RETRY_DELAY`]. Returns early if the clock is set back.
+async fn sleep_until(time: u64) {
+    let (started, earliest) = (Instant::now(), unix_time());
+    let time = Duration::from_secs(time);
+    while started.elapsed() < RETRY_DELAY && (earliest..time).contains(&unix_time()) {
+        sleep(time.saturating_sub(unix_time()).min(MAX_SLEEP)).await;
+    }
+}
+
+/// The next of these calendar times, in seconds since the Unix epoch.
 pub(super) async fn next_time(schedule: &[String]) -> Result<u64> {
     let mut times = Vec::new();
     for calendar_time in schedule {
@@ -126,22 +156,25 @@ pub(super) async fn next_time(schedule: &[String]) -> Result<u64> {
             .output()
             .await;
         let output = output.context("cannot run systemd-analyze")?;
-        anyhow::ensure!(
+        ensure!(
             output.status.success(),
-            "VolumeBackup={calendar_time} is no calendar time of systemd"
+            "{calendar_time:?} is no calendar time of systemd"
         );
         times.extend(next_elapse(&String::from_utf8_lossy(&output.stdout)));
     }
-    Ok(times.into_iter().min().unwrap_or(0))
+    times.into_iter().min().with_context(|| {
+        format!(
+            "{:?} has no time in the future; change the schedule",
+            schedule.join(", ")
+        )
+    })
 }
 
+/// systemd omits the line in UTC if the machine's zone equals UTC, whatever the zone is called.
 fn next_elapse(output: &str) -> Option<u64> {
-    let lines = output.lines().skip_while(|it| !it.contains("Next elapse"));
-    let mut words = lines
-        .filter_map(|it| it.strip_suffix(" UTC"))
-        .next()?
-        .rsplit(' ');
-    let (time, date) = (words.next()?, words.next()?);
+    let value = |label| output.lines().find_map(|it| it.trim().strip_prefix(label));
+    let mut words = value("(in UTC): ").or(value("Next elapse: "))?.split(' ');
+    let (date, time) = (words.nth(1)?, words.next()?);
     let time: jiff::Timestamp = format!("{date}T{time}Z").parse().ok()?;
     time.as_second().try_into().ok()
 }
@@ -155,7 +188,11 @@ mod tests {
         let utc =
             "Normalized form: *-*-* 03:00:00 UTC\n    Next elapse: Mon 2026-12-28 03:00:00 UTC\n";
         let berlin = "    Next elapse: Mon 2026-12-28 04:00:00 CET\n       (in UTC): Mon 2026-12-28 03:00:00 UTC\n";
-        assert_eq!([utc, berlin].map(next_elapse), [Some(1_798_426_800); 2]);
+        let iceland = "    Next elapse: Mon 2026-12-28 03:00:00 GMT\n";
+        assert_eq!(
+            [utc, berlin, iceland].map(next_elapse),
+            [Some(1_798_426_800); 3]
+        );
         assert_eq!(
             next_elapse("Normalized form: 2020-01-01 00:00:00 UTC\n    Next elapse: never\n"),
             None

@@ -86,7 +86,7 @@ pub(super) fn start_error(program: &str, error: &io::Error) -> anyhow::Error {
     }
 }
 
-fn read_text(mut input: impl Read) -> String {
+pub(super) fn read_text(mut input: impl Read) -> String {
     let mut bytes = Vec::new();
     // the exit code says whether the text is complete
     let _ = input.read_to_end(&mut bytes);

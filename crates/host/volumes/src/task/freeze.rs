@@ -8,6 +8,7 @@ use std::io::IoSlice;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -33,21 +34,16 @@ pub(crate) struct Writer {
 
 /// Units that are frozen, until this is dropped.
 pub(super) struct Frozen {
-    marks: Vec<PathBuf>,
-    /// The main processes of the units with `WatchdogSec=`.
-    watched: Vec<i32>,
+    has_units: bool,
     since: Instant,
+    /// Its end stops the thread that calls [`excuse`].
+    _excusing: mpsc::Sender<()>,
 }
 
 impl Frozen {
     pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
         let mark = |it: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&it.unit));
-        let marks = writers.iter().map(mark).collect();
-        let mut frozen = Frozen {
-            marks,
-            watched: Vec::new(),
-            since: Instant::now(),
-        };
+        let (marks, mut watched) = (Vec::from_iter(writers.iter().map(mark)), Vec::new());
         let (mut groups, mut containers) = (Vec::new(), Vec::new());
         for writer in writers {
             let properties = "--property=ControlGroup,MainPID,WatchdogUSec";
@@ -60,9 +56,7 @@ impl Frozen {
             };
             groups.extend(Some(value("ControlGroup=").to_owned()).filter(|it| !it.is_empty()));
             if !["0", "infinity"].contains(&value("WatchdogUSec=")) {
-                frozen
-                    .watched
-                    .extend(value("MainPID=").parse::<i32>().ok().filter(|it| *it > 0));
+                watched.extend(value("MainPID=").parse::<i32>().ok().filter(|it| *it > 0));
             }
             if writer.is_container {
                 containers.extend(running_containers(&writer.unit)?);
@@ -70,7 +64,18 @@ impl Frozen {
         }
         let groups = Vec::from_iter(groups.iter().map(|it| format!("/sys/fs/cgroup{it}")));
         fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
-        frozen.excuse();
+        excuse(&marks, &watched);
+        let (_excusing, end) = mpsc::channel();
+        std::thread::spawn(move || {
+            while end.recv_timeout(POLL_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                excuse(&marks, &watched);
+            }
+        });
+        let frozen = Frozen {
+            has_units: !groups.is_empty(),
+            since: Instant::now(),
+            _excusing,
+        };
         for container in &containers {
             run!("podman", "pause", container)?;
         }
@@ -93,29 +98,33 @@ impl Frozen {
         process.finish(0)
     }
 
-    fn pause(&self) -> Result<()> {
-        let limit = LIMIT.as_secs();
-        ensure!(
-            self.since.elapsed() < LIMIT || self.marks.is_empty(),
-            "the unit would be frozen for more than {limit} s; use VolumeDump= or VolumeMode=replicate"
-        );
-        self.excuse();
-        std::thread::sleep(POLL_INTERVAL);
-        Ok(())
+    pub(super) fn duration(&self) -> Duration {
+        self.since.elapsed()
     }
 
-    /// Keeps health checks and watchdogs from taking the freeze for a failure.
-    fn excuse(&self) {
-        self.marks
-            .iter()
-            .for_each(|it| drop(fs::write(it, "frozen\n")));
-        self.watched.iter().for_each(|it| drop(feed_watchdog(*it)));
+    fn pause(&self) -> Result<()> {
+        std::thread::sleep(POLL_INTERVAL);
+        self.check_limit()
     }
+
+    pub(super) fn check_limit(&self) -> Result<()> {
+        let limit = LIMIT.as_secs();
+        ensure!(
+            self.since.elapsed() < LIMIT || !self.has_units,
+            "the unit would be frozen for more than {limit} s; use VolumeDump= or VolumeMode=replicate"
+        );
+        Ok(())
+    }
+}
+
+/// Keeps health checks, and the watchdogs of these processes, from taking the freeze for a failure.
+fn excuse(marks: &[PathBuf], watched: &[i32]) {
+    marks.iter().for_each(|it| drop(fs::write(it, "frozen\n")));
+    watched.iter().for_each(|it| drop(feed_watchdog(*it)));
 }
 
 impl Drop for Frozen {
     fn drop(&mut self) {
-        self.excuse();
         // systemd tries it again
         let _ = thaw();
     }

@@ -1,15 +1,27 @@
-//! The restic repository with the backups of one unit.
+//! The restic repository with the backups of one unit. Works with restic 0.14 to 0.18.
+
+mod failure;
+mod process;
+pub(super) mod snapshots;
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::process::{ChildStdout, Command, Stdio};
+use std::sync::{OnceLock, mpsc};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use api_types::v2::VolumeBackup;
+use anyhow::{Context, Result, bail, ensure};
 use model::MachineId;
 use serde::{Deserialize, Serialize};
 
-use super::command::{command, create_directory, output, sync};
+use self::failure::Failure;
+pub(super) use self::failure::Kind;
+use self::process::Finished;
+use super::command::{command, create_directory, sync};
 use super::connect;
 use crate::sessions::Session;
 
@@ -19,16 +31,17 @@ const DIRECTORY: &str = "/var/lib/fleet-backups";
 /// The repository that shows whether a target is there, and whether a key opens it. No unit has this name.
 pub(crate) const TEST_REPOSITORY: &str = "fleet";
 
-/// Only a snapshot with this tag is a backup. Others were taken while files changed.
-const COMPLETE: &str = "complete";
+/// restic's cache, which also has the temporary directories of exports.
+pub(super) const CACHE: &str = "/var/cache/fleet-backups";
 
-const KEEP: [&str; 5] = [
-    "--keep-last=10",
-    "--keep-hourly=24",
-    "--keep-daily=14",
-    "--keep-weekly=8",
-    "--keep-monthly=12",
-];
+/// How long a repository may take to answer a small request.
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+
+/// While restic is idle, a second restic asks so often whether the repository answers.
+const PROBE_INTERVAL: Duration = Duration::from_secs(6);
+
+/// How long restic may be idle although the repository answers, as when a dump hangs.
+const IDLE_LIMIT: Duration = Duration::from_secs(3600);
 
 /// Where distributions have OpenSSH's sftp-server.
 const SFTP_SERVERS: [&str; 4] = [
@@ -45,10 +58,12 @@ pub(crate) struct Repository {
     /// The name of its directory.
     pub(crate) name: String,
     pub(crate) key: String,
+    /// The cluster's earlier keys, one of which may open it instead.
+    pub(crate) former_keys: Vec<String>,
 }
 
-impl std::fmt::Debug for Repository {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for Repository {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
 }
@@ -60,39 +75,46 @@ pub(crate) enum Location {
     Here,
     /// On another machine.
     Machine(MachineId),
-    /// At a location in restic's syntax, with these variables.
-    Outside(String, BTreeMap<String, String>),
+    /// At the backup target.
+    Outside(Target),
 }
 
-/// A snapshot as restic lists it.
-#[derive(Deserialize)]
-pub(super) struct ResticSnapshot {
-    pub(super) id: String,
-    /// The ID before it was tagged.
-    pub(super) original: Option<String>,
-    pub(super) paths: Vec<String>,
-    time: String,
-    tags: Option<Vec<String>>,
+/// The way to a backup target.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Target {
+    /// The location in restic's syntax.
+    pub(crate) base: String,
+    pub(crate) environment: BTreeMap<String, String>,
+    /// In PEM; empty for the authorities of the machine.
+    pub(crate) ca: String,
 }
 
-impl ResticSnapshot {
-    fn is_complete(&self) -> bool {
-        self.tags.iter().flatten().any(|it| it == COMPLETE)
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::Here => f.write_str(DIRECTORY),
+            Location::Machine(machine) => write!(f, "machine {}", machine.short()),
+            Location::Outside(_) => f.write_str("the backup target"),
+        }
     }
+}
 
-    fn time(&self) -> jiff::Timestamp {
-        self.time.parse().unwrap_or_default()
+/// A snapshot that restic has made.
+pub(super) struct Stored {
+    pub(super) id: String,
+    unread: Option<Failure>,
+}
+
+impl Stored {
+    /// Returns the ID, unless the snapshot lacks files.
+    pub(super) fn whole(self) -> Result<String> {
+        self.unread.map_or(Ok(self.id), |it| Err(it.into()))
     }
 }
 
 impl Repository {
-    /// The command of restic for this repository.
-    pub(super) fn restic(&self, arguments: &[&str]) -> Result<Command> {
-        let mut restic = command!(
-            "restic",
-            "--cache-dir=/var/cache/fleet-backups",
-            "--cleanup-cache"
-        );
+    fn command(&self, arguments: &[&str]) -> Result<Command> {
+        let mut restic = command!("restic", "--cache-dir", CACHE, "--cleanup-cache");
         let base = match &self.location {
             Location::Here => {
                 create_directory(DIRECTORY.as_ref(), 0o700)?;
@@ -103,20 +125,18 @@ impl Repository {
                 restic.arg(format!("--option=sftp.command={shell}"));
                 format!("sftp:{}:{DIRECTORY}", machine.short())
             }
-            Location::Outside(base, environment) => {
-                // restic would create a new repository, on the machine's own disk
-                let proof = if self.name == TEST_REPOSITORY {
-                    ""
+            Location::Outside(target) => {
+                restic.envs(&target.environment);
+                if !target.ca.is_empty() {
+                    restic.arg("--cacert").arg(ca_file(&target.ca)?);
+                }
+                let base = target.base.trim_end_matches('/');
+                if target.base.starts_with('/') {
+                    restic.current_dir(self.hold_directory(base)?);
+                    "local:.".to_owned()
                 } else {
-                    TEST_REPOSITORY
-                };
-                let is_there = !base.starts_with('/') || Path::new(base).join(proof).is_dir();
-                ensure!(
-                    is_there,
-                    "this machine does not have {base}/{proof}; is it mounted?"
-                );
-                restic.envs(environment);
-                base.trim_end_matches('/').to_owned()
+                    base.to_owned()
+                }
             }
         };
         restic.env("RESTIC_REPOSITORY", format!("{base}/{}", self.name));
@@ -124,100 +144,147 @@ impl Repository {
         Ok(restic)
     }
 
-    /// Runs restic, once more if a process that has ended has left its lock.
-    pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
-        match output(&mut self.restic(arguments)?) {
-            Err(error) if error.to_string().contains("already locked") => {
-                // restic takes half an hour to give up the backup of a machine that has lost its power
-                let is_shared = !error.to_string().contains("exclusively");
-                output(
-                    self.restic(&["unlock"])?
-                        .args(is_shared.then_some("--remove-all")),
-                )?;
-                output(&mut self.restic(arguments)?)
-            }
-            result => result,
+    /// Opens the directory of the task's target, and returns a path that stays on its file system. With
+    /// the plain path, restic would continue on the machine's own disk when a mount vanishes.
+    fn hold_directory(&self, base: &str) -> Result<PathBuf> {
+        static HELD: OnceLock<File> = OnceLock::new();
+        let path_of = |it: &File| PathBuf::from(format!("/proc/self/fd/{}", it.as_raw_fd()));
+        if let Some(held) = HELD.get() {
+            return Ok(path_of(held));
         }
-    }
-
-    /// All snapshots, the oldest first; none if the repository does not exist.
-    pub(super) fn snapshots(&self) -> Result<Option<Vec<ResticSnapshot>>> {
-        const MISSING: [&str; 3] = ["does not exist", "no such file", "not found"];
-        let is_missing = |text: String| {
-            text.contains("config file")
-                && MISSING.iter().any(|it| text.to_lowercase().contains(it))
+        let proof = if self.name == TEST_REPOSITORY {
+            ""
+        } else {
+            TEST_REPOSITORY
         };
-        match self.run(&["snapshots", "--json", "--no-lock"]) {
-            Ok(list) => {
-                let all: Option<Vec<ResticSnapshot>> = serde_json::from_str(&list)?;
-                let mut all = all.unwrap_or_default();
-                all.sort_by_key(ResticSnapshot::time);
-                Ok(Some(all))
-            }
-            Err(error) if is_missing(error.to_string()) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Creates the repository unless it exists. Returns the ID of its latest snapshot.
-    pub(super) fn open(&self) -> Result<Option<String>> {
-        match self.snapshots()? {
-            Some(mut all) => Ok(all.pop().map(|it| it.id)),
-            None => self.run(&["init"]).map(|_| None),
-        }
-    }
-
-    /// The backups, the oldest first.
-    pub(super) fn backups(&self) -> Result<Vec<VolumeBackup>> {
-        let complete = self
-            .snapshots()?
-            .into_iter()
-            .flatten()
-            .filter(ResticSnapshot::is_complete);
-        let backups = complete.map(|it| VolumeBackup {
-            time: it.time().as_second().try_into().unwrap_or(0),
-            id: it.id,
-            machine_id: String::new(),
-            paths: it.paths,
+        let ((sender, opened), path) = (mpsc::channel(), format!("{base}/"));
+        // a network file system may hang
+        std::thread::spawn(move || {
+            sender.send(
+                File::open(path)
+                    .ok()
+                    .filter(|it| path_of(it).join(proof).is_dir()),
+            )
         });
-        Ok(backups.collect())
-    }
-
-    /// Makes a backup of a snapshot, and returns when it is on the disk.
-    pub(super) fn complete(&self, snapshot: &str) -> Result<()> {
-        self.run(&["tag", "--add", COMPLETE, snapshot])?;
-        match &self.location {
-            Location::Machine(machine) => connect::open(machine, &Session::SyncBackups).map(drop),
-            Location::Here | Location::Outside(..) => Ok(()),
+        match opened.recv_timeout(ANSWER_LIMIT) {
+            Ok(Some(directory)) => Ok(path_of(HELD.get_or_init(|| directory))),
+            Ok(None) => bail!("this machine does not have {base}/{proof}; is it mounted?"),
+            Err(_) => bail!("{base} does not answer"),
         }
     }
 
-    /// Forgets the snapshots that are no backups, and thins out the others.
-    pub(super) fn thin(&self, must_prune: bool) -> Result<()> {
-        let all = self.snapshots()?.unwrap_or_default();
-        let incomplete =
-            Vec::from_iter(all.iter().filter(|it| !it.is_complete()).map(|it| &*it.id));
-        if !incomplete.is_empty() {
-            self.run(&[&["forget"], &incomplete[..]].concat())?;
+    /// Runs a command that reads little, and takes no lock.
+    fn ask(&self, arguments: &[&str]) -> Result<Finished<String>> {
+        self.answer(self.command(arguments)?.arg("--no-lock"))
+    }
+
+    fn answer(&self, command: &mut Command) -> Result<Finished<String>> {
+        process::run(command, read_text, |idle| {
+            let limit = ANSWER_LIMIT.as_secs();
+            ensure!(
+                idle < ANSWER_LIMIT,
+                "{} has not answered for {limit} s",
+                self.location
+            );
+            Ok(())
+        })
+    }
+
+    /// Runs a command of any duration, and returns its output.
+    pub(super) fn run(&self, arguments: &[&str]) -> Result<Finished<String>> {
+        self.run_with(arguments, read_text, &|| Ok(()))
+    }
+
+    /// Runs a command as long as `proceed` succeeds, and once more if a stale lock was in its way.
+    pub(super) fn run_with<T: Send + 'static>(
+        &self,
+        arguments: &[&str],
+        read: fn(ChildStdout) -> io::Result<T>,
+        proceed: &dyn Fn() -> Result<()>,
+    ) -> Result<Finished<T>> {
+        let attempt = || {
+            let (mut command, mut probed) = (self.command(arguments)?, Instant::now());
+            if arguments.contains(&"--stdin") {
+                command.stdin(Stdio::inherit());
+            }
+            process::run(&mut command, read, |idle| {
+                ensure!(idle < IDLE_LIMIT, "restic has had no data for an hour");
+                if idle.min(probed.elapsed()) > PROBE_INTERVAL.max(idle / 4) {
+                    self.probe()?;
+                    probed = Instant::now();
+                }
+                proceed()
+            })
+        };
+        let result = attempt();
+        let failure = result.as_ref().err().and_then(|it| it.downcast_ref());
+        match failure.and_then(Failure::lock_holder) {
+            Some((pid, host)) if !is_running_restic(pid, host) => {
+                // removes the locks of ended processes, and those that were not renewed for 30 minutes
+                self.answer(&mut self.command(&["unlock"])?)?;
+                attempt()
+            }
+            _ => result,
         }
-        if all.len() - incomplete.len() > 1 {
-            self.run(&[&["forget", "--group-by=", "--tag", COMPLETE], &KEEP[..]].concat())?;
+    }
+
+    fn probe(&self) -> Result<()> {
+        match self.ask(&["cat", "config"]) {
+            // `init` may be running
+            result if Kind::of(&result) == Some(Kind::NoRepository) => Ok(()),
+            result => result.map(drop),
         }
-        if must_prune {
-            self.run(&["prune"])?;
+    }
+
+    /// Runs `restic backup`.
+    pub(super) fn store(
+        &self,
+        options: &[String],
+        proceed: &dyn Fn() -> Result<()>,
+    ) -> Result<Stored> {
+        let mut arguments = vec!["backup", "--json", "--quiet", "--host=fleet"];
+        arguments.extend(options.iter().map(String::as_str));
+        let Finished { output, unread, .. } = self.run_with(&arguments, read_text, proceed)?;
+        let id = output.lines().rev().find_map(|line| {
+            let message: serde_json::Value = serde_json::from_str(line).ok()?;
+            Some(message["snapshot_id"].as_str()?.to_owned())
+        });
+        let id = id.context("restic has stored no snapshot")?;
+        Ok(Stored { id, unread })
+    }
+
+    /// Lets the present key open a repository that has a former one. Returns whether it has.
+    fn add_key(&self) -> Result<bool> {
+        for former in &self.former_keys {
+            let (input, mut writer) = io::pipe()?;
+            let key = self.key.clone();
+            std::thread::spawn(move || writer.write_all(key.as_bytes()));
+            let mut add = self.command(&["key", "add", "--new-password-file=/dev/stdin"])?;
+            let added = self.answer(add.env("RESTIC_PASSWORD", former).stdin(input));
+            if Kind::of(&added) != Some(Kind::WrongKey) {
+                return added.map(|_| true);
+            }
         }
-        Ok(())
+        Ok(false)
     }
 }
 
-/// Reads the ID of the new snapshot from the output of `restic backup --json`.
-pub(super) fn stored_snapshot(output: &str) -> Result<String> {
-    let mut messages = output
-        .lines()
-        .rev()
-        .filter_map(|it| serde_json::from_str::<serde_json::Value>(it).ok());
-    let id = messages.find_map(|it| Some(it.get("snapshot_id")?.as_str()?.to_owned()));
-    id.context("restic has stored no snapshot")
+fn read_text(output: ChildStdout) -> io::Result<String> {
+    Ok(super::command::read_text(output))
+}
+
+/// Whether a process of this machine holds a lock. It may be suspended, and not have renewed the lock.
+fn is_running_restic(pid: u32, host: &str) -> bool {
+    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+    read("/proc/sys/kernel/hostname").trim() == host
+        && read(&format!("/proc/{pid}/cmdline")).contains("restic")
+}
+
+fn ca_file(pem: &str) -> Result<PathBuf> {
+    let path = Path::new(crate::TASK_DIRECTORY).join(format!("{}.pem", unitfile::Hash::of(pem)));
+    let new = path.with_extension(std::process::id().to_string());
+    fs::write(&new, pem).and_then(|()| fs::rename(&new, &path))?;
+    Ok(path)
 }
 
 /// Serves [`Session::Backups`].

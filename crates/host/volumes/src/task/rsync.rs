@@ -25,7 +25,7 @@ use crate::sessions::{Reading, Session};
 use crate::unix_time;
 
 /// Keeps owners, modes, times, hard links, ACLs, extended attributes and holes.
-const EXACT: [&str; 5] = [
+pub(super) const EXACT: [&str; 5] = [
     "-aHAXS",
     "--delete",
     "--inplace",
@@ -34,7 +34,7 @@ const EXACT: [&str; 5] = [
 ];
 
 /// rsync's exit code if files have disappeared while it read them.
-const VANISHED: i32 = 24;
+pub(super) const VANISHED: i32 = 24;
 
 /// Another live pass follows one that took longer, to shorten the pause.
 const SHORT_PASS: Duration = Duration::from_secs(3);
@@ -135,7 +135,7 @@ fn prepare_pass(place: &Place, incoming: &Path, pull: &Pull, since: Duration) ->
     anyhow::bail!("the connection has ended")
 }
 
-fn distrust(path: &Path) -> Result<()> {
+pub(super) fn distrust(path: &Path) -> Result<()> {
     let metadata = fs::symlink_metadata(path)
         .ok()
         .filter(fs::Metadata::is_file);

@@ -54,6 +54,9 @@ pub struct Volume {
     /// The time of its latest backup, in seconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_time: Option<u64>,
+    /// When its latest backup was last read back, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verify_time: Option<u64>,
     /// Its replicas.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<VolumeReplica>,
@@ -279,13 +282,15 @@ impl Directory<'_> {
             };
             volume.backup_time = volume
                 .backup_time
-                .max(Some(backup.time).filter(|it| *it > 0));
+                .max(Some(backup.backup.time).filter(|it| *it > 0));
+            volume.verify_time = volume
+                .verify_time
+                .max(Some(backup.verification.time).filter(|it| *it > 0));
             let managed = unit
                 .requirements
                 .as_ref()
                 .and_then(|it| it.managed_volumes());
-            let is_wanted = managed.is_some_and(|it| !it.backup_times.is_empty())
-                && unit.desired != model::DesiredState::Inactive;
+            let is_wanted = managed.is_some() && unit.desired != model::DesiredState::Inactive;
             let fault = backup.fault(now.as_secs()).filter(|_| is_wanted);
             volume
                 .problems
@@ -374,8 +379,26 @@ pub enum VolumeAction {
     },
     /// Lists the backups of a unit, which need not exist.
     ListBackups {
-        /// The unit.
+        /// The unit; empty for the latest recorded backup of every unit.
         unit: String,
+    },
+    /// Reads a backup back.
+    Verify {
+        /// The unit, which need not exist.
+        unit: String,
+        /// The beginning of the backup's ID.
+        #[serde(default)]
+        backup: String,
+    },
+    /// Deletes backups.
+    RemoveBackups {
+        /// The unit, which need not exist.
+        unit: String,
+        /// The beginnings of their IDs.
+        backups: Vec<String>,
+        /// Whether backups of other clusters may be among them.
+        #[serde(default)]
+        foreign: bool,
     },
     /// Sends a backup as a tar archive.
     Export {
@@ -440,13 +463,21 @@ pub enum VolumeReply {
 pub struct VolumeBackup {
     /// The ID of restic's snapshot.
     pub id: String,
-    /// When it was made, in seconds since the Unix epoch.
+    /// The time of its data, in seconds since the Unix epoch.
     pub time: u64,
     /// The machine that keeps it; empty if it is in the repository outside of the cluster.
     #[serde(rename = "machineID")]
     pub machine_id: String,
     /// The path in the snapshot of each volume, in the order of their names.
     pub paths: Vec<String>,
+    /// The unit.
+    pub unit: String,
+    /// The series to which it belongs; empty if 1.3.0 has made it.
+    pub series: String,
+    /// Whether another cluster has made it.
+    pub foreign: bool,
+    /// Whether a restore takes it when no backup is named.
+    pub latest: bool,
 }
 
 impl VolumeBackup {
@@ -466,4 +497,10 @@ pub struct BackupTarget {
     pub key: String,
     /// The variables that restic needs for the location. An answer has none.
     pub environment: BTreeMap<String, String>,
+    /// The certificate of the authority that the location's server uses, in PEM.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ca: String,
+    /// The keys that backups on machines may still have. Requests and answers have none.
+    #[serde(rename = "formerKeys", skip_serializing_if = "Vec::is_empty")]
+    pub former_keys: Vec<String>,
 }

@@ -58,6 +58,7 @@ pub(super) const VOLUME_MAX_LOSS: &str = "VolumeMaxLossSec";
 /// When the volumes of a unit are backed up.
 pub const VOLUME_BACKUP: &str = "VolumeBackup";
 pub(super) const VOLUME_DUMP: &str = "VolumeDump";
+pub(super) const VOLUME_VERIFY: &str = "VolumeVerify";
 /// The options that all units of a volume have in common.
 pub const VOLUME_OPTIONS: [&str; 3] = [VOLUME_MODE, VOLUME_SIZE, VOLUME_MAX_LOSS];
 /// Written for `--namespace`; see [`namespace`](crate::namespace).
@@ -81,7 +82,7 @@ pub const QUADLET_USES: &str = "QuadletUses";
 pub const IMAGE_VERSION: &str = "ImageVersion";
 
 /// All of them. Any other option is an error when a unit is submitted.
-pub const ALL: [&str; 55] = [
+pub const ALL: [&str; 56] = [
     NAMESPACE,
     MACHINE_ID,
     MACHINE_OF,
@@ -129,6 +130,7 @@ pub const ALL: [&str; 55] = [
     VOLUME_MAX_LOSS,
     VOLUME_BACKUP,
     VOLUME_DUMP,
+    VOLUME_VERIFY,
     CREDENTIAL_VERSION,
     FILES,
     FILES_VERSION,
@@ -156,13 +158,14 @@ pub const MACHINE_CHOICE: [&str; 6] = [
 ];
 
 /// The options that say nothing about where a unit runs, or how many copies of it.
-const WITHOUT_PLACEMENT: [&str; 29] = [
+const WITHOUT_PLACEMENT: [&str; 30] = [
     VOLUME_MODE,
     VOLUME_PATH,
     VOLUME_SIZE,
     VOLUME_MAX_LOSS,
     VOLUME_BACKUP,
     VOLUME_DUMP,
+    VOLUME_VERIFY,
     NAMESPACE,
     PORT,
     STOP_DELAY,

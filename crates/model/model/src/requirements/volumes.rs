@@ -6,7 +6,7 @@ use unitfile::{UnitFile, UnitName};
 
 use super::option_names::{
     QUADLET_USES, STICKY, VOLUME_BACKUP, VOLUME_DUMP, VOLUME_MAX_LOSS, VOLUME_MODE, VOLUME_PATH,
-    VOLUME_SIZE,
+    VOLUME_SIZE, VOLUME_VERIFY,
 };
 use super::section::Section;
 use super::{Requirements, RequirementsError, SECTION};
@@ -69,6 +69,9 @@ pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
         is_private: section.file.is_enabled("Service", "DynamicUser"),
         backup_times,
         backup_before_deployment: !before_deployment.is_empty(),
+        verify_times: since_reset(section.file, SECTION, VOLUME_VERIFY)
+            .map(str::to_owned)
+            .collect(),
         dump: section.last_value(VOLUME_DUMP).filter(|it| !it.is_empty()),
     }))
 }
@@ -182,6 +185,11 @@ pub(super) fn validate(
             mode.is_managed(),
             "VolumeMode=follow or replicate",
         ),
+        (
+            VOLUME_VERIFY,
+            mode.is_managed(),
+            "VolumeMode=follow or replicate",
+        ),
         (VOLUME_SIZE, is_replicated, "VolumeMode=replicate"),
         (VOLUME_MAX_LOSS, is_replicated, "VolumeMode=replicate"),
     ];
@@ -239,6 +247,11 @@ fn check_values(section: &Section<'_>) -> Result<(), RequirementsError> {
         VOLUME_MAX_LOSS,
         &is_time_span,
         "a time span such as 30 or 5min",
+    )?;
+    check(
+        VOLUME_VERIFY,
+        &looks_like_calendar_time,
+        "a calendar time such as weekly",
     )?;
     let is_backup = |value: &str| value == BEFORE_DEPLOYMENT || looks_like_calendar_time(value);
     check(

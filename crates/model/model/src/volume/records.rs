@@ -7,12 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{KEEP_MOVED, Lineage, State, VolumeName};
+use super::{BackupRecord, KEEP_MOVED, Lineage, State, VolumeName};
 use crate::encoding::{is_default, millis, optional_millis};
 use crate::{Cluster, MachineId, UnknownFields};
-
-/// How long after its time a backup counts as overdue.
-const BACKUP_PATIENCE: u64 = 3600;
 
 /// The record `volume/<volume>`: which machine has the valid directory of a managed volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -301,36 +298,6 @@ impl OldKind {
             OldKind::Moved => "moved",
             OldKind::Replaced => "replaced",
         }
-    }
-}
-
-/// The record `backup/<unit>`: the backups of a unit's volumes. Times are seconds since the Unix epoch.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct BackupRecord {
-    /// The time of the latest backup; 0 if there is none.
-    pub time: u64,
-    /// When the next one is due; 0 without a schedule.
-    pub due: u64,
-    /// The calendar times from which `due` was computed.
-    pub schedule: Vec<String>,
-    /// Why the latest attempt has failed.
-    #[serde(skip_serializing_if = "is_default")]
-    pub problem: String,
-    /// The machines that have backups of the unit, the latest first.
-    pub machines: Vec<MachineId>,
-    /// What a later release has added to the record.
-    #[serde(flatten)]
-    pub unknown_fields: UnknownFields,
-}
-
-impl BackupRecord {
-    /// Why the unit lacks a backup that it should have.
-    pub fn fault(&self, now: u64) -> Option<String> {
-        if !self.problem.is_empty() {
-            return Some(format!("has failed: {}", self.problem));
-        }
-        (self.due > 0 && now > self.due + BACKUP_PATIENCE).then(|| "is overdue".to_owned())
     }
 }
 

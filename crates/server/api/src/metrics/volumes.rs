@@ -25,6 +25,11 @@ pub(super) fn write(volumes: &[Volume], page: &Page) {
         |it| it.backup_time.map(|time| time as f64),
     );
     gauges(
+        "fleet_volume_last_verify_timestamp_seconds",
+        "Unix time at which the latest backup of a volume was last read back",
+        |it| it.verify_time.map(|time| time as f64),
+    );
+    gauges(
         "fleet_volume_survives_machine",
         "1 if the units of a replicated volume would continue without its machine",
         |it| it.is_replicated().then(|| it.survives.into()),

@@ -183,7 +183,10 @@ pub(crate) async fn post(
 /// Names the user who replaces, deletes or reads data.
 fn event(action: &VolumeAction, author: &str) -> Option<Event> {
     let (unit, request) = match action {
-        VolumeAction::Backup { .. } | VolumeAction::ListBackups { .. } => return None,
+        VolumeAction::Backup { .. }
+        | VolumeAction::ListBackups { .. }
+        | VolumeAction::Verify { .. } => return None,
+        VolumeAction::RemoveBackups { unit, .. } => (unit, "removal of backups"),
         VolumeAction::Export { unit, .. } => (unit, "export of a backup"),
         VolumeAction::Restore { unit, .. } => (unit, "restore of its volumes"),
         VolumeAction::Adopt {

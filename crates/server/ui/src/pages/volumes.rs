@@ -65,7 +65,10 @@ fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
                     div data-label="replica" { (machines.link(&replica.machine_id)) " " (replica.age_seconds.map_or("missing".to_owned(), format_time_span)) }
                 }
             },
-            html! { @if let Some(time) = it.backup_time { span data-label="backup" { (ago(time, now)) } } },
+            html! {
+                @if let Some(time) = it.backup_time { span data-label="backup" { (ago(time, now)) } }
+                @if let Some(time) = it.verify_time { div { "verified " (ago(time, now)) } }
+            },
         ]
     });
     let header = [

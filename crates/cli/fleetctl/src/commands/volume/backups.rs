@@ -1,13 +1,13 @@
-//! `fleetctl volume backup` and `backups`: makes and lists the backups of a unit's volumes.
+//! `fleetctl volume backup`, `backups`, `verify` and `remove-backups`.
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
 use clap::Args;
 use client::Client;
-use terminal::{format, output, table};
+use terminal::{confirm, format, output, table};
 
 use crate::args::OutputFormat;
-use crate::unit_argument::{find_argument, find_arguments};
+use crate::unit_argument::{find_argument, find_arguments, is_selected};
 use crate::{timestamp, volumes};
 
 /// Back up the volumes of units now
@@ -21,11 +21,40 @@ pub(super) struct Backup {
 /// List the backups of a unit, even after it was destroyed
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Unit name
-    unit: String,
+    /// Unit name [default: list the units that have backups]
+    unit: Option<String>,
     /// Output format
     #[arg(short = 'o', long, value_enum, default_value = "text")]
     output: OutputFormat,
+}
+
+/// Read all data of a backup, and leave the unit alone
+#[derive(Debug, Args)]
+#[command(after_help = "VolumeVerify=weekly in [X-Fleet] does this on a schedule.")]
+pub(super) struct Verify {
+    /// Unit name
+    unit: String,
+    /// ID from "fleetctl volume backups" [default: the latest]
+    backup: Option<String>,
+}
+
+/// Delete backups of a unit, even after it was destroyed
+#[derive(Debug, Args)]
+pub(super) struct Remove {
+    /// Unit name
+    unit: String,
+    /// IDs from "fleetctl volume backups"
+    #[arg(value_name = "BACKUP", required_unless_present = "all")]
+    backups: Vec<String>,
+    /// Delete all backups that this cluster has made of the unit
+    #[arg(long, conflicts_with = "backups")]
+    all: bool,
+    /// Include backups that other clusters have made
+    #[arg(long)]
+    foreign: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 pub(super) async fn back_up(client: &Client, options: &Backup) -> anyhow::Result<()> {
@@ -39,41 +68,156 @@ pub(super) async fn back_up(client: &Client, options: &Backup) -> anyhow::Result
 }
 
 pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> {
-    let (unit, mut backups) = (find_argument(client, &options.unit).await.name, Vec::new());
-    let action = VolumeAction::ListBackups { unit: unit.clone() };
+    let Some(unit) = &options.unit else {
+        return list_units(client, options)
+            .await
+            .context("Unable to list the backups");
+    };
+    let unit = find_argument(client, unit).await.name;
+    let backups = fetch(client, &unit, "")
+        .await
+        .with_context(|| format!("Unable to list the backups of {unit}"))?;
+    match options.output {
+        OutputFormat::Json => output::print_json(&backups)?,
+        OutputFormat::Text if backups.is_empty() => output::eprint(&format!(
+            "No backups of {unit}; \"fleetctl volume backups\" lists the units that have some"
+        )),
+        OutputFormat::Text => output::print(&table(&backups)),
+    }
+    Ok(())
+}
+
+async fn list_units(client: &Client, options: &List) -> anyhow::Result<()> {
+    let (mut latest, units) = (fetch(client, "", "").await?, client.unit_summaries().await?);
+    latest.retain(|it| is_selected(&[], &it.unit));
+    let row = |backup: &VolumeBackup| {
+        let exists = units.iter().any(|it| it.name == backup.unit);
+        let state = if exists { "exists" } else { "removed" };
+        [
+            backup.unit.clone(),
+            state.to_owned(),
+            timestamp::format_seconds(backup.time),
+        ]
+    };
+    match options.output {
+        OutputFormat::Json => output::print_json(&latest)?,
+        OutputFormat::Text if latest.is_empty() => output::eprint(
+            "This cluster has no record of backups; name a unit to search the backup target",
+        ),
+        OutputFormat::Text => output::print(&table::with_header(
+            ["UNIT", "STATE", "LATEST"],
+            latest.iter().map(row),
+        )),
+    }
+    Ok(())
+}
+
+pub(super) async fn verify(client: &Client, options: &Verify) -> anyhow::Result<()> {
+    let unit = find_argument(client, &options.unit).await.name;
+    let action = VolumeAction::Verify {
+        unit: unit.clone(),
+        backup: options.backup.clone().unwrap_or_default(),
+    };
+    let backup = volumes::request(client, action, "")
+        .await
+        .with_context(|| format!("Unable to verify the backup of {unit}"))?;
+    output::print(&format!("Unit {unit}: {backup} verified"));
+    Ok(())
+}
+
+pub(super) async fn remove(client: &Client, options: &Remove) -> anyhow::Result<()> {
+    let unit = find_argument(client, &options.unit).await.name;
+    let failed = || format!("Unable to remove backups of {unit}");
+    let selected = fetch(client, &unit, "")
+        .await
+        .and_then(|all| options.select(&all))
+        .with_context(failed)?;
+    if !options.yes {
+        output::eprint(&table(&selected));
+        confirm::ask("Delete these backups for good?")?;
+    }
+    let action = VolumeAction::RemoveBackups {
+        unit: unit.clone(),
+        backups: selected.iter().map(|it| it.id.clone()).collect(),
+        foreign: options.foreign,
+    };
+    volumes::request(client, action, "")
+        .await
+        .with_context(failed)?;
+    for backup in selected {
+        output::print(&format!("Backup {} of {unit} removed", backup.short_id()));
+    }
+    Ok(())
+}
+
+impl Remove {
+    fn select(&self, all: &[VolumeBackup]) -> anyhow::Result<Vec<VolumeBackup>> {
+        ensure!(!all.is_empty(), "it has none");
+        for id in &self.backups {
+            match all
+                .iter()
+                .filter(|it| !id.is_empty() && it.id.starts_with(id))
+                .count()
+            {
+                0 => bail!("it has no backup {id:?}; see \"fleetctl volume backups\""),
+                1 => {}
+                _ => bail!("several backups begin with {id}"),
+            }
+        }
+        let is_wanted = |it: &&VolumeBackup| {
+            (self.all && (self.foreign || !it.foreign))
+                || self.backups.iter().any(|id| it.id.starts_with(id))
+        };
+        let selected = Vec::from_iter(all.iter().filter(is_wanted).cloned());
+        ensure!(
+            !selected.is_empty(),
+            "other clusters have made all of them; --foreign includes those"
+        );
+        Ok(selected)
+    }
+}
+
+/// Returns the backups of a unit, the oldest first.
+pub(super) async fn fetch(
+    client: &Client,
+    unit: &str,
+    machine: &str,
+) -> anyhow::Result<Vec<VolumeBackup>> {
+    let (action, mut backups) = (
+        VolumeAction::ListBackups {
+            unit: unit.to_owned(),
+        },
+        Vec::new(),
+    );
     let collect = |reply| {
         if let VolumeReply::Backup(backup) = reply {
             backups.push(backup);
         }
         Ok(())
     };
-    let listed = volumes::request_with(client, action, "", collect).await;
-    let hint = listed.with_context(|| format!("Unable to list the backups of {unit}"))?;
-    match options.output {
-        OutputFormat::Json => output::print_json(&backups)?,
-        OutputFormat::Text if backups.is_empty() => {
-            output::eprint(&format!("No backups of {unit}{hint}"))
-        }
-        OutputFormat::Text => {
-            output::print(&table::with_header(
-                ["BACKUP", "TIME", "PLACE", "PATHS"],
-                backups.iter().map(row),
-            ));
-        }
-    }
-    Ok(())
+    volumes::request_with(client, action, machine, collect).await?;
+    Ok(backups)
 }
 
-fn row(backup: &VolumeBackup) -> [String; 4] {
+/// The last column appears only if another cluster has made one of the backups.
+pub(super) fn table(backups: &[VolumeBackup]) -> String {
+    let columns = 4 + usize::from(backups.iter().any(|it| it.foreign));
+    let header = ["BACKUP", "TIME", "PLACE", "PATHS", "SERIES"].map(str::to_owned);
+    let lines = [header].into_iter().chain(backups.iter().map(row));
+    table::render(&Vec::from_iter(lines.map(|it| it[..columns].to_vec())))
+}
+
+fn row(backup: &VolumeBackup) -> [String; 5] {
     let place = match &*backup.machine_id {
         "" => "target".to_owned(),
         machine => format::machine_id(machine, false),
     };
-    let time = timestamp::format_seconds(backup.time);
+    let cluster = if backup.foreign { "other" } else { "this" };
     [
         backup.short_id().to_owned(),
-        time,
+        timestamp::format_seconds(backup.time),
         place,
         backup.paths.join(","),
+        format!("{} ({cluster} cluster)", format::or_dash(&backup.series)),
     ]
 }

@@ -44,10 +44,16 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         return Ok(output::print_json(&listed.volumes)?);
     }
     let header = [
-        "UNIT", "VOLUME", "MACHINE", "STATE", "MODE", "SIZE", "REPLICAS", "BACKUP",
+        "UNIT", "VOLUME", "MACHINE", "STATE", "MODE", "SIZE", "REPLICAS", "BACKUP", "VERIFIED",
     ];
     let rows = listed.volumes.iter().map(|it| row(it, options.full));
-    output::print(&table::with_header(header, rows));
+    // scripts that verify nothing keep the columns that they know
+    let columns =
+        header.len() - usize::from(listed.volumes.iter().all(|it| it.verify_time.is_none()));
+    let lines = [header.map(str::to_owned)].into_iter().chain(rows);
+    output::print(&table::render(&Vec::from_iter(
+        lines.map(|it| it[..columns].to_vec()),
+    )));
     for problem in listed.volumes.iter().flat_map(|it| &it.problems) {
         output::eprint(&format!("WARNING: {problem}"));
     }
@@ -57,7 +63,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
-fn row(volume: &Volume, full: bool) -> [String; 8] {
+fn row(volume: &Volume, full: bool) -> [String; 9] {
     let machine = |id: &str| format::machine_id(id, full);
     let time = timestamp::format_seconds;
     [
@@ -69,5 +75,6 @@ fn row(volume: &Volume, full: bool) -> [String; 8] {
         or_dash(&volume.size_bytes.map(format_size).unwrap_or_default()),
         or_dash(&volume.describe_replicas(machine)),
         or_dash(&volume.backup_time.map(time).unwrap_or_default()),
+        or_dash(&volume.verify_time.map(time).unwrap_or_default()),
     ]
 }

@@ -1,16 +1,10 @@
-//! `fleetctl volume restore` and `adopt`: give a unit other data than its valid volumes have.
+//! `fleetctl volume adopt`: gives a unit other data than its valid volumes have.
 
 use std::collections::BTreeSet;
-use std::io::Write;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
-use api_types::v2::{VolumeAction, VolumeReply};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use anyhow::Context;
+use api_types::v2::VolumeAction;
 use clap::Args;
 use client::Client;
 use model::DesiredState;
@@ -22,22 +16,6 @@ use crate::volumes;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Replace the data of a unit with a backup
-#[derive(Debug, Args)]
-#[command(after_help = RESTORE_HELP)]
-pub(super) struct Restore {
-    #[command(flatten)]
-    subject: Subject,
-    /// ID from "fleetctl volume backups" [default: the latest]
-    backup: Option<String>,
-    /// Take a backup of this other unit; --namespace does not apply to its name
-    #[arg(long, value_name = "UNIT", conflicts_with = "to")]
-    from: Option<String>,
-    /// Write the backup to a new local directory, and leave the unit alone
-    #[arg(long, value_name = "DIR")]
-    to: Option<PathBuf>,
-}
 
 /// Continue with the data that a machine has, or with none
 #[derive(Debug, Args)]
@@ -62,16 +40,6 @@ struct Subject {
     yes: bool,
 }
 
-const RESTORE_HELP: &str = "\
-The unit runs while the backup is fetched, and is restarted on it. The data that it replaces is set
-aside until \"fleetctl volume remove --old\". If the unit's machine is offline, another one takes
-over.
-
-Examples:
-  fleetctl volume restore db
-  fleetctl volume restore db 4f2a91c0 --to /tmp/yesterday
-  fleetctl volume restore --namespace staging db --from db.service";
-
 const ADOPT_HELP: &str = "\
 A unit waits while its latest data is out of reach. This command lists the replicas and directories
 that are left, and starts the unit on the newest. Nothing is deleted: a machine that has other
@@ -80,51 +48,6 @@ writes sets them aside, even if it returns later.
 Examples:
   fleetctl volume adopt db
   fleetctl volume adopt --empty cache";
-
-pub(super) async fn restore(client: &Client, options: &Restore) -> anyhow::Result<()> {
-    let unit = find_argument(client, &options.subject.unit).await.name;
-    let backup = options.backup.clone().unwrap_or_default();
-    let failed = || format!("Unable to restore {unit}");
-    if let Some(directory) = &options.to {
-        let action = VolumeAction::Export {
-            unit: unit.clone(),
-            backup,
-        };
-        let backup = export(client, action, directory)
-            .await
-            .with_context(failed)?;
-        output::print(&format!(
-            "Directory {} restored from {backup}",
-            directory.display()
-        ));
-        return Ok(());
-    }
-    let from = options
-        .from
-        .as_deref()
-        .map(crate::unit_argument::whole_name);
-    let which = options
-        .backup
-        .as_ref()
-        .map_or("the latest backup".to_owned(), |it| format!("backup {it}"));
-    let source = from
-        .as_ref()
-        .map(|it| format!(" of {it}"))
-        .unwrap_or_default();
-    let question = format!("Replace the data of {unit} with {which}{source}?");
-    let action = VolumeAction::Restore {
-        unit: unit.clone(),
-        backup,
-        from: from.unwrap_or_default(),
-    };
-    let backup = options
-        .subject
-        .send(client, action, &question)
-        .await
-        .with_context(failed)?;
-    output::print(&format!("Unit {unit} restored from {backup}"));
-    Ok(())
-}
 
 pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()> {
     let unit = find_argument(client, &options.subject.unit).await.name;
@@ -225,34 +148,4 @@ async fn starts(client: &Client, unit: &str) -> Option<BTreeSet<(String, u64)>> 
             .map(|it| (it.machine_id.clone(), it.since))
             .collect()
     })
-}
-
-/// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.
-async fn export(client: &Client, action: VolumeAction, directory: &Path) -> anyhow::Result<String> {
-    let created = std::fs::DirBuilder::new().mode(0o700).create(directory);
-    created.with_context(|| format!("cannot create {}", directory.display()))?;
-    let mut tar = Command::new("tar");
-    tar.args(["-x", "-p", "--numeric-owner", "-f", "-", "-C"])
-        .arg(directory);
-    let mut tar = tar
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("cannot run tar")?;
-    let mut archive = tar.stdin.take().context("cannot run tar")?;
-    let unpack = move |reply| match reply {
-        VolumeReply::Data(data) => Ok(archive.write_all(&STANDARD.decode(data)?)?),
-        _ => Ok(()),
-    };
-    let messages = tokio::task::spawn_blocking(|| tar.wait_with_output());
-    let result = volumes::request_with(client, action, "", unpack).await;
-    let ended = messages.await??;
-    // fails unless nothing has arrived
-    let is_empty = result.is_err() && std::fs::remove_dir(directory).is_ok();
-    ensure!(
-        is_empty || ended.status.success(),
-        "{}",
-        String::from_utf8_lossy(&ended.stderr).trim()
-    );
-    result
 }

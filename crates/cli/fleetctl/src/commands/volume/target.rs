@@ -1,5 +1,8 @@
 //! `fleetctl volume target`: where backups go, and their key.
 
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -22,6 +25,12 @@ pub(super) struct Options {
     /// File with the key of backups that are there already
     #[arg(long, value_name = "FILE", requires = "location")]
     key_file: Option<PathBuf>,
+    /// File with the certificate of the server's own CA
+    #[arg(long, value_name = "FILE", requires = "location")]
+    ca_file: Option<PathBuf>,
+    /// Write the key to this file instead of printing it; never replaces another key
+    #[arg(long, value_name = "FILE")]
+    save_key: Option<PathBuf>,
 }
 
 const HELP: &str = "\
@@ -31,7 +40,7 @@ every machine; for sftp, root of every machine needs an SSH key that the server 
 The command prints the key, which is restic's password. Keep it outside of the cluster.
 
 Examples:
-  fleetctl volume target s3:s3.example.com/backups --env-file s3.env > backup.key
+  fleetctl volume target s3:s3.example.com/backups --env-file s3.env --save-key backup.key
   fleetctl volume target /mnt/nas/fleet --key-file backup.key";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
@@ -48,11 +57,37 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     } else {
         &target.repository
     };
+    if let Some(path) = &options.save_key {
+        let file = path.display();
+        save(&target.key, path)
+            .with_context(|| format!("Backups go to {place}, but their key is not in {file}"))?;
+        output::eprint(&format!(
+            "Backups go to {place}. Keep {file} outside of the cluster."
+        ));
+        return Ok(());
+    }
     output::eprint(&format!(
         "Backups go to {place}. Keep their key outside of the cluster:"
     ));
     output::print(&target.key);
     Ok(())
+}
+
+fn save(key: &str, path: &Path) -> anyhow::Result<()> {
+    if path.exists() {
+        anyhow::ensure!(
+            read(path)?.trim() == key,
+            "the file has other content; name a new file, or pass this one with --key-file"
+        );
+        return Ok(());
+    }
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    writeln!(file, "{key}")?;
+    Ok(file.sync_all()?)
 }
 
 fn wanted(location: &str, options: &Options) -> anyhow::Result<BackupTarget> {
@@ -63,6 +98,14 @@ fn wanted(location: &str, options: &Options) -> anyhow::Result<BackupTarget> {
     if let Some(path) = &options.key_file {
         read(path)?.trim().clone_into(&mut target.key);
         anyhow::ensure!(!target.key.is_empty(), "{} is empty", path.display());
+    }
+    if let Some(path) = &options.ca_file {
+        target.ca = read(path)?;
+        anyhow::ensure!(
+            target.ca.contains("BEGIN CERTIFICATE"),
+            "{} has no certificate in PEM",
+            path.display()
+        );
     }
     if let Some(path) = &options.env_file {
         let mut variables = unit_directory::Variables::default();

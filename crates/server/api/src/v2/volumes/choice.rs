@@ -25,6 +25,16 @@ pub(super) fn choose(
 ) -> Result<Choice, ApiError> {
     let machine = match action {
         VolumeAction::Remove { volume, old } => return removal(cluster, volume, *old, selected),
+        VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
+        // the holder writes the record about backups
+        VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
+            let holder = Subject::find(cluster, unit).ok().and_then(|it| it.holder());
+            let online = holder.filter(|it| cluster.machines.contains_key(*it));
+            selected.unwrap_or_else(|| online.unwrap_or(here).clone())
+        }
+        VolumeAction::Restore { unit, .. } if !cluster.units.contains_key(unit.as_str()) => {
+            selected.unwrap_or_else(|| here.clone())
+        }
         VolumeAction::ListBackups { unit } | VolumeAction::Export { unit, .. } => {
             UnitName::parse(unit).map_err(ApiError::bad_request)?;
             selected.unwrap_or_else(|| here.clone())

@@ -7,7 +7,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use model::volume::{BACKUP_KEY, BACKUP_TARGET};
-use records::RecordKind;
 
 use super::failed;
 use crate::author::Author;
@@ -43,19 +42,9 @@ pub(crate) async fn put(
     if target.key.is_empty() {
         target.key.clone_from(&present.key);
     }
-    let backups = api
-        .read_records(&[RecordKind::Backups])
-        .await?
-        .volumes
-        .backups;
-    if let Some((unit, _)) = backups
-        .iter()
-        .find(|(_, it)| it.time > 0 && target.key != present.key)
-    {
-        return Err(ApiError::conflict(format!(
-            "the backups of {unit} have the present key, which cannot change"
-        )));
-    }
+    target.former_keys = present.former_keys;
+    target.former_keys.push(present.key);
+    target.former_keys.retain(|it| *it != target.key);
     if !target.repository.is_empty() {
         volumes.test_backup_target(&target).await.map_err(failed)?;
     }
@@ -82,5 +71,6 @@ pub(crate) async fn put(
 
 fn describe(mut target: BackupTarget) -> Response {
     target.environment.clear();
+    target.former_keys.clear();
     json::response(&target)
 }

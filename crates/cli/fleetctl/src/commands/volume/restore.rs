@@ -1,0 +1,218 @@
+//! `fleetctl volume restore`: gives a backup to a unit, or writes it to a directory.
+
+use std::io::Write;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use api_types::v2::{VolumeAction, VolumeReply};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use client::Client;
+use model::requirements::UpdatePolicy;
+use outcome::{Reason, RestoredUnit};
+use terminal::{confirm, output};
+use tokio::time::{Instant, sleep};
+
+use super::backups;
+use crate::unit_argument::{find_argument, whole_name};
+use crate::{machines, timestamp, volumes, wait};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How many backups of each series are shown before a restore.
+const CANDIDATES: usize = 3;
+
+/// Replace the data of a unit with a backup
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(super) struct Options {
+    /// Unit with VolumeMode=follow or replicate
+    unit: String,
+    /// ID from "fleetctl volume backups" [default: the latest]
+    backup: Option<String>,
+    /// Machine that fetches the backup [default: chosen by the cluster]
+    #[arg(long)]
+    machine: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Take a backup of this other unit; --namespace does not apply to its name
+    #[arg(long, value_name = "UNIT", conflicts_with = "to")]
+    from: Option<String>,
+    /// Write the backup to a new local directory, and leave the unit alone
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+}
+
+const HELP: &str = "\
+The unit runs while the backup is fetched, and is restarted on it. The command fails unless the unit
+then keeps running. The data that it replaces is set aside until \"fleetctl volume remove --old\". If
+the unit's machine is offline, another one takes over. A unit that does not exist yet finds the data
+at its first start.
+
+Examples:
+  fleetctl volume restore db
+  fleetctl volume restore db 4f2a91c0 --to /tmp/yesterday
+  fleetctl volume restore --namespace staging db --from db.service";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let unit = find_argument(client, &options.unit).await.name;
+    let result = restore(client, &unit, options).await;
+    output::print(&result.with_context(|| format!("Unable to restore {unit}"))?);
+    Ok(())
+}
+
+async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Result<String> {
+    let machine = match &options.machine {
+        Some(text) => machines::find_live(client, text).await?.id,
+        None => String::new(),
+    };
+    if let Some(directory) = &options.to {
+        let action = VolumeAction::Export {
+            unit: unit.to_owned(),
+            backup: options.backup.clone().unwrap_or_default(),
+        };
+        let backup = export(client, action, &machine, directory).await?;
+        return Ok(format!(
+            "Directory {} restored from {backup}",
+            directory.display()
+        ));
+    }
+    let from = options.from.as_deref().map(whole_name);
+    let (backup, which) = match &options.backup {
+        Some(id) => (id.clone(), format!("backup {id}")),
+        None => {
+            let latest = show_candidates(client, from.as_deref().unwrap_or(unit), &machine).await;
+            latest.unwrap_or((String::new(), "the latest backup".to_owned()))
+        }
+    };
+    if !options.yes {
+        let source = from
+            .as_ref()
+            .map(|it| format!(" of {it}"))
+            .unwrap_or_default();
+        confirm::ask(&format!("Replace the data of {unit} with {which}{source}?"))?;
+    }
+    let action = VolumeAction::Restore {
+        unit: unit.to_owned(),
+        backup,
+        from: from.unwrap_or_default(),
+    };
+    let backup = volumes::request(client, action, &machine).await?;
+    let outcome = until_running(client, unit).await;
+    if let Err(reason) =
+        outcome.with_context(|| format!("it has the data of {backup}, but its state is unknown"))?
+    {
+        bail!(
+            "it has the data of {backup}, but fails to run: {}; see \"fleetctl journal {unit}\", and \"fleetctl volume list\" for the replaced data",
+            reason.describe(wait::name)
+        );
+    }
+    Ok(format!("Unit {unit} restored from {backup}"))
+}
+
+/// Returns the ID and a description of the backup that the cluster would choose.
+async fn show_candidates(client: &Client, unit: &str, machine: &str) -> Option<(String, String)> {
+    // the unit's machine may reach backups that this server does not
+    let listed = backups::fetch(client, unit, machine).await;
+    let all = listed
+        .inspect_err(|it| output::eprint(&format!("WARNING: {it:#}")))
+        .ok()?;
+    let recent = all.iter().enumerate().filter(|(index, backup)| {
+        backup.latest
+            || all[*index..]
+                .iter()
+                .filter(|it| it.series == backup.series)
+                .count()
+                <= CANDIDATES
+    });
+    if !all.is_empty() {
+        output::eprint(&backups::table(&Vec::from_iter(
+            recent.map(|(_, it)| it.clone()),
+        )));
+    }
+    let latest = all.iter().find(|it| it.latest)?;
+    let time = timestamp::format_seconds(latest.time);
+    Some((
+        latest.id.clone(),
+        format!("backup {} ({time})", latest.short_id()),
+    ))
+}
+
+/// Waits as an update of the unit would: for `UpdateSettleSec=`, and up to `UpdateTimeoutSec=`.
+async fn until_running(client: &Client, unit: &str) -> anyhow::Result<Result<(), Reason>> {
+    let Some(stored) = client.unit(unit).await? else {
+        output::eprint(&format!(
+            "Unit {unit} does not exist yet; it will start with this data"
+        ));
+        return Ok(Ok(()));
+    };
+    let policy = UpdatePolicy::from_unit_file(&unit.parse()?, &client::unit_file(&stored)?);
+    let (mut restored, started) = (RestoredUnit::new(policy.settle_time), Instant::now());
+    let mut notice = Some(format!("Waiting for {unit} to run on this data"));
+    loop {
+        let status = client
+            .explain(unit)
+            .await?
+            .context("it was destroyed")?
+            .status;
+        if let Some(outcome) = restored.observe(&status, started.elapsed()) {
+            return Ok(outcome);
+        }
+        if policy
+            .timeout
+            .is_some_and(|it| started.elapsed().saturating_sub(policy.settle_time) > it)
+        {
+            return Ok(Err(Reason::state(&status)));
+        }
+        if let Some(notice) = notice.take() {
+            output::eprint(&notice);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.
+async fn export(
+    client: &Client,
+    action: VolumeAction,
+    machine: &str,
+    directory: &Path,
+) -> anyhow::Result<String> {
+    let created = std::fs::DirBuilder::new().mode(0o700).create(directory);
+    created.with_context(|| format!("cannot create {}", directory.display()))?;
+    let mut tar = Command::new("tar");
+    tar.args(["-x", "-p", "--numeric-owner", "-f", "-", "-C"])
+        .arg(directory);
+    // bsdtar restores these with -p, and BusyBox cannot
+    let version = Command::new("tar").arg("--version").output();
+    if version.is_ok_and(|it| it.stdout.starts_with(b"tar (GNU")) {
+        tar.args(["--acls", "--xattrs", "--xattrs-include=*"]);
+    }
+    let mut tar = tar
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .context("cannot run tar")?;
+    let mut archive = tar.stdin.take().context("cannot run tar")?;
+    let unpack = move |reply| match reply {
+        VolumeReply::Data(data) => Ok(archive.write_all(&STANDARD.decode(data)?)?),
+        _ => Ok(()),
+    };
+    let messages = tokio::task::spawn_blocking(|| tar.wait_with_output());
+    let result = volumes::request_with(client, action, machine, unpack).await;
+    let ended = messages.await??;
+    // fails unless nothing has arrived
+    if result.is_err() && std::fs::remove_dir(directory).is_ok() {
+        return result;
+    }
+    output::eprint(String::from_utf8_lossy(&ended.stderr).trim());
+    let incomplete = || format!("{} is incomplete", directory.display());
+    let backup = result.with_context(incomplete)?;
+    ensure!(ended.status.success(), incomplete());
+    Ok(backup)
+}

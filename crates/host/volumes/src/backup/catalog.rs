@@ -1,0 +1,197 @@
+//! Finds the backups of a unit in all repositories, lists them, and selects one.
+
+use anyhow::{Result, bail, ensure};
+use api_types::v2::{VolumeBackup, VolumeReply};
+use futures_util::future::join_all;
+use model::protocol;
+use model::volume::BackupRecord;
+use records::RecordKind;
+use unitfile::UnitName;
+use volume_plan::backups::{self, Backup, NoChoice};
+
+use super::repositories::{hash_of, outside, repository};
+use crate::Volumes;
+use crate::requests::Progress;
+use crate::task::{Location, Repository, ResticTask, Snapshot};
+
+/// Restored records may not know where the latest backups are. A cluster up to this size asks all
+/// machines.
+const MAX_SEARCHED_MACHINES: usize = 8;
+
+/// The backups of a unit.
+pub(super) struct Catalog {
+    unit: UnitName,
+    pub(super) record: BackupRecord,
+    /// The hash of the backup target.
+    pub(super) target: String,
+    pub(super) repositories: Vec<(Repository, Vec<Snapshot>)>,
+    /// Why backups may be missing.
+    problems: Vec<String>,
+}
+
+impl Catalog {
+    /// The oldest first.
+    fn entries(&self) -> Vec<(&Snapshot, &Repository)> {
+        let all = self
+            .repositories
+            .iter()
+            .flat_map(|(repository, all)| all.iter().map(move |it| (it, repository)));
+        let mut complete = Vec::from_iter(all.filter(|(it, _)| it.is_complete));
+        complete.sort_by_key(|(it, _)| it.backup.order());
+        complete
+    }
+
+    pub(super) fn backups(&self) -> Vec<Backup> {
+        self.entries()
+            .iter()
+            .map(|(it, _)| it.backup.clone())
+            .collect()
+    }
+
+    /// An empty `id` stands for the latest backup, which must then be known.
+    pub(super) fn select(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
+        let (unit, all) = (&self.unit, self.backups());
+        let list = format!("\"fleetctl volume backups {unit}\"");
+        let id = match (
+            backups::latest(&self.record, &all, &self.target),
+            self.problems.first(),
+        ) {
+            (Err(NoChoice::None), Some(problem)) => bail!("{problem}"),
+            _ if !id.is_empty() => id,
+            (Ok(latest), None) => &latest.id,
+            (Err(NoChoice::None), None) => bail!(
+                "no backup of {unit} was found; \"fleetctl volume backups\" lists the units that have some"
+            ),
+            (Err(NoChoice::Ambiguous), None) => bail!(
+                "{unit} has several series of backups, as from different clusters; name a backup from {list}"
+            ),
+            (Err(NoChoice::OutOfReach), _) | (_, Some(_)) => {
+                bail!("the latest backup may be out of reach; name one from {list}")
+            }
+        };
+        let mut matching = self.entries();
+        matching.retain(|(it, _)| it.backup.id.starts_with(id));
+        matching.dedup_by_key(|(it, _)| it.backup.id.clone());
+        match matching[..] {
+            [found] => Ok(found),
+            [] => bail!("{unit} has no backup {id}; {list} lists its backups"),
+            _ => bail!("several backups begin with {id}; {list} lists them"),
+        }
+    }
+}
+
+impl Volumes {
+    pub(super) async fn catalog(&self, unit: &UnitName, progress: &Progress) -> Result<Catalog> {
+        let (target, record) = (
+            self.backup_target().await?,
+            self.registry.backup_record(unit).await?,
+        );
+        let online = self
+            .registry
+            .snapshot(&[RecordKind::Machines])
+            .await?
+            .machines;
+        for machine in record
+            .machines
+            .iter()
+            .filter(|it| !online.contains_key(*it))
+        {
+            progress
+                .say(format!(
+                    "Machine {} has backups of {unit}, and is offline",
+                    machine.short()
+                ))
+                .await;
+        }
+        let machines = online.values().filter(|it| {
+            it.protocols.include(protocol::VOLUMES)
+                && (record.machines.contains(&it.id) || online.len() <= MAX_SEARCHED_MACHINES)
+        });
+        let locations = outside(&target)
+            .into_iter()
+            .chain(machines.map(|it| self.location_of(&it.id)));
+        let searched = Vec::from_iter(locations.map(|it| repository(it, unit.as_str(), &target)));
+        let listings = join_all(searched.iter().map(|it| it.listing(ResticTask::List))).await;
+        let (mut repositories, mut problems) = (Vec::new(), Vec::new());
+        for (repository, listing) in searched.into_iter().zip(listings) {
+            let location = repository.location.clone();
+            let problem = match (listing, &location) {
+                (Ok(listing), _) => {
+                    repositories.push((repository, listing.snapshots));
+                    listing.damage
+                }
+                (Err(_), Location::Machine(it)) if !record.machines.contains(it) => None,
+                (Err(error), _) => Some(format!("{error:#}")),
+            };
+            problems
+                .extend(problem.map(|it| format!("cannot read the backups at {location}: {it}")));
+        }
+        let (unit, target) = (unit.clone(), hash_of(&target));
+        let catalog = Catalog {
+            unit,
+            record,
+            target,
+            repositories,
+            problems,
+        };
+        // without any backup, the problem is the request's error
+        if !catalog.entries().is_empty() {
+            for problem in &catalog.problems {
+                progress.say(format!("WARNING: {problem}")).await;
+            }
+        }
+        Ok(catalog)
+    }
+
+    pub(crate) async fn list_backups(
+        &self,
+        unit: &UnitName,
+        progress: &Progress,
+    ) -> Result<String> {
+        let catalog = self.catalog(unit, progress).await?;
+        let (entries, problems) = (catalog.entries(), &catalog.problems);
+        ensure!(
+            !entries.is_empty() || problems.is_empty(),
+            problems.join("; ")
+        );
+        let latest = catalog.select("").ok().map(|(it, _)| it);
+        for (snapshot, repository) in entries {
+            let backup = VolumeBackup {
+                id: snapshot.backup.id.clone(),
+                time: snapshot.backup.time,
+                machine_id: self
+                    .keeper_of(repository)
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect(),
+                paths: snapshot.paths.clone(),
+                unit: unit.to_string(),
+                series: snapshot.backup.position.series.clone(),
+                foreign: !snapshot.backup.is_own(&catalog.record),
+                latest: latest == Some(snapshot),
+            };
+            progress.send(VolumeReply::Backup(backup)).await;
+        }
+        Ok(String::new())
+    }
+
+    /// Lists what the records know, including the backups of units that were removed.
+    pub(crate) async fn list_latest_backups(&self, progress: &Progress) -> Result<String> {
+        let records = self
+            .registry
+            .snapshot(&[RecordKind::Backups])
+            .await?
+            .volumes
+            .backups;
+        for (unit, record) in records.iter().filter(|(_, it)| it.backup.time > 0) {
+            let backup = VolumeBackup {
+                unit: unit.to_string(),
+                time: record.backup.time,
+                latest: true,
+                ..VolumeBackup::default()
+            };
+            progress.send(VolumeReply::Backup(backup)).await;
+        }
+        Ok(String::new())
+    }
+}

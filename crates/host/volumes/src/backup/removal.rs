@@ -1,0 +1,148 @@
+//! Deletes backups that have expired or that an operator names, and keeps those of abandoned data.
+
+use anyhow::{Result, ensure};
+use futures_util::FutureExt;
+use model::MachineId;
+use model::volume::{BackupRecord, VolumeName};
+use records::RecordKind;
+use unitfile::UnitName;
+use volume_plan::backups;
+
+use super::Made;
+use crate::Volumes;
+use crate::machine::Lock;
+use crate::requests::Progress;
+use crate::task::{ResticTask, Snapshot};
+
+/// The unused part of a repository that is not worth rewriting each day.
+const UNUSED_PERCENT: u8 = 5;
+
+impl Volumes {
+    /// Deletes the backups that a new one has made unnecessary, unless backups are being read.
+    pub(super) async fn thin_out(
+        &self,
+        unit: &UnitName,
+        made: &Made,
+        must_prune: bool,
+    ) -> Result<()> {
+        let Some(_lock) = self.lock(against_readers(unit)).now_or_never() else {
+            return Ok(());
+        };
+        let (record, present) = (
+            self.registry.backup_record(unit).await?,
+            made.listing.backups(),
+        );
+        let is_leftover = |it: &&Snapshot| {
+            !it.is_complete && it.backup.position.series == made.backup.position.series
+        };
+        let leftovers = made
+            .listing
+            .snapshots
+            .iter()
+            .filter(is_leftover)
+            .map(|it| &it.backup);
+        let ids = Vec::from_iter(
+            leftovers
+                .chain(backups::expired(&record, &present))
+                .map(|it| it.id.clone()),
+        );
+        if !ids.is_empty() {
+            made.repository.task(ResticTask::Forget(ids)).run().await?;
+        }
+        if must_prune {
+            made.repository
+                .task(ResticTask::Prune(UNUSED_PERCENT))
+                .run()
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes backups with all their data.
+    pub(crate) async fn remove_backups(
+        &self,
+        unit: &UnitName,
+        ids: &[String],
+        may_be_foreign: bool,
+        progress: &Progress,
+    ) -> Result<String> {
+        let _lock = self.take_turn(against_readers(unit), progress).await;
+        let catalog = self.catalog(unit, progress).await?;
+        let mut selected = Vec::new();
+        for id in ids {
+            ensure!(!id.is_empty(), "the ID of a backup is empty");
+            let backup = &catalog.select(id)?.0.backup;
+            ensure!(
+                may_be_foreign || backup.is_own(&catalog.record),
+                "another cluster has made backup {id:.8}; --foreign deletes it all the same"
+            );
+            selected.push(backup);
+        }
+        // the earlier passes of a backup have its data too
+        let is_selected = |it: &&Snapshot| {
+            let is_numbered_pass = !it.is_complete && it.backup.position.number > 0;
+            selected.iter().any(|backup| {
+                backup.id == it.backup.id
+                    || (is_numbered_pass && backup.position == it.backup.position)
+            })
+        };
+        let mut remaining = catalog.backups();
+        for (repository, snapshots) in &catalog.repositories {
+            let deleted = Vec::from_iter(
+                snapshots
+                    .iter()
+                    .filter(is_selected)
+                    .map(|it| it.backup.clone()),
+            );
+            if deleted.is_empty() {
+                continue;
+            }
+            let ids = deleted.iter().map(|it| it.id.clone()).collect();
+            repository.task(ResticTask::Forget(ids)).run().await?;
+            remaining.retain(|it| !deleted.contains(it));
+            self.update_backup_record(unit, None, |it| backups::removed(it, &deleted, &remaining))
+                .await?;
+            repository.task(ResticTask::Prune(0)).run().await?;
+        }
+        Ok(String::new())
+    }
+
+    /// Exempts the present backups of a unit from expiry, before the unit gets other data.
+    pub(crate) async fn keep_backups(&self, unit: &UnitName, is_holder: bool) -> Result<()> {
+        let new_series = (!is_holder).then(|| crate::random_text(4)).transpose()?;
+        let note = |record: &mut BackupRecord| {
+            if *record != BackupRecord::default() {
+                backups::diverge(record, new_series);
+            }
+        };
+        self.update_backup_record(unit, None, note).await
+    }
+
+    /// Does the same for the last unit of a volume that is about to be deleted.
+    pub(crate) async fn keep_backups_of(
+        &self,
+        name: &VolumeName,
+        holder: &MachineId,
+    ) -> Result<()> {
+        let inventories = self
+            .registry
+            .snapshot(&[RecordKind::Inventories])
+            .await?
+            .volumes
+            .inventories;
+        match inventories
+            .get(holder)
+            .and_then(|it| it.volumes.get(name)?.unit.as_ref())
+        {
+            Some(unit) => self.keep_backups(unit, *holder == self.machine).await,
+            None => Ok(()),
+        }
+    }
+}
+
+fn against_readers(unit: &UnitName) -> Vec<Lock> {
+    vec![
+        Lock::Backups(unit.clone()),
+        Lock::Verification(unit.clone()),
+    ]
+}

@@ -1,0 +1,304 @@
+//! Restores, exports and verifies a backup.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::ChildStdout;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use volume_plan::Source;
+
+use super::scratch::Scratch;
+use super::subvolume_of;
+use crate::files::survey;
+use crate::place::{Place, Volume};
+use crate::task::command::{Process, command, remove, rename, require_space, run};
+use crate::task::directory::{self, RESTORED};
+use crate::task::pool::Pool;
+use crate::task::restic::snapshots::Snapshot;
+use crate::task::restic::{CACHE, Repository};
+use crate::task::{Report, connect, report};
+
+/// Smaller holes are not worth a search.
+const MIN_HOLE: u64 = 1 << 20;
+
+pub(super) fn restore(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    volumes: &[Volume],
+) -> Result<()> {
+    let places = volumes
+        .iter()
+        .map(Place::find)
+        .collect::<Result<Vec<_>>>()?;
+    let directories = Vec::from_iter(places.iter().map(|it| it.directory.to_string_lossy()));
+    let paths = matching_paths(
+        &snapshot.paths,
+        &Vec::from_iter(directories.iter().map(|it| &**it)),
+    )?;
+    for (place, path) in places.iter().zip(paths) {
+        let kept = subvolume_of(&snapshot.original);
+        let source = match Pool::open(&place.name)?.filter(|it| it.path(&kept).exists()) {
+            Some(pool) if place.has_subvolume() => {
+                pool.prepare_from(&kept)?;
+                Source::Subvolume { size: pool.size()? }
+            }
+            _ => prepare(repository, snapshot, path, place)?,
+        };
+        report(&Report::Prepared(source, String::new()))?;
+    }
+    Ok(())
+}
+
+fn prepare(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    path: &str,
+    place: &Place,
+) -> Result<Source> {
+    directory::require_replaceable(place)?;
+    let restored = directory::create_work(place)?.join(RESTORED);
+    remove(&restored)?;
+    let scratch = Scratch::new(&place.work)?;
+    require_space(&place.work, space_for(repository, snapshot, &[path])?)?;
+    fetch(repository, snapshot, &[path], &scratch.path)?;
+    rename(&below(&scratch.path, path), &restored)?;
+    directory::offer_restored(place)
+}
+
+/// Prints an archive of the restored files, because restic's own archives lack much.
+pub(super) fn export(repository: &Repository, snapshot: &Snapshot) -> Result<()> {
+    let scratch = Scratch::new(CACHE.as_ref())?;
+    let paths = Vec::from_iter(snapshot.paths.iter().map(String::as_str));
+    if let Err(problem) = require_space(CACHE.as_ref(), space_for(repository, snapshot, &paths)?) {
+        report(&Report::Progress(format!(
+            "WARNING: {problem}; the files will lack ACLs, extended attributes, hard links, holes, FIFOs and devices; --machine selects another machine"
+        )))?;
+        report(&Report::Archive)?;
+        return read_archive(repository, snapshot, print);
+    }
+    fetch(repository, snapshot, &paths, &scratch.path)?;
+    let mut tar = command!(
+        "tar",
+        "-cf-",
+        "--sparse",
+        "--acls",
+        "--xattrs",
+        "--numeric-owner",
+        "--"
+    );
+    for entry in fs::read_dir(&scratch.path)? {
+        tar.arg(entry?.file_name());
+    }
+    let mut tar = Process::start(tar.current_dir(&scratch.path))?;
+    report(&Report::Archive)?;
+    print(tar.child.stdout.take().context("no pipe")?)?;
+    tar.finish(0).map(drop)
+}
+
+fn print(mut archive: ChildStdout) -> io::Result<u64> {
+    io::copy(&mut archive, &mut connect::raw_output()?)
+}
+
+/// restic compares all that it reads with its hash.
+pub(super) fn verify(repository: &Repository, snapshot: &Snapshot) -> Result<()> {
+    read_archive(repository, snapshot, |mut it| {
+        io::copy(&mut it, &mut io::sink())
+    })
+}
+
+/// `restic dump` ends its archive at a directory that it cannot load, and exits with 0. So `restic stats`
+/// first loads all directories. The cache is new, because an earlier one would hide damage.
+fn read_archive(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    read: fn(ChildStdout) -> io::Result<u64>,
+) -> Result<()> {
+    let scratch = Scratch::new(CACHE.as_ref())?;
+    let cache = scratch.path.to_string_lossy();
+    let expected = file_bytes(repository, snapshot, &cache)?;
+    let dump = [
+        "dump",
+        "--no-lock",
+        "--cache-dir",
+        &cache,
+        &snapshot.backup.id,
+        "/",
+    ];
+    let bytes = repository.run_with(&dump, read, &|| Ok(()))?.output;
+    ensure!(
+        bytes >= expected,
+        "restic has read only {bytes} of {expected} bytes"
+    );
+    Ok(())
+}
+
+/// The length of all files, including their holes.
+fn file_bytes(repository: &Repository, snapshot: &Snapshot, cache: &str) -> Result<u64> {
+    let stats = [
+        "stats",
+        "--json",
+        "--no-lock",
+        "--cache-dir",
+        cache,
+        &snapshot.backup.id,
+    ];
+    let stats: serde_json::Value = serde_json::from_str(&repository.run(&stats)?.output)?;
+    stats["total_size"]
+        .as_u64()
+        .context("restic has not measured the backup")
+}
+
+/// The least space that the restore of some paths needs.
+fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Result<u64> {
+    let contents = snapshot
+        .contents
+        .iter()
+        .filter(|it| paths.contains(&&*it.path));
+    let is_dump = paths == [crate::backup::DUMP_PATH];
+    if paths.len() == snapshot.paths.len() && (is_dump || !restores_holes()?) {
+        file_bytes(repository, snapshot, CACHE)
+    } else {
+        Ok(contents.map(|it| it.bytes).sum())
+    }
+}
+
+/// True since restic 0.15.
+fn restores_holes() -> Result<bool> {
+    Ok(run!("restic", "help", "restore")?.contains("--sparse"))
+}
+
+/// Restores paths below `target`. restic fails if any part is missing or damaged.
+fn fetch(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    paths: &[&str],
+    target: &Path,
+) -> Result<()> {
+    let mut options = vec![format!("--target={}", target.display())];
+    options.extend(restores_holes()?.then(|| "--sparse".to_owned()));
+    if paths.len() < snapshot.paths.len() {
+        options.extend(paths.iter().map(|it| format!("--include={}", literal(it))));
+    }
+    let mut arguments = vec![
+        "restore",
+        "--json",
+        "--quiet",
+        "--no-lock",
+        &snapshot.backup.id,
+    ];
+    arguments.extend(options.iter().map(String::as_str));
+    repository.run(&arguments)?;
+    for content in snapshot
+        .contents
+        .iter()
+        .filter(|it| paths.contains(&&*it.path))
+    {
+        let directory = below(target, &content.path);
+        dig_holes(&directory, content.bytes)?;
+        content.owners.apply(&directory)?;
+    }
+    Ok(())
+}
+
+fn below(directory: &Path, path: &str) -> PathBuf {
+    directory.join(path.trim_start_matches('/'))
+}
+
+/// The pattern of restic that matches only this path.
+fn literal(path: &str) -> String {
+    let escape = |it| {
+        r"\[]*?"
+            .contains(it)
+            .then_some('\\')
+            .into_iter()
+            .chain([it])
+    };
+    path.chars().flat_map(escape).collect()
+}
+
+/// Makes files sparse again, if a directory takes more than the `bytes` that it once took.
+fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
+    let found = survey(directory, Duration::ZERO)?;
+    if found.bytes < bytes + MIN_HOLE.max(bytes / 50) {
+        return Ok(());
+    }
+    for path in found.changed.iter().map(|it| directory.join(it)) {
+        let metadata = fs::symlink_metadata(&path)?;
+        // some file systems have no holes
+        if metadata.is_file()
+            && metadata.len() >= MIN_HOLE
+            && run!("fallocate", "--dig-holes", &path).is_ok()
+        {
+            File::open(&path)?.set_modified(metadata.modified()?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Finds the path in a backup for each directory of a unit. It never guesses among several volumes.
+fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&'a str>> {
+    let find = |directory: &&str| {
+        let similar = paths
+            .iter()
+            .filter(|it| plain_name(it) == plain_name(directory));
+        let namesakes = directories
+            .iter()
+            .filter(|it| plain_name(it) == plain_name(directory));
+        match (
+            paths.iter().find(|it| it == directory),
+            &Vec::from_iter(similar)[..],
+            paths,
+        ) {
+            (Some(same), ..) => Ok(&**same),
+            (None, [only], _) if namesakes.count() == 1 => Ok(&***only),
+            (None, _, [only]) if directories.len() == 1 => Ok(&**only),
+            _ => bail!(
+                "the backup lacks {directory}; it has {}, and --to DIR fetches them",
+                paths.join(", ")
+            ),
+        }
+    };
+    directories.iter().map(find).collect()
+}
+
+/// The name of a volume's directory, as it is in every namespace.
+fn plain_name(path: &str) -> &str {
+    let name = path
+        .trim_end_matches("/_data")
+        .rsplit('/')
+        .next()
+        .unwrap_or(path);
+    name.rsplit("--")
+        .next()
+        .unwrap_or(name)
+        .trim_start_matches("systemd-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matched(backup: &str, unit: &str) -> Option<String> {
+        let paths = Vec::from_iter(backup.split(' ').map(str::to_owned));
+        matching_paths(&paths, &Vec::from_iter(unit.split(' ')))
+            .ok()
+            .map(|it| it.join(" "))
+    }
+
+    #[test]
+    fn a_volume_never_gets_the_data_of_another_one() {
+        assert_eq!(matched("/v/a /v/b /v/c", "/v/0 /v/a /v/b"), None);
+        assert_eq!(matched("/v/a /v/b", "/v/x /v/y"), None);
+        assert_eq!(
+            matched("/v/a /v/b /v/c", "/v/c /v/a").as_deref(),
+            Some("/v/c /v/a")
+        );
+        assert_eq!(
+            matched("/v/a/_data /v/b", "/v/test--b /v/test--a/_data").as_deref(),
+            Some("/v/b /v/a/_data")
+        );
+        assert_eq!(matched("/v/old", "/v/new").as_deref(), Some("/v/old"));
+    }
+}

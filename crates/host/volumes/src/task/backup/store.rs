@@ -1,0 +1,288 @@
+//! Makes a backup, which is a state that the unit really had.
+//!
+//! | restic reads | for | the units are frozen |
+//! |---|---|---|
+//! | a snapshot of btrfs | a replicated volume | never |
+//! | a temporary copy | a small volume, or a slow upload | while the last changes are copied |
+//! | the volume itself | others, and if a copy does not fit | while the last changes are uploaded |
+
+use std::fs::{self, FileTimes, OpenOptions};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use nix::fcntl::OFlag;
+use serde::{Deserialize, Serialize};
+use volume_plan::backups::Position;
+
+use super::scratch::Scratch;
+use super::subvolume_of;
+use crate::files::{Survey, survey};
+use crate::place::{Place, Volume};
+use crate::task::command::{
+    Process, command, is_installed, lock, rename, require_space, run, sync,
+};
+use crate::task::directory::create_work;
+use crate::task::freeze::{Frozen, Writer};
+use crate::task::owners::Owners;
+use crate::task::pool::Pool;
+use crate::task::restic::snapshots::{COMPLETE, Content, tags};
+use crate::task::restic::{Kind, Repository, Stored};
+use crate::task::rsync::{EXACT, TIME_GRANULARITY, VANISHED, distrust};
+use crate::task::{Report, report};
+use crate::unix_time;
+
+/// The snapshot of btrfs that restic is reading.
+const READING: &str = "reading";
+
+/// How much is worth copying to spare the units one second of a freeze.
+const BYTES_PER_SECOND_SAVED: u64 = 512 << 20;
+
+/// The order to back up volumes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Store {
+    pub(crate) volumes: Vec<Volume>,
+    pub(crate) writers: Vec<Writer>,
+    pub(crate) position: Position,
+    /// The snapshot whose unchanged files restic does not read again.
+    pub(crate) parent: Option<String>,
+}
+
+impl Store {
+    /// Returns the ID that the backup had before it was tagged.
+    pub(super) fn carry_out(self, repository: &Repository) -> Result<String> {
+        let places = self
+            .volumes
+            .iter()
+            .map(Place::find)
+            .collect::<Result<Vec<_>>>()?;
+        let mut contents = Vec::new();
+        for (place, volume) in places.iter().zip(self.volumes) {
+            contents.push(Content {
+                path: place.directory.to_string_lossy().into_owned(),
+                bytes: look_at(place, Duration::MAX)?.bytes,
+                owners: if volume.layout.is_for_container {
+                    Owners::default()
+                } else {
+                    Owners::of_directory(&place.directory)?
+                },
+                volume,
+            });
+        }
+        let mut upload = Upload {
+            repository,
+            places: &places,
+            writers: &self.writers,
+            parent: self.parent,
+            options: tags(&self.position, &contents)?,
+        };
+        if let [place] = &places[..]
+            && place.has_subvolume()
+            && let Some(pool) = Pool::open(&place.name)?
+        {
+            return upload.store_snapshot(place, &pool);
+        }
+        upload.store_directories(contents.iter().map(|it| it.bytes).sum())
+    }
+}
+
+/// The passes of restic that lead to one backup.
+struct Upload<'a> {
+    repository: &'a Repository,
+    places: &'a [Place],
+    writers: &'a [Writer],
+    parent: Option<String>,
+    options: Vec<String>,
+}
+
+impl Upload<'_> {
+    /// The snapshot stays, so that a restore takes seconds.
+    fn store_snapshot(&mut self, place: &Place, pool: &Pool) -> Result<String> {
+        pool.delete(READING)?;
+        pool.capture(READING)?;
+        let stored = self.store_unchanging(&[pool.path(READING)]);
+        let _lock = lock(&place.name)?;
+        match &stored {
+            Ok(id) => {
+                pool.delete_backups()?;
+                rename(&pool.path(READING), &pool.path(&subvolume_of(id)))?;
+            }
+            Err(_) => pool.delete(READING)?,
+        }
+        stored
+    }
+
+    fn store_directories(&mut self, bytes: u64) -> Result<String> {
+        let places = self.places;
+        let fits = |it| {
+            create_work(it)
+                .and_then(|work| require_space(work, bytes + bytes / 4))
+                .is_ok()
+        };
+        let is_worth_a_copy = |freeze: Duration| {
+            bytes / BYTES_PER_SECOND_SAVED < freeze.as_secs()
+                && is_installed("rsync")
+                && places.iter().all(fits)
+        };
+        // restic needs about a second to start
+        if is_worth_a_copy(Duration::from_secs(1)) {
+            return self.store_copies();
+        }
+        let flushed = self.flush()?;
+        if self.has_running_units() {
+            self.pass(None)?;
+            // the second pass takes about as long as the frozen one would
+            let started = Instant::now();
+            self.pass(None)?;
+            if is_worth_a_copy(started.elapsed()) {
+                return self.store_copies();
+            }
+        }
+        self.store_in_place(flushed)
+    }
+
+    fn store_copies(&mut self) -> Result<String> {
+        let scratches = self
+            .places
+            .iter()
+            .map(|it| Scratch::new(&it.work))
+            .collect::<Result<Vec<_>>>()?;
+        let copies = Vec::from_iter(scratches.iter().map(|it| it.path.join("copy")));
+        let flushed = self.flush()?;
+        for (place, copy) in self.places.iter().zip(&copies) {
+            start_copying(place, copy)?.finish(VANISHED)?;
+        }
+        let frozen = Frozen::new(self.writers)?;
+        let since = unix_time();
+        for (place, copy) in self.places.iter().zip(&copies) {
+            let changed = look_at(place, flushed)?.changed;
+            changed.iter().try_for_each(|it| distrust(&copy.join(it)))?;
+            frozen.wait_for(start_copying(place, copy)?)?;
+        }
+        self.thaw(frozen, since)?;
+        self.store_unchanging(&copies)
+    }
+
+    fn store_in_place(&mut self, flushed: Duration) -> Result<String> {
+        let frozen = Frozen::new(self.writers)?;
+        let unsure = self.changed_files(flushed)?;
+        unsure.iter().for_each(|it| make_restic_read(it));
+        let since = unix_time();
+        let stored = self.pass(Some(&frozen)).and_then(Stored::whole);
+        let thawed = self.thaw(frozen, since);
+        // their pages may still be dirty, so further writes need not show before the next backup
+        unsure.iter().for_each(|it| make_restic_read(it));
+        let id = thawed.and(stored)?;
+        self.repository.tag_complete(&id).map(|()| id)
+    }
+
+    /// Stores directories under the paths of the volumes. The task has mounts of its own.
+    fn store_unchanging(&mut self, sources: &[PathBuf]) -> Result<String> {
+        for (place, source) in self.places.iter().zip(sources) {
+            run!("mount", "--bind", source, &place.directory)?;
+        }
+        let stored = self.pass(None).and_then(Stored::whole).and_then(|id| {
+            let tagged = self.repository.tag_complete(&id);
+            if Kind::of(&tagged) != Some(Kind::Locked) {
+                return tagged.map(|()| id);
+            }
+            // a pass can share the repository with another restic, and has no file left to read
+            self.options.push(format!("--tag={COMPLETE}"));
+            self.pass(None)?.whole()
+        });
+        for place in self.places {
+            run!("umount", &place.directory)?;
+        }
+        stored
+    }
+
+    fn pass(&mut self, frozen: Option<&Frozen>) -> Result<Stored> {
+        let mut options = self.options.clone();
+        options.push(
+            self.parent
+                .as_ref()
+                .map_or("--force".to_owned(), |it| format!("--parent={it}")),
+        );
+        options.extend(
+            self.places
+                .iter()
+                .map(|it| it.directory.to_string_lossy().into_owned()),
+        );
+        let stored = self
+            .repository
+            .store(&options, &|| frozen.map_or(Ok(()), Frozen::check_limit))?;
+        self.parent = Some(stored.id.clone());
+        Ok(stored)
+    }
+
+    /// Returns a time after which all writes show in the times of inodes.
+    fn flush(&self) -> Result<Duration> {
+        let time = unix_time().saturating_sub(TIME_GRANULARITY);
+        self.places.iter().try_for_each(|it| sync(&it.directory))?;
+        Ok(time)
+    }
+
+    /// Ends a freeze. Fails if a file has changed `since` the reading began.
+    fn thaw(&self, frozen: Frozen, since: Duration) -> Result<()> {
+        let (changed, seconds) = (self.changed_files(since)?, frozen.duration().as_secs_f64());
+        drop(frozen);
+        if let Some(path) = changed.first() {
+            bail!(
+                "{} has changed while it was read: the unit has started meanwhile, or another process \
+             writes to it",
+                path.display()
+            );
+        }
+        if self.has_running_units() {
+            report(&Report::Progress(format!("frozen for {seconds:.1} s")))?;
+        }
+        Ok(())
+    }
+
+    fn has_running_units(&self) -> bool {
+        self.writers.iter().any(|it| it.is_up)
+    }
+
+    fn changed_files(&self, since: Duration) -> Result<Vec<PathBuf>> {
+        let mut all = Vec::new();
+        for place in self.places {
+            all.extend(
+                look_at(place, since)?
+                    .changed
+                    .iter()
+                    .map(|it| place.directory.join(it)),
+            );
+        }
+        Ok(all)
+    }
+}
+
+fn look_at(place: &Place, since: Duration) -> Result<Survey> {
+    survey(&place.directory, since)
+        .with_context(|| format!("cannot read {}", place.directory.display()))
+}
+
+fn start_copying(place: &Place, copy: &Path) -> Result<Process> {
+    let mut rsync = command!("rsync", "--numeric-ids");
+    rsync.args(EXACT).args(["--whole-file", "./"]).arg(copy);
+    Process::start(rsync.current_dir(&place.directory))
+}
+
+/// A write through `mmap` to a page that is dirty changes no time of its file. This changes the time of
+/// the inode, which restic compares.
+fn make_restic_read(path: &Path) {
+    let touch = || {
+        if !fs::symlink_metadata(path)?.is_file() {
+            return Ok(());
+        }
+        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+        let file = OpenOptions::new()
+            .read(true)
+            .custom_flags(flags.bits())
+            .open(path)?;
+        file.set_times(FileTimes::new().set_accessed(file.metadata()?.accessed()?))
+    };
+    // the unit may have deleted it since
+    let _ = touch();
+}

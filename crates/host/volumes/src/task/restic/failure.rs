@@ -1,0 +1,199 @@
+//! Why restic has failed. 0.14 exits with 1 for every cause; since 0.17, some have a code of their own.
+
+use std::fmt;
+
+/// restic prints this before each line of ssh, including those of a server's banner.
+const FROM_SSH: &str = "subprocess ";
+
+const MAX_CHARACTERS: usize = 400;
+
+/// A part of a message in lower case, and what an operator can do about it.
+const REMEDIES: [(&str, &str); 13] = [
+    (
+        "wrong password",
+        "pass the key of these backups to \"fleetctl volume target\" with --key-file",
+    ),
+    (
+        "unknown authority",
+        "pass the certificate of the server's CA to \"fleetctl volume target\" with --ca-file",
+    ),
+    (
+        "host key verification",
+        "put the server's key into /root/.ssh/known_hosts on every machine",
+    ),
+    ("permission denied (", SSH_KEY),
+    ("authentication failures", SSH_KEY),
+    (
+        "remove(<lock",
+        "the target must allow deletions in the directories \"locks\"",
+    ),
+    (
+        "already locked",
+        "the lock ends with its process, or 30 minutes after its machine was lost",
+    ),
+    ("access key", CREDENTIALS),
+    ("signature", CREDENTIALS),
+    ("access denied", CREDENTIALS),
+    ("no credentials", CREDENTIALS),
+    ("no space left", FULL),
+    ("ssh_fx_failure", FULL),
+];
+const CREDENTIALS: &str =
+    "check the credentials in --env-file of \"fleetctl volume target\", and their rights";
+const SSH_KEY: &str = "root of every machine needs an SSH key that the server accepts";
+const FULL: &str = "check the free space";
+
+/// A run of restic that has failed.
+#[derive(Debug)]
+pub(in crate::task) struct Failure {
+    kind: Kind,
+    message: String,
+}
+
+/// The causes that Flotilla tells apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::task) enum Kind {
+    NoRepository,
+    WrongKey,
+    Locked,
+    /// The repository does not allow deletions.
+    AppendOnly,
+    Other,
+}
+
+impl Kind {
+    /// The cause of a result, if restic has failed.
+    pub(in crate::task) fn of<T>(result: &anyhow::Result<T>) -> Option<Kind> {
+        Some(result.as_ref().err()?.downcast_ref::<Failure>()?.kind)
+    }
+}
+
+impl Failure {
+    /// Finds the cause in the lines of restic's standard error.
+    pub(super) fn new(code: Option<i32>, lines: &[String]) -> Failure {
+        let (of_ssh, own): (Vec<_>, Vec<_>) = lines.iter().partition(|it| it.starts_with(FROM_SSH));
+        let own = Vec::from_iter(own.into_iter().map(|it| text_of(it)));
+        let fatal = own
+            .iter()
+            .find(|it| it.contains("Fatal: ") || it.contains("already locked"));
+        let mut parts = Vec::from_iter(own.first().into_iter().chain(fatal).map(String::as_str));
+        parts.dedup();
+        if parts
+            .iter()
+            .any(|it| it.contains("unable to start the sftp session"))
+        {
+            // the cause follows the banner
+            parts = of_ssh
+                .iter()
+                .rfind(|it| !it.contains("Disconnected from"))
+                .map_or(parts, |it| vec![&it[FROM_SSH.len()..]]);
+        }
+        let parts = parts
+            .iter()
+            .map(|it| it.trim().trim_end_matches('.').replace("Fatal: ", ""));
+        let message = Vec::from_iter(parts).join("; ");
+        let text = message.to_lowercase();
+        let has = |parts: &[&str]| parts.iter().any(|it| text.contains(it));
+        let lacks_config =
+            has(&["config file"]) && has(&["does not exist", "no such file", "not found"]);
+        let kind = if code == Some(10) || (lacks_config && !has(&["access key"])) {
+            Kind::NoRepository
+        } else if code == Some(11) || has(&["already locked"]) {
+            Kind::Locked
+        } else if code == Some(12) || has(&["wrong password"]) {
+            Kind::WrongKey
+        } else if is_refused_removal(&message) && !has(&["<lock"]) {
+            Kind::AppendOnly
+        } else {
+            Kind::Other
+        };
+        Failure { kind, message }
+    }
+
+    /// The process and the host in "already locked by PID 7 on n1 by root".
+    pub(super) fn lock_holder(&self) -> Option<(u32, &str)> {
+        let mut words = self.message.split_once("by PID ")?.1.split(' ');
+        Some((words.next()?.parse().ok()?, words.nth(1)?))
+    }
+}
+
+/// Whether a line says that the repository does not allow a deletion.
+pub(super) fn is_refused_removal(line: &str) -> bool {
+    let refusals = ["forbidden", "denied", "not permitted"];
+    line.starts_with("Remove(<") && refusals.iter().any(|it| line.to_lowercase().contains(it))
+}
+
+/// The first line of a message, which may be in JSON.
+fn text_of(line: &str) -> String {
+    let json: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    let text = match (json["message"].as_str(), json["item"].as_str()) {
+        (Some(message), _) => message.to_owned(),
+        // 0.14 prints no text of the error
+        (None, Some(item)) => format!(
+            "{item}: {}",
+            json["error"]["message"]
+                .as_str()
+                .unwrap_or("cannot be read")
+        ),
+        (None, None) => line.to_owned(),
+    };
+    let text = text.lines().next().unwrap_or_default();
+    match retried(text) {
+        Some((request, cause)) => format!("{request}: {cause}"),
+        None => text.to_owned(),
+    }
+}
+
+/// The request and the cause in "Save(<data/1f>) returned error, retrying after 1s: CAUSE".
+pub(super) fn retried(line: &str) -> Option<(&str, &str)> {
+    let (request, rest) = line.split_once(" returned error, retrying after ")?;
+    Some((request, rest.split_once(": ")?.1))
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "restic: {:.MAX_CHARACTERS$}", self.message)?;
+        let text = self.message.to_lowercase();
+        match REMEDIES.iter().find(|(part, _)| text.contains(part)) {
+            _ if self.kind == Kind::AppendOnly => write!(f, "; the target is append-only"),
+            Some((_, remedy)) => write!(f, "; {remedy}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl std::error::Error for Failure {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(text: &str) -> Failure {
+        Failure::new(Some(1), &Vec::from_iter(text.lines().map(str::to_owned)))
+    }
+
+    #[test]
+    fn a_banner_is_never_the_cause() {
+        let banner = "subprocess ssh: A wrong password is logged.\nsubprocess ssh: Welcome.\n";
+        let missing = "Fatal: unable to open config file: Lstat: file does not exist";
+        assert_eq!(
+            failure(&format!("{banner}{missing}")).kind,
+            Kind::NoRepository
+        );
+        let refused = "subprocess ssh: Permission denied (publickey).\nFatal: unable to start the sftp session";
+        let text = failure(&format!("{banner}{refused}")).to_string();
+        assert!(
+            text.starts_with("restic: ssh: Permission denied (publickey); root"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_lock_names_its_holder() {
+        let locked = failure(r#"{"message":"already locked by PID 7 on n1 by root\nmore"}"#);
+        assert_eq!(
+            (locked.kind, locked.lock_holder()),
+            (Kind::Locked, Some((7, "n1")))
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! Runs restic, and ends it when its repository fails or does not answer.
+//!
+//! restic waits for a silent server without a limit, and 0.18 repeats a failed request for 15 minutes.
+//! Neither has an option, and a large backup may take hours. So the limits apply to the time in which the
+//! process neither reads, writes nor computes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::failure::{Failure, is_refused_removal, retried};
+use crate::task::command::start_error;
+
+/// How long one request may keep failing.
+const RETRY_LIMIT: Duration = Duration::from_secs(10);
+
+/// How long restic may take to remove its lock after SIGINT.
+const STOP_LIMIT: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Timers and progress reports stay below this many bytes and clock ticks.
+const MIN_WORK: [u64; 2] = [32 << 10, 50];
+
+const MAX_MESSAGES: usize = 1000;
+
+/// restic's exit code if it has made a snapshot without some files.
+const SOME_UNREAD: i32 = 3;
+
+/// A run of restic that has reached its end.
+pub(in crate::task) struct Finished<T> {
+    pub(in crate::task) output: T,
+    /// The lines of the standard error. Many commands report a failure only there.
+    pub(super) messages: Vec<String>,
+    /// Why a snapshot lacks files.
+    pub(super) unread: Option<Failure>,
+}
+
+/// Runs restic, and passes its output to `read`. `watch` often gets the time for which restic has been
+/// idle, and ends restic by failing.
+pub(super) fn run<T: Send + 'static>(
+    command: &mut Command,
+    read: fn(ChildStdout) -> io::Result<T>,
+    mut watch: impl FnMut(Duration) -> Result<()>,
+) -> Result<Finished<T>> {
+    let started = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    let mut restic = Restic(started.map_err(|error| start_error("restic", &error))?);
+    let (output, errors) = restic
+        .0
+        .stdout
+        .take()
+        .zip(restic.0.stderr.take())
+        .context("no pipe")?;
+    let output = std::thread::spawn(move || read(output));
+    let (sender, lines) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut lines = BufReader::new(errors).split(b'\n').map_while(Result::ok);
+        lines.try_for_each(|it| sender.send(String::from_utf8_lossy(&it).into_owned()))
+    });
+    let (mut messages, mut work, mut worked) = (Messages::default(), [0; 2], Instant::now());
+    loop {
+        match lines.recv_timeout(POLL_INTERVAL) {
+            Ok(line) => messages.add(&line)?,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+        let now = restic.work();
+        if (0..2).any(|it| now[it] >= work[it] + MIN_WORK[it]) {
+            (work, worked) = (now, Instant::now());
+        }
+        watch(worked.elapsed()).map_err(|error| messages.explain(error))?;
+    }
+    let status = restic.0.wait()?;
+    let mut messages = messages.lines;
+    messages.push(status.to_string());
+    let unread = match status.code() {
+        Some(0) => None,
+        Some(SOME_UNREAD) => Some(Failure::new(None, &messages)),
+        code => bail!(Failure::new(code, &messages)),
+    };
+    let output = output
+        .join()
+        .map_err(|_| anyhow!("cannot read the output of restic"))??;
+    Ok(Finished {
+        output,
+        messages,
+        unread,
+    })
+}
+
+/// What restic has printed on its standard error.
+#[derive(Default)]
+struct Messages {
+    lines: Vec<String>,
+    /// When each request has first failed, and the line that said so.
+    failing: BTreeMap<String, (Instant, String)>,
+}
+
+impl Messages {
+    /// Fails if further attempts are useless.
+    fn add(&mut self, line: &str) -> Result<()> {
+        let line = line.trim().trim_start_matches("\x1b[2K").to_owned();
+        let mut is_final = is_refused_removal(&line);
+        if let Some((request, _)) = retried(&line) {
+            let entry = self.failing.entry(request.to_owned());
+            is_final |= entry.or_insert((Instant::now(), line.clone())).0.elapsed() > RETRY_LIMIT;
+        } else if let Some((request, _)) = line.split_once(" operation successful") {
+            self.failing.remove(request);
+        } else if !line.is_empty() && self.lines.len() < MAX_MESSAGES {
+            self.lines.push(line.clone());
+        }
+        if is_final {
+            bail!(Failure::new(None, &[line]));
+        }
+        Ok(())
+    }
+
+    /// Adds the request that restic was repeating when it was ended.
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        match self.failing.values().max() {
+            Some((_, line)) => anyhow!(
+                "{error}: {}",
+                Failure::new(None, std::slice::from_ref(line))
+            ),
+            None => error,
+        }
+    }
+}
+
+/// A process that ends when this is dropped.
+struct Restic(Child);
+
+impl Restic {
+    /// The bytes that it has read and written, and its processor time in clock ticks.
+    fn work(&self) -> [u64; 2] {
+        [("io", [1, 3]), ("stat", [13, 14])].map(|(file, fields)| {
+            let text =
+                fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).unwrap_or_default();
+            let number = |field| text.split_whitespace().nth(field)?.parse::<u64>().ok();
+            fields.into_iter().filter_map(number).sum()
+        })
+    }
+}
+
+impl Drop for Restic {
+    fn drop(&mut self) {
+        for signal in [Signal::SIGINT, Signal::SIGKILL] {
+            let (pid, deadline) = (self.0.id().cast_signed(), Instant::now() + STOP_LIMIT);
+            let mut is_running = || matches!(self.0.try_wait(), Ok(None));
+            if is_running() && kill(Pid::from_raw(pid), signal).is_ok() {
+                while is_running() && Instant::now() < deadline {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+            }
+        }
+    }
+}

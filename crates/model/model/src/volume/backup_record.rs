@@ -1,0 +1,84 @@
+//! The record about the backups of a unit. The rules that use it are in `volume_plan::backups`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::is_default;
+use crate::{MachineId, UnknownFields};
+
+/// How long after its time a backup or a verification counts as overdue.
+const PATIENCE: u64 = 3600;
+
+/// The record `backup/<unit>`: the backups of a unit's volumes.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupRecord {
+    /// Making backups. Its time is that of the data in the latest backup.
+    #[serde(flatten)]
+    pub backup: BackupJob,
+    /// Reading the latest backup back.
+    #[serde(skip_serializing_if = "is_default")]
+    pub verification: BackupJob,
+    /// The machines that have backups of the unit, the latest first.
+    pub machines: Vec<MachineId>,
+    /// Which backups this cluster has made.
+    #[serde(skip_serializing_if = "is_default")]
+    pub history: BackupHistory,
+    /// What a later release has added to the record.
+    #[serde(flatten)]
+    pub unknown_fields: UnknownFields,
+}
+
+/// Work on backups that recurs. Times are seconds since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupJob {
+    /// The time of the latest success; 0 if there is none.
+    pub time: u64,
+    /// When the next run is due; 0 without a schedule.
+    pub due: u64,
+    /// The calendar times from which `due` was computed.
+    pub schedule: Vec<String>,
+    /// Why the latest attempt has failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problem: String,
+}
+
+/// Tells a cluster's backups from others in the same repository, and orders them without a clock.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupHistory {
+    /// The random names under which the cluster has made backups. It continues the last series.
+    pub series: Vec<String>,
+    /// The highest number of a backup that the cluster has made or seen.
+    pub number: u64,
+    /// The ID of the latest backup.
+    pub latest: String,
+    /// Its time. If the record has another time, 1.3.0 has made a backup since.
+    pub latest_time: u64,
+    /// The time of the last backup that the cluster has made with 1.3.0, which numbers none.
+    pub unnumbered_until: u64,
+    /// The present data may not descend from the backups up to this number.
+    pub diverged_at: Option<u64>,
+    /// The hash of a target that has no backups of a lost cluster which are still to be restored.
+    pub settled_target: String,
+}
+
+impl BackupRecord {
+    /// Why the unit lacks a backup that it should have. Continues "The backup of UNIT".
+    pub fn fault(&self, now: u64) -> Option<String> {
+        let fault = |job: &BackupJob, failed: &str, overdue: &str| {
+            if job.problem.is_empty() {
+                (job.due > 0 && now.saturating_sub(job.due) > PATIENCE).then(|| overdue.to_owned())
+            } else {
+                Some(format!("{failed}: {}", job.problem))
+            }
+        };
+        fault(&self.backup, "has failed", "is overdue").or_else(|| {
+            fault(
+                &self.verification,
+                "cannot be read back",
+                "was not verified on time",
+            )
+        })
+    }
+}

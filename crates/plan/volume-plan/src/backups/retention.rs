@@ -1,0 +1,44 @@
+//! Which backups are removed without a request.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use model::volume::BackupRecord;
+
+use super::Backup;
+
+const HOUR: u64 = 3600;
+const DAY: u64 = 24 * HOUR;
+
+const KEEP_LAST: usize = 10;
+
+/// The length of a period, and how many periods keep their last backup. Only periods with a backup
+/// count, so a clock that jumps costs one period.
+const KEEP_PERIODS: [(u64, usize); 4] = [(HOUR, 24), (DAY, 14), (7 * DAY, 8), (31 * DAY, 12)];
+
+/// Returns the backups that may be removed from a repository, the latest first. The latest backup is
+/// in that repository, descends from all of them, and is not known to be damaged.
+pub fn expired<'a>(record: &BackupRecord, present: &'a [Backup]) -> Vec<&'a Backup> {
+    let has_latest = present.iter().any(|it| it.is_recorded_as_latest(record));
+    if !has_latest || !record.verification.problem.is_empty() {
+        return Vec::new();
+    }
+    let is_ancestor = |it: &&Backup| {
+        let (position, history) = (&it.position, &record.history);
+        it.is_own(record)
+            && (position.series.is_empty() || history.series.last() == Some(&position.series))
+            && history.diverged_at < Some(position.number)
+    };
+    let mut ancestors = Vec::from_iter(present.iter().filter(is_ancestor));
+    ancestors.sort_by_key(|it| Reverse(it.order()));
+    let mut kept = BTreeSet::from_iter(ancestors.iter().take(KEEP_LAST).map(|it| &it.id));
+    for (length, count) in KEEP_PERIODS {
+        let mut periods = BTreeSet::new();
+        let last_of_period = ancestors
+            .iter()
+            .filter(|it| periods.insert(it.time / length));
+        kept.extend(last_of_period.take(count).map(|it| &it.id));
+    }
+    ancestors.retain(|it| !kept.contains(&it.id));
+    ancestors
+}

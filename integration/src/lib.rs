@@ -23,6 +23,7 @@
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
+mod backup_programs;
 mod cargo;
 mod cgroup;
 mod cluster;
@@ -52,6 +53,7 @@ mod virtual_machine;
 mod wait;
 mod web_page;
 
+pub use backup_programs::backup_programs;
 pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use database::{Database, Outcome};

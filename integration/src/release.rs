@@ -167,7 +167,7 @@ fn host_mirror() -> Result<String> {
 }
 
 /// The directory of all releases: `$FLOTILLA_RELEASES_DIR`, or `/var/cache/flotilla-lab`.
-fn home() -> PathBuf {
+pub(crate) fn home() -> PathBuf {
     std::env::var_os("FLOTILLA_RELEASES_DIR")
         .map_or_else(|| "/var/cache/flotilla-lab".into(), PathBuf::from)
 }

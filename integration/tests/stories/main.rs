@@ -86,6 +86,7 @@ mod unit_syntax;
 mod unit_types;
 mod unmet_needs;
 mod upgrades;
+mod volume_backups;
 mod volumes;
 mod web_page;
 mod wrong_clock;

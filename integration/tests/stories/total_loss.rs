@@ -1,10 +1,10 @@
-//! Follows `docs/guides/backup.md` after all machines were lost.
+//! Follows `backup.md` and `volume-backups.md` in `docs/guides` after all machines were lost.
 
 use anyhow::{Result, ensure};
 use integration::Backing;
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{self, copy_shared_storage, copy_unit_files, stderr_of};
+use crate::support::{self, copy_shared_storage, copy_unit_files, guide, stderr_of};
 
 fn the_shop_returns_on_new_machines() -> Result<()> {
     let old = support::cluster("shop-old", 1, Backing::EmbeddedStore)?;
@@ -46,8 +46,52 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
     .map(drop)
 }
 
+fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
+    let boot = |name| {
+        let cluster = support::cluster(name, 3, Backing::EmbeddedStore)?;
+        copy_unit_files(&cluster, "shop")?;
+        cluster.write_unit(
+            "prod.env",
+            "address=10.99.0.50/16\npassword=correct-horse-battery\n",
+        )?;
+        anyhow::Ok(cluster)
+    };
+    let old = boot("key-old")?;
+    old.fleetctl("apply --var-file prod.env shop")?;
+    old.fleetctl("exec db psql -h localhost -c \"INSERT INTO products VALUES ('Bell', 7)\"")?;
+    guide::follow(
+        &old,
+        "guides/volume-backups.md#Keep backups outside of the cluster",
+    )?;
+    let key = old.machine("m1")?.read_file("/root/units/backup.key")?;
+    old.lab.machines().iter().try_for_each(|it| it.kill())?;
+
+    let new = boot("key-new")?;
+    copy_shared_storage(&old, &new)?;
+    drop(old);
+    new.machine("m1")?
+        .write_file("/root/units/backup.key", key)?;
+    guide::follow(
+        &new,
+        "guides/volume-backups.md#After the loss of all machines",
+    )?;
+    wait_for_text(&["Bell: 7"], || {
+        new.machine("m1")?.read(["curl", "-m5", "10.99.0.50"])
+    })?;
+    for machine in new.lab.machines() {
+        let journal = machine.journal("db.service")?;
+        ensure!(
+            !journal.contains("bootstrap script"),
+            "it has run empty: {journal}"
+        );
+    }
+    new.wait_for_replicas("db")?;
+    new.fleetctl("volume backup db").map(drop)
+}
+
 mod long {
     crate::support::tests! {
         the_shop_returns_on_new_machines,
+        the_shop_returns_from_its_target_and_key_alone,
     }
 }

@@ -198,6 +198,7 @@ fn prepare_labs(all: bool) -> Result<()> {
     integration::create_podman_release()?;
     if all {
         deps::ensure_long_stories()?;
+        integration::backup_programs()?;
         deps::ensure_container_engine()?;
         deps::ensure_virtual_machine()?;
         previous_release::build()?;

@@ -3,9 +3,11 @@
 //! | file | content |
 //! |---|---|
 //! | `table` | the plan as the operator sees it |
+//! | `data_steps` | the backups and restores before the services change |
 //! | `failed_checks` | warns of services that fail some of their health checks |
 //! | `git` | the commit of a directory |
 
+mod data_steps;
 mod failed_checks;
 mod git;
 mod table;
@@ -16,7 +18,7 @@ use anyhow::Context;
 use api_types::v2::{ApplyRequest, Deployment, Plan};
 use client::{Client, ClientError};
 use model::DesiredState;
-use model::deployment::{CredentialAction, Phase};
+use model::deployment::{CredentialAction, DataTask, Phase};
 use model::text::shell_word;
 use terminal::format::MachineAddresses;
 use terminal::output;
@@ -148,6 +150,14 @@ pub(crate) async fn report_dry_run(client: &Client, plan: &Plan) -> anyhow::Resu
     for name in credentials(deployment, CredentialAction::Delete) {
         output::print(&format!("Credential {name} would be deleted"));
     }
+    for step in deployment.steps.iter().filter(|_| !deployment.has_ended()) {
+        if let DataTask::Restore(backup) = &step.task {
+            output::print(&format!(
+                "Unit {} would be restored from backup {:.8}",
+                backup.unit, backup.id
+            ));
+        }
+    }
     if plan.joined {
         output::eprint(&format!("{} is making these changes", title(deployment)));
     }
@@ -168,8 +178,21 @@ pub(crate) async fn follow(
     print_plan(client, plan)
         .await
         .with_context(|| continuation(deployment))?;
+    let data_steps = async || {
+        data_steps::follow(client, deployment)
+            .await
+            .with_context(|| continuation(deployment))
+    };
     if blocking.no_block {
         if !deployment.has_ended() {
+            // the exit code tells a script whether its backup was made
+            let needs_backup = deployment
+                .steps
+                .iter()
+                .any(|it| matches!(it.task, DataTask::BackUp(_)));
+            if needs_backup && !data_steps().await? {
+                return Ok(false);
+            }
             wait::until_deployment_begins(client, deployment).await;
         }
         output::print(&title);
@@ -183,7 +206,7 @@ pub(crate) async fn follow(
     } else {
         format!("{title} started")
     });
-    await_outcome(client, deployment, blocking).await
+    Ok(data_steps().await? && await_outcome(client, deployment, blocking).await?)
 }
 
 /// Waits until a deployment has ended or is paused. Returns whether nothing has failed.

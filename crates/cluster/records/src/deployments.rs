@@ -4,6 +4,7 @@
 //! are written first, and have no effect. One transaction then adds it to the record of its set.
 
 mod advance;
+mod data_steps;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use unitfile::Hash;
 
 use crate::records::{self, File, Stored};
 use crate::{CredentialValue, MAX_TXN_OPS, RecordKind, Registry, compare};
+
+pub use data_steps::{DueStep, StepWatch};
 
 const RECORDING: &str = "recording a deployment";
 

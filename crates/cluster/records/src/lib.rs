@@ -65,7 +65,7 @@ use std::time::Duration;
 pub use claims::ClaimOutcome;
 pub use commit::CommitSummary;
 pub use copies::CopyWatch;
-pub use deployments::DEPLOYMENT_KINDS;
+pub use deployments::{DEPLOYMENT_KINDS, DueStep, StepWatch};
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd_access::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,

@@ -55,8 +55,12 @@ struct Made {
 }
 
 impl Volumes {
-    /// Makes a backup, and records the result. Returns it for people.
-    pub(crate) async fn back_up(&self, subject: &Subject, progress: &Progress) -> Result<String> {
+    /// Makes a backup, and records the result. Returns its ID, and a text for people.
+    pub(crate) async fn back_up(
+        &self,
+        subject: &Subject,
+        progress: &Progress,
+    ) -> Result<(String, String)> {
         let requests = self
             .take_turn(subject.names().map(Lock::Request).collect(), progress)
             .await;
@@ -98,14 +102,15 @@ impl Volumes {
             is_new_day
         };
         let is_new_day = self.update_backup_record(unit, Some(event), note).await?;
-        let (volumes, unit, text) = (self.clone(), unit.clone(), made.text.clone());
+        let (volumes, unit) = (self.clone(), unit.clone());
+        let result = (made.backup.id.clone(), made.text.clone());
         tokio::spawn(async move {
             if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
                 tracing::warn!(%unit, %error, "cannot thin out backups");
             }
             drop(requests);
         });
-        Ok(text)
+        Ok(result)
     }
 
     async fn take_turn(&self, locks: Vec<Lock>, progress: &Progress) -> Vec<OwnedMutexGuard<()>> {

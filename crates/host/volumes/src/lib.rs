@@ -19,11 +19,13 @@
 //! | `backup` | makes, finds, verifies, restores and deletes backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |
 //! | `adopt` | continues with a state that the machine has |
+//! | `deployments` | makes and restores the backups that deployments ask for |
 //! | `sessions` | both ends of a session in fleetd |
 //! | `launch`, `task` | starts a task; what it does |
 
 mod adopt;
 mod backup;
+mod deployments;
 mod files;
 mod images;
 mod inventory;

@@ -148,6 +148,7 @@ impl Volumes {
             never = self.keep_inventory() => never,
             never = self.keep_up() => never,
             never = self.back_up_on_time() => never,
+            never = self.serve_deployments() => never,
             result = self.forward_sessions() => result?,
         };
         match never {}

@@ -97,7 +97,7 @@ impl Volumes {
         );
         match action {
             VolumeAction::Backup { unit } => {
-                self.back_up(&self.subject(&unit).await?, progress).await
+                Ok(self.back_up(&self.subject(&unit).await?, progress).await?.1)
             }
             VolumeAction::ListBackups { unit } if unit.is_empty() => {
                 self.list_latest_backups(progress).await
@@ -119,8 +119,14 @@ impl Volumes {
             }
             VolumeAction::Restore { unit, backup, from } => {
                 let from = if from.is_empty() { &unit } else { &from };
-                self.restore(&unit.parse()?, &from.parse()?, &backup, progress)
-                    .await
+                self.restore(
+                    &unit.parse()?,
+                    &from.parse()?,
+                    &backup,
+                    async { Ok(()) },
+                    progress,
+                )
+                .await
             }
             VolumeAction::Adopt {
                 unit,
@@ -139,7 +145,7 @@ impl Volumes {
         }
     }
 
-    async fn subject(&self, unit: &str) -> Result<Subject> {
+    pub(crate) async fn subject(&self, unit: &str) -> Result<Subject> {
         let unit = UnitName::parse(unit)?;
         let units = self
             .registry

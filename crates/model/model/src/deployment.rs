@@ -7,10 +7,12 @@
 //! |---|---|
 //! | `set` | the record of a set: its latest deployments, and how far they are |
 //! | `content` | what a deployment consists of, and the records that hold it |
+//! | `data` | the backups and restores before its services change |
 //! | `progress` | how far each unit of a deployment is |
 //! | `step` | what the leader writes |
 
 mod content;
+mod data;
 pub(crate) mod names;
 mod progress;
 mod set;
@@ -20,6 +22,7 @@ pub use content::{
     Action, Before, Content, CredentialAction, DeployedCredential, DeployedUnit, Group, PartId,
     Parts,
 };
+pub use data::{BackupPolicy, DataStep, DataTask, StepOutcome, UnitBackup};
 pub use names::UnknownName;
 pub use progress::Progress;
 pub use set::{

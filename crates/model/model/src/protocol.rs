@@ -9,6 +9,7 @@
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
+//! | 5 | 1.4.0 | backups and restores as steps of deployments |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -30,7 +31,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: OPERATIONS,
+        latest: DATA_STEPS,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.
@@ -131,6 +132,10 @@ pub const NAMESPACES: u32 = 4;
 
 /// The protocol that has added `MinReady=`. An earlier leader would not place such a unit.
 pub const MIN_READY: u32 = 4;
+
+/// The protocol that has added the [steps](crate::deployment::DataStep) of deployments. An earlier
+/// leader would skip them.
+pub const DATA_STEPS: u32 = 5;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -34,6 +34,12 @@ pub enum PlanError {
         /// One of its units.
         example: UnitName,
     },
+    /// The deployment in progress has stopped the set, and replaces its data.
+    #[error(
+        "deployment {0} is restoring the data of the set; \"fleetctl undo --set\" with --with-data \
+         waits for it"
+    )]
+    Restoring(u64),
     /// Units wait for each other.
     #[error(transparent)]
     Circle(#[from] Circle),

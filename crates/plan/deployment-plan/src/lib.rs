@@ -8,6 +8,7 @@
 //! | `request` | what a client asks for, including the return to an earlier deployment |
 //! | `plan`, `compare`, `error` | what a request changes in the cluster, or why it is refused |
 //! | `unfinished` | what a request takes over from the deployment that it replaces |
+//! | `data` | which backups a deployment makes first, or returns to |
 //! | `jobs` | which version of a job is due, such as a migration |
 //! | `order`, `graph` | which services change in which order, and which are rolled back together |
 //! | `predecessors` | which pruned services must stop before a renamed one starts |
@@ -15,6 +16,7 @@
 //! The crate has no clock, no randomness and no I/O.
 
 mod compare;
+mod data;
 mod error;
 mod graph;
 mod jobs;

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use unitfile::{Hash, UnitName};
 
 use crate::compare::{check_set, compare, skipped_units};
+use crate::data::{check_replacement, due_backups, start_after_restore, steps};
 use crate::error::PlanError;
 use crate::order::{circles, form_groups};
 use crate::predecessors::mark_predecessors;
 use crate::request::{Files, Request};
 use crate::unfinished::continued;
-use model::deployment::{Content, CredentialAction, Deployment, Phase, SetRecord, VariableNames};
+use model::deployment::{
+    BackupPolicy, Content, CredentialAction, Deployment, Phase, SetRecord, VariableNames,
+};
 use model::limits::{self, LimitExceeded};
 use model::{Cluster, UnknownFields};
 
@@ -33,6 +36,8 @@ pub struct Plan {
     pub variables: VariableNames,
     /// The units that stay as they are, and that systemd has skipped.
     pub skipped: Vec<UnitName>,
+    /// The units that need a backup first.
+    pub backups: Vec<UnitName>,
 }
 
 /// What becomes of a request.
@@ -74,7 +79,8 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         }
         latest => {
             let latest = latest.as_ref().map(|(latest, content)| (*latest, content));
-            if let Some(error) = check_set(cluster, request) {
+            let restoring = latest.and_then(|(it, _)| check_replacement(it, request));
+            if let Some(error) = check_set(cluster, request).or(restoring) {
                 return Err(vec![error]);
             }
             let content = match latest.filter(|it| it.0.phase.is_active() && !request.prune) {
@@ -93,11 +99,15 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
             (effect, content)
         }
     };
+    let files = files_of(&content, &files, cluster);
+    let backups = due_backups(cluster, &content, &files);
+    deployment.steps = steps(cluster, request, &backups);
     Ok(Plan {
         set: Arc::clone(&request.set),
         effect,
         deployment,
-        files: files_of(&content, &files, cluster),
+        files,
+        backups: backups.into_iter().map(|it| it.unit).collect(),
         variables,
         skipped: skipped_units(cluster, request, &content),
         content,
@@ -159,8 +169,13 @@ fn new_content(
         return Err(errors);
     }
     let files = files_of(&content, files, cluster);
-    form_groups(&mut content, &files, request.atomic);
-    mark_predecessors(&mut content, &files, cluster);
+    if request.restores.is_empty() {
+        form_groups(&mut content, &files, request.atomic);
+        mark_predecessors(&mut content, &files, cluster);
+    } else {
+        start_after_restore(&mut content, &files, cluster, latest);
+        form_groups(&mut content, &files, false);
+    }
     Ok(content)
 }
 
@@ -190,6 +205,7 @@ fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployme
         phase: Phase::Preparing,
         ended: 0,
         failures: Vec::new(),
+        steps: Vec::new(),
         groups: Vec::new(),
         displaced: BTreeMap::new(),
         unknown_fields: UnknownFields::default(),
@@ -201,6 +217,12 @@ fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
     let mut text = format!("{} {}\n", request.prune, request.atomic);
     if request.canary {
         text += "canary\n";
+    }
+    if request.backups == BackupPolicy::Skip {
+        text += "no backup\n";
+    }
+    for backup in &request.restores {
+        let _ = writeln!(text, "restore {}", backup.id);
     }
     for (unit, (name, hash)) in request.units.values().zip(hashes) {
         let state = unit.state.map_or("", |state| state.as_str());

@@ -9,9 +9,10 @@ use unitfile::{Hash, UnitFile, UnitName};
 use crate::jobs::is_due;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::deployment::{
-    Action, CredentialAction, DeployedCredential, Deployment, Phase, SetRecord, VariableNames,
+    Action, BackupPolicy, CredentialAction, DeployedCredential, Deployment, Phase, SetRecord,
+    UnitBackup, VariableNames,
 };
-use model::{Cluster, DesiredState, Kind};
+use model::{Cluster, DesiredState, Kind, MachineId};
 
 /// Unit files by hash.
 pub(crate) type Files = BTreeMap<Hash, Arc<UnitFile>>;
@@ -46,6 +47,10 @@ pub struct Request {
     pub origin: Origin,
     /// The earlier deployment to which the request returns.
     pub undoes: Option<u64>,
+    /// What becomes of the backups of `VolumeBackup=deployment`.
+    pub backups: BackupPolicy,
+    /// The backups that an undo returns to.
+    pub restores: Vec<UnitBackup>,
 }
 
 /// A unit as the cluster is to have it.
@@ -75,6 +80,9 @@ pub struct Origin {
     pub directory: String,
 }
 
+const BY_HAND: &str = "To use another backup, stop the units, run \"fleetctl volume restore\", and undo \
+                       without --with-data";
+
 /// Why a set cannot return to an earlier deployment.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UndoError {
@@ -96,6 +104,27 @@ pub enum UndoError {
     /// The records have lost a part of the deployment.
     #[error("the cluster's store has lost a part of deployment {0}; apply its directory again")]
     Incomplete(u64),
+    /// No deployment has changed a unit after the one to return to.
+    #[error("no deployment has changed the set since deployment {0}")]
+    NothingSince(u64),
+    /// The first deployment to take back has made no backup.
+    #[error(
+        "no backup was made before deployment {0}; VolumeBackup=deployment makes one when its unit or a \
+         job changes. {BY_HAND}"
+    )]
+    NoBackup(u64),
+    /// The first deployment to take back has made no backup of this unit.
+    #[error("no backup of {1} was made before deployment {0}. {BY_HAND}")]
+    NoBackupOf(u64, UnitName),
+    /// The backup of this unit is a dump.
+    #[error(
+        "the backup of {0} is the output of VolumeDump=, which only its program can load; fetch it with \
+         \"fleetctl volume restore --to\""
+    )]
+    Dump(UnitName),
+    /// This machine would not restore the data.
+    #[error("--with-data needs fleetd 1.4.0 on all machines; upgrade machine {} first", .0.short())]
+    EarlierRelease(MachineId),
 }
 
 impl Request {

@@ -21,6 +21,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `run` | the phases, and the outcome |
+//! | `data` | when the set has stopped for a restore, and when a backup or a restore has failed |
 //! | `layout` | which units belong to a group, and which are loaded in advance |
 //! | `forward` | when a group begins, and when it has succeeded |
 //! | `canary` | what changes before a pause, and how it continues |
@@ -34,6 +35,7 @@
 mod canary;
 mod converge;
 mod credentials;
+mod data;
 mod forward;
 mod handover;
 mod layout;

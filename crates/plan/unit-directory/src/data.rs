@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deployment_plan::Request;
 use model::deployment::{Action, Content};
 use model::files::{self, words};
 use model::volume::{self, DATA_DIRECTORY, VolumeName};
@@ -17,39 +18,25 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
     cluster.units.get(unit)?.requirements.as_deref()
 }
 
-/// The units whose data must be backed up first: they change, or a job of the deployment runs.
-pub(crate) fn units_to_back_up(
-    desired: &Desired,
-    content: &Content,
-    cluster: &Cluster,
-) -> Vec<String> {
-    let requirements =
-        |unit: &UnitName| Some(Requirements::from_unit_file(unit, &desired.get(unit)?.file));
-    let changing = content
-        .units
-        .iter()
-        .filter(|it| it.action != Action::Unchanged);
-    let changing = BTreeSet::from_iter(changing.map(|it| &it.name));
-    let runs_job = changing
-        .iter()
-        .any(|it| requirements(it).is_some_and(|it| it.is_job));
-    let has_data = |unit: &UnitName| {
-        let volumes = present(cluster, unit).and_then(Requirements::managed_volumes);
-        volumes.is_some_and(|it| {
-            it.names
-                .iter()
-                .all(|name| cluster.volumes.managed(name).is_some())
-        })
+/// Names the data that an undo leaves as it is, although its programs return.
+pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<String> {
+    if request.restores.is_empty() {
+        let has_backup = request.clone().with_data(cluster).is_ok();
+        let note = "The data stays as it is; --with-data also returns it to the backup before the undone deployment";
+        return Vec::from_iter(has_backup.then(|| note.to_owned()));
+    }
+    let volumes = |unit: &UnitName| {
+        let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
+        let kept =
+            volumes.filter(|it| it.mode != volume::VolumeMode::Scratch && !unit.is_template());
+        kept.into_iter().flat_map(|it| &it.names)
     };
-    let asks = |unit: &UnitName| {
-        requirements(unit)
-            .and_then(|it| it.volumes)
-            .is_some_and(|it| it.backup_before_deployment)
+    let restored = BTreeSet::from_iter(request.restores.iter().flat_map(|it| volumes(&it.unit)));
+    let all = BTreeSet::from_iter(request.units.keys().flat_map(volumes));
+    let warning = |name| {
+        format!("WARNING: {name} has no backup from before that deployment, and stays as it is")
     };
-    let units = desired
-        .keys()
-        .filter(|it| (runs_job || changing.contains(it)) && has_data(it) && asks(it));
-    units.map(ToString::to_string).collect()
+    all.difference(&restored).map(warning).collect()
 }
 
 /// Warns of data that a move, this deployment or the next one would take from a unit.

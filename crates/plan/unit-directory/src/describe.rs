@@ -83,7 +83,11 @@ impl Description<'_> {
             let replaced = replaced.filter(|_| unit.is_present() && !unit.name.is_template());
             described.units.push(v2::DeploymentUnit {
                 progress: progress(unit).into(),
-                reason: self.reason(unit, replaced.map_or(&[], Vec::as_slice)),
+                reason: if deployment.restores_data() && unit.is_present() {
+                    "returns with the data".to_owned()
+                } else {
+                    self.reason(unit, replaced.map_or(&[], Vec::as_slice))
+                },
                 ..self.unit(unit)
             });
         }

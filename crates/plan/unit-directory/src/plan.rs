@@ -28,7 +28,6 @@ pub struct Plan {
     /// The unit that starts each unit which is only loaded.
     pub started_by: BTreeMap<UnitName, UnitName>,
     warnings: Vec<String>,
-    backups: Vec<String>,
 }
 
 impl Plan {
@@ -51,6 +50,7 @@ impl Plan {
             is_set_given: !options.default_name,
             atomic: options.atomic,
             canary: options.canary,
+            backups: options.backups.unwrap_or_default(),
             variables: options.variables.clone(),
             origin: Origin {
                 message: options.message.clone(),
@@ -101,7 +101,6 @@ impl Plan {
             Vec::from_iter(not_compared(&uncompared)),
         ]
         .concat();
-        plan.backups = data::units_to_back_up(&desired, &plan.deployment.content, cluster);
         let activated = desired.into_values();
         let activated = activated.filter_map(|unit| Some((unit.name, unit.started_by?)));
         plan.started_by = activated.collect();
@@ -129,6 +128,7 @@ impl Plan {
             .map(|it| format!("WARNING: deployment {} has not succeeded", it.number));
         let warnings = unproved.into_iter();
         let warnings = warnings.chain(credentials.returning_values(&request));
+        let warnings = warnings.chain(data::undo_warnings(&request, cluster));
         Ok(Plan {
             warnings: warnings.collect(),
             ..Plan::new(request, cluster, credentials)?
@@ -146,7 +146,6 @@ impl Plan {
             deployment: deployment_plan::plan(cluster, &request).map_err(Refusal::of_all)?,
             started_by: BTreeMap::new(),
             warnings: Vec::new(),
-            backups: Vec::new(),
         })
     }
 
@@ -176,7 +175,7 @@ impl Plan {
             changes: plan.has_changes(),
             joined: matches!(plan.effect, Effect::Join(_)),
             warnings: self.warnings.clone(),
-            backups: self.backups.clone(),
+            backups: plan.backups.iter().map(ToString::to_string).collect(),
             skipped: plan.skipped.iter().map(ToString::to_string).collect(),
         }
     }

@@ -64,6 +64,7 @@ pub(crate) struct Fields {
     sticky: bool,
     /// Whether an undo keeps the present values of credentials.
     keep_credentials: bool,
+    with_data: bool,
 }
 
 impl Fields {

@@ -1,5 +1,6 @@
 //! Volumes under faults, with other programs, and beside other features.
 
+mod migration;
 mod power_cuts;
 mod virtual_machine;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use api_types::v2::ApplyRequest;
+use api_types::v2::{ApplyRequest, Plan};
 use clap::Args;
 use client::Client;
 use local_units::check::check;
@@ -12,6 +12,7 @@ use local_units::files::DirectoryFiles;
 use local_units::quadlets::{Pulls, Quadlets};
 use local_units::source_files::read_source_files;
 use local_units::variables::{UsedVariables, VariableOptions, remembered_variables};
+use model::deployment::BackupPolicy;
 use model::limits;
 use model::requirements::VOLUME_BACKUP;
 use terminal::output;
@@ -132,13 +133,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         keep_credentials: options.keep_credentials,
         atomic: options.atomic,
         canary: options.canary,
+        backups: None,
         default_name: options.set.is_none(),
         message: options.message.clone().unwrap_or_default(),
         commit: deployment::commit(path),
         directory: full_path(path).unwrap_or_default(),
         variables: variables.names,
     };
-    let result = send(client, &set, &request, options).await;
+    let result = send(client, &set, request, options).await;
     result.map_err(|error| match error.downcast::<Refusal>() {
         Ok(refusal) => {
             output::eprint(&refusal.to_string());
@@ -205,24 +207,42 @@ async fn check_variables(
 async fn send(
     client: &Client,
     set: &str,
-    request: &ApplyRequest,
+    mut request: ApplyRequest,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
     if options.dry_run {
-        let plan = deployment::preview(client, set, request).await?;
+        let plan = deployment::preview(client, set, &request).await?;
         return deployment::report_dry_run(client, &plan).await;
     }
     let mut texts = request.files.iter().flat_map(|it| &it.text);
-    if !options.no_backup && texts.any(|it| it.contains(VOLUME_BACKUP)) {
-        for unit in deployment::preview(client, set, request).await?.backups {
-            let saved = volumes::back_up(client, &unit).await;
-            output::eprint(
-                &saved.context("Nothing was changed; --no-backup deploys without a backup")?,
-            );
-        }
+    if texts.any(|it| it.contains(VOLUME_BACKUP)) {
+        let plan = deployment::preview(client, set, &request).await?;
+        request.backups = arrange_backups(client, &plan, options).await?;
     }
-    let succeeded = deployment::apply(client, set, request, &options.blocking).await?;
+    let succeeded = deployment::apply(client, set, &request, &options.blocking).await?;
     Ok(exit_code(succeeded))
+}
+
+/// Returns what to ask of a cluster that makes the backups itself. Makes them for an earlier release.
+async fn arrange_backups(
+    client: &Client,
+    plan: &Plan,
+    options: &Options,
+) -> anyhow::Result<Option<BackupPolicy>> {
+    if !plan.deployment.steps.is_empty() {
+        return Ok(Some(if options.no_backup {
+            BackupPolicy::Skip
+        } else {
+            BackupPolicy::Require
+        }));
+    }
+    for unit in plan.backups.iter().filter(|_| !options.no_backup) {
+        let saved = volumes::back_up(client, unit).await;
+        output::eprint(
+            &saved.context("Nothing was changed; --no-backup deploys without a backup")?,
+        );
+    }
+    Ok(None)
 }
 
 fn not_applied(directory: &Path) -> anyhow::Error {

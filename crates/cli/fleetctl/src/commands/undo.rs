@@ -35,6 +35,9 @@ pub(crate) struct Options {
     /// Show what would change in the set, and change nothing
     #[arg(long, conflicts_with = "unit")]
     dry_run: bool,
+    /// Stop the set, and also return its volumes to the backups from before the undone deployment
+    #[arg(long, conflicts_with = "unit")]
+    with_data: bool,
     /// Keep the present values of all credentials, such as a password that was changed since
     #[arg(long)]
     keep_credentials: bool,
@@ -47,6 +50,10 @@ const HELP: &str = "\
 With --set, the unit files, credentials and numbers of instances return together, as the next
 deployment. By default, that is the last deployment that succeeded before the present one.
 
+--with-data takes back a migration. All units of the set stop, the backups of
+VolumeBackup=deployment are restored, and the earlier programs start. The replaced data is set aside.
+Nothing changes if such a backup is missing.
+
 With a unit, or a template for all its instances, running units are updated one after the other, as
 with `fleetctl start --replace`. A second `undo` returns to the state before the first one.
 
@@ -56,6 +63,7 @@ unless --to says so. \"fleetctl history\" lists the numbers and versions.
 Examples:
   fleetctl undo --set shop
   fleetctl undo --set shop --to 9
+  fleetctl undo --set shop --with-data
   fleetctl undo hello.service --to 3fa2b1c
   fleetctl undo web@                           all instances of web@.service";
 
@@ -76,8 +84,15 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         message: options.message.clone().unwrap_or_default(),
         keep_credentials: options.keep_credentials,
         dry_run: options.dry_run,
+        with_data: options.with_data,
     };
     let plan = client.undo_set(set, &request).await;
+    if plan
+        .as_ref()
+        .is_err_and(|it| it.to_string().contains("unknown field `withData`"))
+    {
+        anyhow::bail!("Unable to undo {set}: --with-data needs fleetd 1.4.0 on all machines");
+    }
     let plan = plan.with_context(|| format!("Unable to undo {set}"))?;
     if let Some(number) = plan
         .deployment

@@ -19,12 +19,19 @@ use crate::task::{Report, ResticTask, Snapshot};
 use crate::{Volumes, unix_time};
 
 impl Volumes {
-    /// Gives `unit` a backup of the unit `from`.
+    /// Checks that a backup is within reach, and returns it for people.
+    pub(crate) async fn find_backup(&self, unit: &UnitName, id: &str) -> Result<String> {
+        let catalog = self.catalog(unit, &Progress::default()).await?;
+        Ok(describe(catalog.select(id)?.0))
+    }
+
+    /// Gives `unit` a backup of the unit `from`. `is_wanted` has the last word, after the fetch.
     pub(crate) async fn restore(
         &self,
         unit: &UnitName,
         from: &UnitName,
         id: &str,
+        is_wanted: impl Future<Output = Result<()>>,
         progress: &Progress,
     ) -> Result<String> {
         let _backups = self
@@ -69,6 +76,7 @@ impl Volumes {
             };
             self.update_backup_record(unit, None, note).await?;
         }
+        is_wanted.await?;
         self.claim(&subject, &sources, progress).await?;
         Ok(text)
     }

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
 use model::DesiredState;
-use model::deployment::{self, Action, CredentialAction, Phase, Progress, VariableNames};
+use model::deployment::{
+    self, Action, BackupPolicy, CredentialAction, DataStep, Phase, Progress, VariableNames,
+};
 
 /// The content of a directory, which becomes the next deployment of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +37,9 @@ pub struct ApplyRequest {
     /// Whether to pause when one instance of each changed template runs the new version.
     #[serde(skip_serializing_if = "Not::not")]
     pub canary: bool,
+    /// What becomes of the backups of `VolumeBackup=deployment`; by default, they are attempted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupPolicy>,
     /// Whether the name of the set is only that of the directory. The request is then refused if the
     /// set has units, and the directory has none of them.
     #[serde(skip_serializing_if = "Not::not")]
@@ -83,6 +88,9 @@ pub struct UndoRequest {
     /// Whether the credentials keep their present values.
     #[serde(skip_serializing_if = "Not::not")]
     pub keep_credentials: bool,
+    /// Whether the volumes return too, to the backups from before the undone deployment.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub with_data: bool,
     /// Whether to plan only.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
@@ -115,7 +123,8 @@ pub struct Plan {
     /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
-    /// The units whose volumes a client backs up first (`VolumeBackup=deployment`).
+    /// The units that need a backup first (`VolumeBackup=deployment`). The client makes these backups
+    /// if the deployment has no steps: some machine has an earlier release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<String>,
 }
@@ -173,6 +182,9 @@ pub struct Deployment {
     /// The earlier deployment to which this one returns.
     #[serde(rename = "returnsTo", skip_serializing_if = "Option::is_none")]
     pub returns_to: Option<u64>,
+    /// The backups and restores before its services change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<DataStep>,
     /// The first failure of each service that has failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<RolloutFailure>,
@@ -300,6 +312,7 @@ impl Deployment {
             atomic: deployment.atomic,
             canary: deployment.canary,
             returns_to: deployment.undoes,
+            steps: deployment.steps.clone(),
             failures: deployment.failures.iter().map(Into::into).collect(),
             ..Deployment::default()
         }
@@ -309,6 +322,11 @@ impl Deployment {
     pub fn has_ended(&self) -> bool {
         let state = self.state.known();
         state.map_or(self.ended > 0, |state| !state.is_active())
+    }
+
+    /// Whether the deployment returns data together with the programs.
+    pub fn restores_data(&self) -> bool {
+        self.steps.iter().any(DataStep::is_restore)
     }
 
     /// Whether the deployment waits for a promotion.
@@ -331,9 +349,14 @@ impl Deployment {
 
     /// The message, or else what the deployment returns to.
     pub fn description(&self) -> String {
+        let data = if self.restores_data() {
+            " with data"
+        } else {
+            ""
+        };
         match self.returns_to {
-            Some(number) if self.message.is_empty() => format!("undo to {number}"),
-            Some(number) => format!("undo to {number}: {}", self.message),
+            Some(number) if self.message.is_empty() => format!("undo to {number}{data}"),
+            Some(number) => format!("undo to {number}{data}: {}", self.message),
             None => self.message.clone(),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
+use super::DataStep;
 use crate::encoding::{is_default, shared};
 use crate::{UnknownFields, limits};
 
@@ -14,6 +15,9 @@ pub type Failure = crate::rollout::RolloutFailure;
 
 /// How many failures a deployment records.
 pub const MAX_FAILURES: usize = 20;
+
+/// How many steps the earlier deployments of a set keep together, because a record's size is limited.
+const MAX_KEPT_STEPS: usize = 1_000;
 
 /// The record `set/<set>`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,9 @@ pub struct Deployment {
     /// The first [`MAX_FAILURES`] failures.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failures: Vec<Failure>,
+    /// What happens to data while it is preparing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub steps: Vec<DataStep>,
     /// How far each [`Group`](super::Group) is. Empty before the leader has begun, and for all but
     /// the two latest deployments.
     #[serde(with = "letters", default, skip_serializing_if = "is_default")]
@@ -141,7 +148,7 @@ pub struct Deployment {
 /// How far a deployment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// New units that others need on their machines are being loaded.
+    /// Data is being backed up or restored, or new units that others need are being loaded.
     Preparing,
     /// The services change, or are withdrawn.
     Running,
@@ -215,7 +222,12 @@ impl SetRecord {
         {
             (previous.phase, previous.ended) = (Phase::Replaced, deployment.time);
         }
+        let mut steps = 0;
         for earlier in self.deployments.iter_mut().skip(1) {
+            steps += earlier.steps.len();
+            if steps > MAX_KEPT_STEPS {
+                earlier.steps.clear();
+            }
             earlier.groups.clear();
             earlier.displaced.clear();
         }

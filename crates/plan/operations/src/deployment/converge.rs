@@ -174,7 +174,7 @@ impl<'a> Run<'a, '_> {
     }
 
     /// Gives a unit a record. Returns whether it has that already.
-    fn update(&mut self, unit: &Unit, record: UnitRecord) -> bool {
+    pub(super) fn update(&mut self, unit: &Unit, record: UnitRecord) -> bool {
         let is_current = record == UnitRecord::from(unit);
         if !is_current {
             self.write_unit(unit, Some(record));
@@ -219,7 +219,7 @@ impl<'a> Run<'a, '_> {
         self.cluster.files.get(&hash).map(|record| &*record.file)
     }
 
-    fn version(&self, hash: Hash) -> Version {
+    pub(super) fn version(&self, hash: Hash) -> Version {
         Version {
             hash,
             time: self.deployment.time,

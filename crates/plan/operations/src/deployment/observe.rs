@@ -15,6 +15,9 @@ use scheduler::{Explainer, PlanContext};
 /// How long a unit may be pending until it fails its deployment.
 const PENDING_LIMIT: Duration = Duration::from_secs(5);
 
+/// How long a backup or a restore waits until its volume has a holder again.
+const HOLDER_LIMIT: Duration = Duration::from_secs(30);
+
 /// How long units have been in their present condition. A new leader starts counting again.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
@@ -31,6 +34,7 @@ enum Wait {
     Machine,
     EndOfJob,
     Gate,
+    Holder,
 }
 
 /// The result of a version that a unit got without a rollout.
@@ -214,6 +218,11 @@ impl<'c> Observer<'c> {
     /// Whether the stop of a unit has waited at the gate for as long as it may.
     pub(super) fn has_waited_at_gate(&mut self, unit: &UnitName, wait: &gate::Wait) -> bool {
         self.has_waited(unit, Wait::Gate, wait.limit())
+    }
+
+    /// Whether the volumes of a unit have been without a holder for longer than a failover takes.
+    pub(super) fn has_waited_for_holder(&mut self, unit: &UnitName) -> bool {
+        self.has_waited(unit, Wait::Holder, HOLDER_LIMIT)
     }
 
     /// The states of a unit on the machines that are not lost.

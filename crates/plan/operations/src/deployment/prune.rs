@@ -73,6 +73,7 @@ impl Run<'_, '_> {
             }
             let version = (name.clone(), Some(credential.version.clone()));
             let is_withdrawn = (has_failed && self.deployment.atomic)
+                || !self.deployment.has_reached_units()
                 || (planned.contains(&version) && !present.contains(&version));
             if is_withdrawn {
                 credential.action = CredentialAction::Delete;

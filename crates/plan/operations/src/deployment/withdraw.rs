@@ -159,7 +159,7 @@ impl<'a> Run<'a, '_> {
         is_complete
     }
 
-    fn withdraw_rollout(&mut self, service: &UnitName, rollout: &Rollout) {
+    pub(super) fn withdraw_rollout(&mut self, service: &UnitName, rollout: &Rollout) {
         let failure = self.deployment.failures.first().cloned();
         self.write(|| Write::Rollout {
             service: service.clone(),

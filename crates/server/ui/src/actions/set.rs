@@ -42,6 +42,11 @@ pub(crate) async fn propose(
             .map(|it| it.number);
         visit.client.diff_deployments(&set, latest, Some(to)).await
     })?;
+    let with_data = UndoRequest {
+        with_data: true,
+        ..request
+    };
+    let has_backups = visit.client.undo_set(&set, &with_data).await.is_ok();
     let consequences = html! {
         p { "Unit files, credentials and numbers of instances return to this deployment:" }
         (sets::summary(&earlier, visit.now))
@@ -49,6 +54,9 @@ pub(crate) async fn propose(
         @for warning in &plan.warnings { p { (warning) } }
         @if !changes.credentials.is_empty() || !plan.warnings.is_empty() {
             label.check { input type="checkbox" name="keep_credentials" value="true"; "Keep the present credentials" }
+        }
+        @if has_backups {
+            label.check { input type="checkbox" name="with_data" value="true"; "Stop all units, and return the data too; later writes are set aside" }
         }
         input type="hidden" name="to" value=(to);
     };
@@ -77,6 +85,7 @@ pub(crate) async fn perform(
     let request = UndoRequest {
         to: Some(to),
         keep_credentials: fields.keep_credentials,
+        with_data: fields.with_data,
         ..UndoRequest::default()
     };
     visit.client.undo_set(&set, &request).await?;

@@ -87,6 +87,10 @@ pub(crate) fn link(deployment: &Deployment) -> Markup {
 
 /// Says who has requested a deployment, and why it has failed.
 pub(crate) fn summary(deployment: &Deployment, now: u64) -> Markup {
+    let open_step = deployment
+        .steps
+        .iter()
+        .find(|it| !it.has_passed() && !deployment.has_ended());
     html! {
         (badge(deployment)) " " (link(deployment))
         @if !deployment.author.is_empty() { " by " (deployment.author) }
@@ -94,6 +98,10 @@ pub(crate) fn summary(deployment: &Deployment, now: u64) -> Markup {
         p.reason { (excerpt(&deployment.description())) }
         @if let Some(failure) = deployment.failures.first() {
             p.reason { (unit_link(&failure.unit)) ": " (excerpt(&failure.reason)) }
+        } @else {
+            @for step in deployment.steps.iter().filter(|it| it.has_passed() && it.task.backup().is_some()).chain(open_step) {
+                p.reason { (excerpt(&step.describe())) }
+            }
         }
     }
 }

@@ -8,6 +8,8 @@
 //! - `set-credential NAME VERSION` does what `fleetctl credential set` does,
 //! - `stop UNIT`, `scale TEMPLATE COUNT` and `restart JOB` do what these commands do,
 //! - `backup` keeps the records, `restore` returns to them, and `import` writes those of the orphans,
+//! - `undo --with-data [NUMBER]` also restores; `step` lets the holder of a volume finish the due step,
+//!   and `step PROBLEM` fails it; `apply --no-backup` has no steps,
 //! - `run` plans until nothing changes, `run SECONDS` for this time,
 //! - `units` prints the units and the latest credentials, `history` the deployments.
 //!
@@ -24,7 +26,9 @@ use std::time::Duration;
 
 use deployment_plan::{Effect, Origin, Plan, Request};
 use model::RecordChange;
-use model::deployment::{self, Action, Refused, VariableNames};
+use model::deployment::{
+    self, Action, BackupPolicy, DataTask, Refused, StepOutcome, VariableNames,
+};
 
 use backup::Backup;
 use directory::Directory;
@@ -49,7 +53,9 @@ impl TestDeployments {
             ["credential", name, version] => self.directory.write_credential(name, version),
             ["set-credential", name, version] => self.world.set_credential(name, version),
             ["apply", flags @ ..] => return self.apply(flags),
-            ["undo", to @ ..] => return self.undo(to.first().map(|it| it.parse().unwrap())),
+            ["undo", "--with-data", to @ ..] => return self.undo(to, true),
+            ["undo", to @ ..] => return self.undo(to, false),
+            ["step", problem @ ..] => return self.step(&problem.join(" ")),
             ["stop", name] => self.world.stop(name),
             ["scale", template, count] => self.world.scale(template, count.parse().unwrap()),
             ["restart", job] => self.world.restart(job),
@@ -108,15 +114,29 @@ impl TestDeployments {
             is_set_given: true,
             atomic: flags.contains(&"--atomic"),
             canary: flags.contains(&"--canary"),
+            backups: if flags.contains(&"--no-backup") {
+                BackupPolicy::Skip
+            } else {
+                BackupPolicy::Require
+            },
             origin: self.origin(),
             ..Request::default()
         };
         self.send(&request)
     }
 
-    fn undo(&mut self, to: Option<u64>) -> String {
+    fn undo(&mut self, to: &[&str], with_data: bool) -> String {
+        let to = to.first().map(|it| it.parse().unwrap());
         let origin = self.origin();
-        match Request::undo(self.world.cluster(), SET, to, &[], origin) {
+        let cluster = self.world.cluster();
+        let request = Request::undo(cluster, SET, to, &[], origin);
+        match request.and_then(|it| {
+            if with_data {
+                it.with_data(cluster)
+            } else {
+                Ok(it)
+            }
+        }) {
             Ok(request) => format!(
                 "undo to {}: {}",
                 request.undoes.unwrap(),
@@ -124,6 +144,27 @@ impl TestDeployments {
             ),
             Err(error) => format!("refused: {error}\n"),
         }
+    }
+
+    fn step(&mut self, problem: &str) -> String {
+        let mut record = self.world.cluster().sets[SET].clone();
+        let latest = &mut record.deployments[0];
+        let index = latest.due_step().unwrap().0;
+        let step = &mut latest.steps[index];
+        let running = self.world.machines.running();
+        assert!(!step.is_restore() || running.is_empty(), "{running:?}");
+        step.outcome = Some(if problem.is_empty() {
+            if let DataTask::BackUp(backup) | DataTask::AttemptBackup(backup) = &mut step.task {
+                backup.id = format!("before-{}", latest.number);
+            }
+            StepOutcome::Done(step.task.backup().unwrap().id.clone())
+        } else {
+            StepOutcome::Failed(problem.to_owned())
+        });
+        let line = step.describe() + "\n";
+        self.world
+            .apply(RecordChange::Set(SET.into(), Some(record)));
+        line
     }
 
     fn promote(&mut self) {

@@ -216,7 +216,10 @@ impl Submission {
                 } else {
                     Vec::new()
                 };
-                let request = Request::undo(&cluster, &set, undo.to, &kept, origin)?;
+                let mut request = Request::undo(&cluster, &set, undo.to, &kept, origin)?;
+                if undo.with_data {
+                    request = request.with_data(&cluster)?;
+                }
                 check_values_exist(api, &request).await?;
                 worker::decode(move || Plan::undo(request, keeps, &records, &credentials)).await??
             }
@@ -270,7 +273,12 @@ fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
 /// Refuses new versions whose files are not on enough machines.
 async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
     let plan = &planned.plan.deployment;
-    let changed = plan.content.units.iter().filter(|it| it.has_new_version());
+    let restores = plan.deployment.restores_data();
+    let changed = plan
+        .content
+        .units
+        .iter()
+        .filter(|it| it.has_new_version() || (restores && it.is_present()));
     let files = Vec::from_iter(changed.filter_map(|unit| plan.files.get(&unit.hash)));
     let checked = api.require_files(files.iter().map(|file| &***file)).await;
     files

@@ -1,0 +1,107 @@
+//! The steps of deployments that the holders of volumes carry out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use etcd_access::{Error, RangeUpdate, RangeWatch};
+use etcd_client::KeyValue;
+use model::deployment::{DataStep, DataTask, SetRecord};
+
+use crate::Registry;
+
+/// A step that a deployment waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DueStep {
+    set: String,
+    deployment: Arc<str>,
+    index: usize,
+    /// What to do.
+    pub task: DataTask,
+}
+
+impl DueStep {
+    fn of(set: &str, record: &SetRecord) -> Option<DueStep> {
+        let deployment = record.latest()?;
+        let (index, step) = deployment.due_step()?;
+        Some(DueStep {
+            set: set.to_owned(),
+            deployment: Arc::clone(&deployment.id),
+            index,
+            task: step.task.clone(),
+        })
+    }
+
+    fn is_due_in(&self, record: &SetRecord) -> bool {
+        DueStep::of(&self.set, record).as_ref() == Some(self)
+    }
+}
+
+/// The due steps of all sets, as of the last [`changed`](StepWatch::changed).
+pub struct StepWatch {
+    registry: Registry,
+    sets: RangeWatch,
+    /// By the key of the set's record.
+    steps: BTreeMap<Vec<u8>, DueStep>,
+}
+
+impl StepWatch {
+    /// Returns the steps.
+    pub fn steps(&self) -> impl Iterator<Item = &DueStep> {
+        self.steps.values()
+    }
+
+    /// Waits for a change of a set. Cancel safe.
+    pub async fn changed(&mut self) {
+        let keyspace = &self.registry.keyspace;
+        let due = |record: &KeyValue| {
+            let set = keyspace.id::<SetRecord>(record.key())?;
+            let step = DueStep::of(&set, &keyspace.decode::<SetRecord>(record)?.into_set())?;
+            Some((record.key().to_vec(), step))
+        };
+        match &self.sets.next().await {
+            RangeUpdate::Snapshot { records, .. } => {
+                self.steps = records.iter().filter_map(due).collect();
+            }
+            RangeUpdate::Changes { changes, .. } => {
+                for change in changes {
+                    self.steps.remove(change.record.key());
+                    if !change.deleted {
+                        self.steps.extend(due(&change.record));
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Registry {
+    /// Watches the steps that deployments wait for.
+    pub fn watch_steps(&self) -> StepWatch {
+        StepWatch {
+            registry: self.clone(),
+            sets: RangeWatch::small(self.etcd.clone(), self.keyspace.range::<SetRecord>()),
+            steps: BTreeMap::new(),
+        }
+    }
+
+    /// Reads whether a deployment still waits for a step. A watch may be behind.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn is_due(&self, step: &DueStep) -> Result<bool, Error> {
+        Ok(step.is_due_in(&self.read_set(&step.set).await?))
+    }
+
+    /// Records what has become of a step, unless its deployment no longer waits for it.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn record_step(&self, due: &DueStep, ended: &DataStep) -> Result<(), Error> {
+        let change = |record: &mut SetRecord| {
+            if due.is_due_in(record) {
+                record.deployments[0].steps[due.index].clone_from(ended);
+            }
+        };
+        self.change_set(&due.set, change).await
+    }
+}

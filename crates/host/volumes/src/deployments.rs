@@ -1,0 +1,100 @@
+//! Makes and restores the backups that deployments ask of the volumes which this machine holds.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use model::deployment::{DataStep, DataTask, StepOutcome, UnitBackup};
+use model::event::MAX_REASON_LENGTH;
+use model::volume::{VolumeRecord, VolumeRecords};
+use records::DueStep;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::Volumes;
+use crate::requests::Progress;
+
+/// The pause before the next attempt to restore a backup, or to record an outcome.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+impl Volumes {
+    /// Only a machine that holds a volume watches the deployments.
+    pub(crate) async fn serve_deployments(&self) -> Infallible {
+        let is_own = |it: &VolumeRecord| it.machine == self.machine && !it.ended;
+        let holds_any = |records: &VolumeRecords| records.all.values().any(is_own);
+        let holds = |it: &UnitBackup| self.record(&it.volume).is_some_and(|it| is_own(&it));
+        let mut records = self.records.subscribe();
+        loop {
+            let _ = records.wait_for(holds_any).await;
+            let (mut watch, mut running) = (self.registry.watch_steps(), Vec::new());
+            while holds_any(&records.borrow_and_update()) {
+                let due = watch
+                    .steps()
+                    .filter(|it| it.task.backup().is_some_and(holds));
+                let due = Vec::from_iter(due.cloned());
+                running.retain(|(step, _)| due.contains(step));
+                for step in due {
+                    if running.iter().all(|(it, _)| *it != step) {
+                        let task = tokio::spawn(self.clone().complete_step(step.clone()));
+                        running.push((step, AbortOnDropHandle::new(task)));
+                    }
+                }
+                tokio::select! {
+                    () = watch.changed() => {}
+                    _ = records.changed() => {}
+                }
+            }
+        }
+    }
+
+    async fn complete_step(self, due: DueStep) {
+        loop {
+            let mut step = DataStep::from(due.task.clone());
+            step.outcome = Some(
+                match Box::pin(self.attempt_step(&due, &mut step.task)).await {
+                    Ok(result) => StepOutcome::Done(result),
+                    Err(error) => StepOutcome::Failed(
+                        format!("{error:#}")
+                            .chars()
+                            .take(MAX_REASON_LENGTH)
+                            .collect(),
+                    ),
+                },
+            );
+            while let Err(error) = self.registry.record_step(&due, &step).await {
+                tracing::warn!(%error, "cannot record a step of a deployment");
+                sleep(RETRY_DELAY).await;
+            }
+            if step.has_passed() || !step.is_restore() {
+                return;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Returns the result for people. The task gets the ID of a new backup.
+    async fn attempt_step(&self, due: &DueStep, task: &mut DataTask) -> Result<String> {
+        let progress = &Progress::default();
+        match task {
+            DataTask::BackUp(backup) | DataTask::AttemptBackup(backup) => {
+                let subject = self.subject(backup.unit.as_str()).await?;
+                let (id, text) = self.back_up(&subject, progress).await?;
+                backup.id = id;
+                Ok(text)
+            }
+            DataTask::Find(UnitBackup { unit, id, .. }) => self.find_backup(unit, id).await,
+            DataTask::Restore(UnitBackup { unit, id, .. }) => {
+                // while this machine was cut off, another one may have finished the step
+                let is_wanted = async {
+                    ensure!(
+                        self.registry.is_due(due).await?,
+                        "the deployment has gone on"
+                    );
+                    Ok(())
+                };
+                self.restore(unit, unit, id, is_wanted, progress).await
+            }
+            DataTask::Stop | DataTask::Load | DataTask::Unknown => bail!("no task of a holder"),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Which backups a deployment makes first, and which ones an undo with data returns to.
+
+use model::deployment::{
+    Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, Phase,
+    UnitBackup,
+};
+use model::protocol::DATA_STEPS;
+use model::{Cluster, DesiredState, Kind, Requirements};
+
+use crate::request::Files;
+use crate::{PlanError, Request, UndoError};
+
+/// The backups of `VolumeBackup=deployment`: their units change, or a job of the deployment does.
+pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -> Vec<UnitBackup> {
+    let requirements =
+        |it: &DeployedUnit| Some(Requirements::from_unit_file(&it.name, files.get(&it.hash)?));
+    let backup = |unit: &DeployedUnit| {
+        let present = cluster.units.get(&unit.name)?.requirements.as_ref()?;
+        let names = &present.managed_volumes()?.names;
+        let has_data = names.iter().all(|it| cluster.volumes.managed(it).is_some());
+        let is_wanted = has_data && requirements(unit)?.volumes?.backup_before_deployment;
+        is_wanted.then_some(UnitBackup {
+            unit: unit.name.clone(),
+            volume: names.first()?.clone(),
+            id: String::new(),
+        })
+    };
+    let changes_job = std::cell::LazyCell::new(|| {
+        let changed = content.units.iter().filter(|it| it.action.is_change());
+        changed.filter_map(requirements).any(|it| it.is_job)
+    });
+    let units = content
+        .units
+        .iter()
+        .filter(|it| it.is_present() && !it.name.is_template());
+    units
+        .filter_map(|it| backup(it).filter(|_| it.action.is_change() || *changes_job))
+        .collect()
+}
+
+/// The steps before the services of a deployment change.
+pub(crate) fn steps(cluster: &Cluster, request: &Request, due: &[UnitBackup]) -> Vec<DataStep> {
+    let (due, restores) = (due.iter().cloned(), || request.restores.iter().cloned());
+    let tasks: Vec<DataTask> = match request.backups {
+        _ if !request.restores.is_empty() => restores()
+            .map(DataTask::Find)
+            .chain([DataTask::Stop, DataTask::Load])
+            .chain(restores().map(DataTask::Restore))
+            .collect(),
+        _ if cluster.machine_without(DATA_STEPS).is_some() => Vec::new(),
+        BackupPolicy::Skip => Vec::new(),
+        BackupPolicy::Attempt => due.map(DataTask::AttemptBackup).collect(),
+        BackupPolicy::Require => due.map(DataTask::BackUp).collect(),
+    };
+    tasks.into_iter().map(DataStep::from).collect()
+}
+
+/// Refuses to replace a deployment that has stopped its set for a restore. If the restore keeps
+/// failing, only a plain undo is refused: it would start the old programs on the new data.
+pub(crate) fn check_replacement(latest: &Deployment, request: &Request) -> Option<PlanError> {
+    let (_, step) = latest.due_step().filter(|_| latest.has_reached_units())?;
+    let drops_data = request.undoes == latest.undoes && request.restores.is_empty();
+    let is_replacing = step.is_restore() && step.problem().is_none();
+    (is_replacing || drops_data).then_some(PlanError::Restoring(latest.number))
+}
+
+impl Request {
+    /// Makes an undo also return the data, to the backups before the first deployment that it takes
+    /// back. A later backup may have another schema.
+    ///
+    /// # Errors
+    /// If that deployment lacks a backup, or the cluster cannot restore one.
+    pub fn with_data(mut self, cluster: &Cluster) -> Result<Request, UndoError> {
+        if let Some(machine) = cluster.machine_without(DATA_STEPS) {
+            return Err(UndoError::EarlierRelease(machine.id.clone()));
+        }
+        let (Some(set), Some(target)) = (cluster.sets.get(&self.set), self.undoes) else {
+            return Err(UndoError::UnknownSet(self.set));
+        };
+        let latest = set.latest().map_or(0, |it| it.number);
+        let undone = (target + 1..=latest).map(|it| set.get(it).ok_or(UndoError::NotKept(it)));
+        let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
+        undone.retain(|it| it.has_reached_units());
+        let first = undone.first().ok_or(UndoError::NothingSince(target))?;
+        let made = backups_of(first).filter(|it| !it.id.is_empty());
+        self.restores = made
+            .filter(|it| self.units.contains_key(&it.unit))
+            .cloned()
+            .collect();
+        if self.restores.is_empty() {
+            return Err(UndoError::NoBackup(first.number));
+        }
+        for UnitBackup { unit, .. } in undone.iter().flat_map(|it| backups_of(it)) {
+            if self.units.contains_key(unit) && self.restores.iter().all(|it| it.unit != *unit) {
+                return Err(UndoError::NoBackupOf(first.number, unit.clone()));
+            }
+        }
+        for UnitBackup { unit, volume, .. } in &self.restores {
+            let requirements = Requirements::from_unit_file(unit, &self.units[unit].file);
+            let volumes = requirements.managed_volumes();
+            match volumes.filter(|it| it.names.contains(volume)) {
+                Some(it) if it.dump.is_some() => return Err(UndoError::Dump(unit.clone())),
+                Some(_) => {}
+                None => return Err(UndoError::NoBackupOf(first.number, unit.clone())),
+            }
+        }
+        Ok(self)
+    }
+}
+
+fn backups_of(deployment: &Deployment) -> impl Iterator<Item = &UnitBackup> {
+    deployment
+        .steps
+        .iter()
+        .filter_map(|it| it.task.new_backup())
+}
+
+/// Plans the units as the steps of a restore leave them: stopped, and with their earlier files. No
+/// failure can then roll a unit back to the version that the restored data is too old for.
+pub(crate) fn start_after_restore(
+    content: &mut Content,
+    files: &Files,
+    cluster: &Cluster,
+    latest: Option<(&Deployment, &Content)>,
+) {
+    // only that attempt knows which of the instances from `fleetctl scale` it has stopped
+    let attempt = latest.filter(|(it, _)| it.restores_data() && it.phase != Phase::Succeeded);
+    for unit in content.units.iter_mut().filter(|it| it.is_present()) {
+        let Some(present) = cluster.units.get(&unit.name) else {
+            continue;
+        };
+        let earlier = attempt.and_then(|(_, content)| content.unit(unit.name.as_str()));
+        if let Some(earlier) = earlier.filter(|it| it.hash == unit.hash) {
+            unit.state = unit.state.max(earlier.state);
+        }
+        let kind = files.get(&unit.hash).map(|file| Kind::of(&unit.name, file));
+        // the backup has the results of the job
+        if kind == Some(Kind::Job { remains: false }) && !present.is_global(false) {
+            unit.state = unit.state.min(DesiredState::Loaded);
+        }
+        *unit = DeployedUnit {
+            action: match unit.state {
+                DesiredState::Launched => Action::Start,
+                DesiredState::Loaded => Action::Load,
+                DesiredState::Inactive => Action::Change,
+            },
+            before: Some(Before {
+                hash: unit.hash,
+                state: unit.state.min(DesiredState::Loaded),
+                set: present.set.as_deref().unwrap_or_default().to_owned(),
+                down: false,
+            }),
+            outside: unit.outside,
+            ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.state)
+        };
+    }
+}

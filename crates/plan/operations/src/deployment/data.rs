@@ -1,0 +1,105 @@
+//! The steps about data, which come before any service changes.
+
+use model::DesiredState::{Inactive, Launched, Loaded};
+use model::deployment::{DataTask, GroupState, Phase, StepOutcome, UnitBackup};
+use model::protocol::DATA_STEPS;
+use model::rollout::RolloutPhase;
+use model::{Rollout, UnitRecord};
+
+use super::observe::failure;
+use super::run::Run;
+
+impl Run<'_, '_> {
+    /// Advances the first step that has not passed. Returns whether there was none.
+    pub(super) fn pass_data_steps(&mut self) -> bool {
+        let Some((index, step)) = self.deployment.open_step() else {
+            return true;
+        };
+        let (step, done) = (step.clone(), StepOutcome::Done(String::new()));
+        let outcome = match (&step.task, step.task.backup()) {
+            (_, Some(backup)) if self.deployment.due_step().is_none() => {
+                self.record_failure(failure(&backup.unit, step.describe()));
+                self.deployment.groups.fill(GroupState::Skipped);
+                self.deployment.phase = Phase::Running;
+                None
+            }
+            (_, Some(backup)) => {
+                if step.is_restore() {
+                    // another client may start a unit meanwhile
+                    self.stop_all();
+                }
+                self.missing_holder(backup).map(StepOutcome::Failed)
+            }
+            (DataTask::Stop, _) => (self.stop_all() && self.end_rollouts()).then_some(done),
+            (DataTask::Load, _) => self.load_all().then_some(done),
+            _ => None,
+        };
+        self.deployment.steps[index].outcome = outcome.or(step.outcome);
+        false
+    }
+
+    /// Why no machine carries out a step, when a failover has had its time.
+    fn missing_holder(&mut self, UnitBackup { unit, volume, .. }: &UnitBackup) -> Option<String> {
+        let holder = self.cluster.volumes.managed(volume).map(|it| &it.machine);
+        let problem = match holder.map(|id| (id.short(), self.cluster.machines.get(id))) {
+            Some((_, Some(machine))) if machine.protocols.include(DATA_STEPS) => return None,
+            Some((id, Some(_))) => format!("machine {id} needs fleetd 1.4.0"),
+            Some((id, None)) => format!("machine {id} is offline; see \"fleetctl why {unit}\""),
+            None => format!("no machine holds {volume}"),
+        };
+        self.observer.has_waited_for_holder(unit).then_some(problem)
+    }
+
+    /// Returns whether no unit of the deployment runs.
+    fn stop_all(&mut self) -> bool {
+        let mut is_complete = true;
+        for planned in &self.layout.content.units {
+            if let Some(unit) = self.cluster.units.get(&planned.name) {
+                // what a socket or a timer has started stops only when it is unloaded
+                let mut states = self.observer.states(&unit.name);
+                let is_activated = unit.desired != Launched
+                    && states
+                        .any(|(_, it)| it.current_state == Loaded && it.active_state().is_up());
+                let limit = if is_activated { Inactive } else { Loaded };
+                is_complete &= self.set_desired(unit, unit.desired.min(limit));
+            }
+            is_complete &= !self.observer.may_run(&planned.name);
+        }
+        is_complete
+    }
+
+    /// Ends the rollouts of a replaced deployment. Returns whether none can write a version any more.
+    fn end_rollouts(&mut self) -> bool {
+        let mut is_complete = true;
+        let content = &self.layout.content;
+        for (service, rollout) in &self.cluster.rollouts {
+            let mut services = content.units.iter().map(|it| Rollout::service(&it.name));
+            if rollout.is_active_update() && services.any(|it| it == *service) {
+                is_complete = false;
+                if rollout.phase != RolloutPhase::Restoring {
+                    self.withdraw_rollout(service, rollout);
+                }
+            }
+        }
+        is_complete
+    }
+
+    /// Returns whether the machines have the files of this deployment, and no others of the set.
+    fn load_all(&mut self) -> bool {
+        let mut is_complete = true;
+        for planned in &self.layout.content.units {
+            if !planned.is_present() {
+                is_complete &= self.destroy(&planned.name);
+            } else if let Some(unit) = self.cluster.units.get(&planned.name) {
+                let mut record = UnitRecord::from(unit);
+                record.desired = planned.state.min(Loaded);
+                if record.hash != planned.hash {
+                    record.replace_version(self.version(planned.hash));
+                }
+                is_complete &= self.update(unit, record)
+                    && (unit.desired == Inactive || self.observer.has_reported(unit));
+            }
+        }
+        is_complete
+    }
+}

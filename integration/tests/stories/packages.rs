@@ -156,7 +156,18 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
         );
     }
     manager(m1, &format!("apt-get install --yes ./{first}"))?;
-    ensure_files_exist(m1, "/usr/share/man/man1/fleetctl-cluster-init.1.gz")
+    ensure_files_exist(m1, "/usr/share/man/man1/fleetctl-cluster-init.1.gz")?;
+
+    let (list, drop_in) = (
+        "/var/lib/fleet/volumes.json",
+        "/etc/systemd/system/db.service.d/zz-fleet-volume.conf",
+    );
+    m1.write_file(list, r#"{"/var/lib/db":{}}"#)?;
+    m1.write_file(drop_in, "[Unit]\n")?;
+    manager(m1, "apt-get purge --yes flotilla")?;
+    ensure!(m1.read(["ls", "-A", "/var/lib/fleet"])? == "volumes.json");
+    ensure!(m1.read_file(drop_in).is_err(), "{drop_in} is left");
+    Ok(())
 }
 
 fn an_rpm_is_installed_upgraded_and_removed() -> Result<()> {

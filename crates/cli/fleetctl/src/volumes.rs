@@ -124,24 +124,27 @@ pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &s
     }
 }
 
-/// Names the data on a machine that the cluster gives up.
-pub(crate) async fn warn_of_data_on(client: &Client, machine: &str) {
-    for volume in in_use(client)
+/// Names the data on machines that the cluster gives up.
+pub(crate) async fn warn_of_data_on(client: &Client, machines: &[&str]) {
+    for loss in for_remark(client)
         .await
         .iter()
-        .filter(|it| it.machine_id == machine && it.mode != "scratch")
+        .filter_map(|it| it.describe_loss(machines))
     {
-        let (name, units) = (&volume.name, volume.units.join(", "));
-        if volume.is_managed() && !volume.survives {
-            output::eprint(&format!(
-                "WARNING: machine {machine:.8} has the only valid {name}: {units} waits for \"fleetctl volume restore\" or \"adopt\""
-            ));
-        } else if volume.stays_behind() && !volume.sticky {
-            output::eprint(&format!(
-                "WARNING: the data of {units} in {name} stays on machine {machine:.8}"
-            ));
-        }
+        warn(&loss);
     }
+}
+
+/// The volumes whose latest data is on one machine only, apart from those of units that stay there.
+pub(crate) async fn only_copies(client: &Client) -> Vec<Volume> {
+    let mut volumes = for_remark(client).await;
+    volumes.retain(|it| it.is_only_copy() && !(it.sticky && it.stays_behind()));
+    volumes
+}
+
+/// Prints a warning about data.
+pub(crate) fn warn(text: &str) {
+    output::eprint(&format!("WARNING: {text}"));
 }
 
 /// The lines of `fleetctl why` about the volumes of a unit.
@@ -162,9 +165,16 @@ pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String 
             )
         }));
         details.extend(it.backup_time.map(|it| format!("backup of {}", time(it))));
+        let limits = String::from_iter(it.limits.iter().map(|it| format!(" {it}")));
+        let protection = it
+            .protection
+            .known()
+            .filter(|_| it.is_managed())
+            .map(|level| format!("Protection: {level}.{limits}\n"))
+            .unwrap_or_default();
         let problems = String::from_iter(it.problems.iter().map(|it| format!("WARNING: {it}\n")));
         format!(
-            "Volume {} on {}: {}.\n{problems}",
+            "Volume {} on {}: {}.\n{protection}{problems}",
             it.name,
             machine(&it.machine_id),
             details.join("; ")

@@ -20,6 +20,10 @@ impl TestCluster {
                     Some(VolumeRecord::new(machine_id(machine), 1, generation)),
                 )
             }
+            ["replicated-to", ref machines @ ..] => {
+                let replicas = machines.iter().map(|it| machine_id(it)).collect();
+                VolumeChange::Volume(name, record.map(|it| VolumeRecord { replicas, ..it }))
+            }
             ["fails-on", machine] => {
                 let mut record = record.unwrap();
                 let failure = CopyFailure {

@@ -20,7 +20,7 @@ const MAX_DISKS: usize = 32;
 pub(crate) fn read(root: &Path) -> Vec<Disk> {
     let mounts = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
     let paths = mount_points(&String::from_utf8_lossy(&mounts));
-    let disks = paths.into_iter().filter_map(|path| {
+    let disks = paths.into_iter().filter_map(|(path, volume)| {
         let disk = statvfs(&root.join(path.trim_start_matches('/'))).ok()?;
         // the types are narrower on 32-bit machines
         #[allow(clippy::useless_conversion)]
@@ -33,6 +33,7 @@ pub(crate) fn read(root: &Path) -> Vec<Disk> {
         let inodes_percent = inodes.saturating_mul(100).checked_div(disk.files());
         Some(Disk {
             path,
+            volume,
             current,
             inodes_percent: inodes_percent.unwrap_or(0),
             history: Vec::new(),
@@ -41,8 +42,9 @@ pub(crate) fn read(root: &Path) -> Vec<Disk> {
     disks.collect()
 }
 
-/// Returns the shortest mount point of each writable local file system (proc_pid_mountinfo(5)).
-fn mount_points(mountinfo: &str) -> Vec<String> {
+/// Returns the shortest mount point of each writable local file system (proc_pid_mountinfo(5)), with
+/// the volume whose image it is.
+fn mount_points(mountinfo: &str) -> Vec<(String, Option<String>)> {
     // a later mount hides an earlier one at the same path
     let mounts = BTreeMap::from_iter(mountinfo.lines().filter_map(|line| {
         let (mount, file_system) = line.split_once(" - ")?;
@@ -52,13 +54,25 @@ fn mount_points(mountinfo: &str) -> Vec<String> {
         let (kind, options) = (file_system.next()?, file_system.nth(1)?);
         let is_local = LOCAL_TYPES.contains(&kind) || (kind, path) == ("overlay", "/");
         let is_disk = is_local && options.starts_with("rw");
-        Some(((path.len(), path), is_disk.then_some(device)))
+        Some((
+            (Disk::volume_at(path).is_some(), path.len(), path),
+            is_disk.then_some(device),
+        ))
     }));
+    let volumes = mounts
+        .iter()
+        .filter_map(|((.., path), device)| Some((*device, Disk::volume_at(path)?.to_owned())));
+    let mut volumes = BTreeMap::from_iter(volumes);
     let mut devices = HashSet::new();
     let disks = mounts
         .into_iter()
         .filter(|(_, device)| device.is_some_and(|it| devices.insert(it)));
-    let paths = disks.map(|((_, path), _)| path.replace(r"\040", " ").replace(r"\134", r"\"));
+    let paths = disks.map(|((.., path), device)| {
+        (
+            path.replace(r"\040", " ").replace(r"\134", r"\"),
+            volumes.remove(&device),
+        )
+    });
     let mut paths = Vec::from_iter(paths.take(MAX_DISKS));
     paths.sort();
     paths
@@ -80,7 +94,27 @@ mod tests {
 36 31 8:4 / /home rw - ext4 /dev/sda4 rw
 37 36 0:25 /inaccessible /home ro - tmpfs tmpfs rw
 38 31 0:50 / /var/lib/containers/merged rw - overlay overlay rw
+39 31 0:60 / /var/lib/fleet-volumes/db-0123456789ab rw - btrfs /dev/loop1 rw
+40 31 0:60 /live /var/lib/db rw - btrfs /dev/loop1 rw
+41 31 0:61 / /var/lib/fleet-volumes/mail-0123456789ab rw - btrfs /dev/loop2 rw
 malformed";
-        assert_eq!(mount_points(mountinfo), ["/", "/boot", "/srv/my data"]);
+        let title = |(path, volume)| {
+            Disk {
+                path,
+                volume,
+                ..Disk::default()
+            }
+            .title()
+        };
+        assert_eq!(
+            Vec::from_iter(mount_points(mountinfo).into_iter().map(title)),
+            [
+                "Disk /",
+                "Disk /boot",
+                "Disk /srv/my data",
+                "Volume /var/lib/db",
+                "Replica of mail"
+            ]
+        );
     }
 }

@@ -95,6 +95,7 @@ impl Volumes {
                 record.machines.retain(|it| *it != machine);
                 record.machines.insert(0, machine);
             }
+            record.outside = self.keeper_of(&made.repository).is_none();
             let is_new_day =
                 record.backup.time > 0 && record.backup.time / DAY != made.backup.time / DAY;
             (record.backup.due, record.backup.problem) = (due, String::new());

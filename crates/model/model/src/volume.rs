@@ -6,8 +6,10 @@
 //! steps in which that machine changes.
 
 mod backup_record;
+mod gap;
 mod lineage;
 mod name;
+mod protection;
 mod records;
 mod refusal;
 mod size;
@@ -16,8 +18,10 @@ mod ties;
 use std::time::Duration;
 
 pub use backup_record::{BackupHistory, BackupJob, BackupRecord};
+pub use gap::Gap;
 pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
+pub use protection::{Directory, Level, Protection};
 pub use records::{
     CopyFailure, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer, VolumeChange,
     VolumeRecord, VolumeRecords,
@@ -31,6 +35,9 @@ pub const KEEP_MOVED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The default of `VolumeMaxLossSec=`.
 pub const DEFAULT_MAX_LOSS: Duration = Duration::from_secs(30);
+
+/// What the event `volume-changed` says of a move, the only change that keeps all writes.
+pub const HAS_MOVED: &str = "has moved from machine";
 
 /// The number of replicas of a replicated volume, if there are enough machines.
 pub const REPLICAS: usize = 2;

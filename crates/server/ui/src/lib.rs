@@ -21,6 +21,7 @@ mod layout;
 mod links;
 mod live;
 mod machine_index;
+mod min_ready;
 mod namespaces;
 mod page;
 mod pages;

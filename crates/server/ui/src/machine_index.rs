@@ -55,6 +55,10 @@ impl MachineIndex {
         self.names.in_text(text)
     }
 
+    pub(crate) fn offline(&self) -> usize {
+        self.iter().filter(|it| !it.summary.live).count()
+    }
+
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &MachineRow> {
         self.rows.values()
     }

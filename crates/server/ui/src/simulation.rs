@@ -36,6 +36,12 @@ pub(crate) fn outcome(simulation: &Simulation, machines: &MachineIndex) -> Marku
         ]
     });
     html! {
+        @if !simulation.outage.is_empty() { p.notice.bad { (simulation.outage) } }
+        @if !simulation.data_at_risk.is_empty() {
+            h2.verdict.warning { "Data at risk" }
+            ul.list { @for line in simulation.data_at_risk.iter().take(LISTED) { li { (machines.reason(line)) } } }
+            (more(simulation.data_at_risk.len(), LISTED, None))
+        }
         (reasons("No machine could run", pending))
         (reasons("The lost machine would keep", retained))
         (reasons("The drain could not move", simulation.drain_blocked.iter()))

@@ -52,7 +52,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A backup or a replica of {{ $labels.unit }} fails"
+          summary: "The data of {{ $labels.unit }} has lost some of its protection"
           command: "fleetctl why {{ $labels.unit }}"
 
       - alert: FleetVolumeUnprotected
@@ -60,8 +60,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.unit }} has no recent replica"
-          command: "fleetctl volume list {{ $labels.unit }}"
+          summary: "{{ $labels.unit }} would not survive its machine"
+          command: "fleetctl why {{ $labels.unit }}"
 
       - alert: FleetJobFailed
         expr: |

@@ -100,11 +100,23 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .context("Error waiting for units")?;
     remaining.report();
+    let only_copies = crate::volumes::only_copies(client).await;
     for drain in &drains {
+        let kept = only_copies
+            .iter()
+            .filter(|it| it.machine_id == drain.machine.id);
+        let kept = Vec::from_iter(kept.map(|it| format!("{} ({})", it.name, it.units.join(", "))));
         if remaining.affects(drain) {
             succeeded = false
-        } else {
+        } else if kept.is_empty() {
             output::eprint(&format!("Machine {} drained", drain.machine))
+        } else {
+            crate::volumes::warn(&format!(
+                "the units have left machine {}, but it has the only copy of {}. Data moves only with a \
+                 loaded unit that has VolumeMode=; see \"fleetctl volume list\"",
+                drain.machine,
+                kept.join(", ")
+            ));
         }
     }
     Ok(exit_code(succeeded))

@@ -131,6 +131,8 @@ async fn print_plan(client: &Client, plan: &Rebalance, options: &Options) -> any
         OutputFormat::Json => output::print_json(plan)?,
         OutputFormat::Text => output::print(&format_plan(plan, &addresses, options)),
     }
+    let moves = |unit: &str, id: &str| plan.moves.iter().any(|it| it.unit == unit && it.from == id);
+    crate::volumes::warn_of_local_data(client, moves).await;
     Ok(())
 }
 

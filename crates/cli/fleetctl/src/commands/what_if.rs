@@ -67,7 +67,7 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Simulates the changes with the scheduler; the cluster does not change. The output shows which units
 would move, be pending, or stay assigned to a lost machine. The exit code is 1 if a scheduled unit
-would become pending.
+would become pending, or if the cluster's store would lose its majority.
 
 Examples:
   fleetctl what-if --lose 113f16a7,8d8c2b1f
@@ -82,6 +82,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .context("Simulation failed")?;
     let addresses = MachineAddresses::new(live_machines);
+    output::eprint(&simulation.outage);
     match options.output {
         OutputFormat::Json => output::print_json(&simulation)?,
         OutputFormat::Text => {
@@ -95,9 +96,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             .any(|it| it.unit == unit && it.from == id)
     };
     crate::volumes::warn_of_local_data(client, moves).await;
+    simulation
+        .data_at_risk
+        .iter()
+        .for_each(|it| crate::volumes::warn(it));
     let mut pending = simulation.pending.keys();
     let any_newly_pending = pending.any(|unit| !simulation.already_pending.contains(unit));
-    Ok(exit_code(!any_newly_pending))
+    Ok(exit_code(
+        !any_newly_pending && simulation.outage.is_empty(),
+    ))
 }
 
 async fn build_request(
@@ -226,7 +233,7 @@ fn format_simulation(simulation: &Simulation, addresses: &MachineAddresses, full
     for (unit, reason) in &simulation.drain_blocked {
         text += &format!("{unit} would not be moved: {reason}\n");
     }
-    if text.is_empty() {
+    if text.is_empty() && simulation.outage.is_empty() {
         "Nothing would change.\n".to_owned()
     } else {
         text

@@ -123,7 +123,10 @@ impl Volumes {
             Progress::default(),
         );
         let result = match job {
-            Job::Backup => self.back_up(&subject, &progress).await,
+            Job::Backup => self
+                .back_up(&subject, &progress)
+                .await
+                .map(|(_, text)| text),
             Job::Verification => self.verify(unit, "", &progress).await,
         };
         match result {

@@ -1,7 +1,7 @@
 //! The events that a keeper records.
 
 use model::event::{Event, EventKind};
-use model::volume::{Replica, VolumeName, VolumeRecord};
+use model::volume::{HAS_MOVED, Replica, VolumeName, VolumeRecord};
 use volume_plan::{Claim, Reason, Source};
 
 use crate::{Volumes, unix_time};
@@ -28,7 +28,7 @@ pub(super) fn of_claim(
         .map(|it| &it.machine)
         .filter(|it| **it != volumes.machine);
     let reason = match (claim?.source, claim?.reason, previous) {
-        (_, Reason::Copy, Some(previous)) => format!("has moved from machine {}", previous.short()),
+        (_, Reason::Copy, Some(previous)) => format!("{HAS_MOVED} {}", previous.short()),
         (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
             let age = replica.map(|it| unix_time().saturating_sub(it.complete_until).as_secs() + 1);
             let missing = age.map_or("later writes".to_owned(), |it| {

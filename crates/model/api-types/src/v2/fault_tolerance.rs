@@ -1,8 +1,11 @@
 //! Describes what the next failure of a machine would cost.
 
+use std::collections::BTreeSet;
+
 use super::naming::{Naming, list};
-use super::{ClusterStatus, LeaseBound, Member, StoreRole};
+use super::{ClusterStatus, LeaseBound, Member, StoreRole, Volume};
 use model::format_time_span;
+use model::text::names;
 
 /// The number of addresses, and of fenced units, that an outage names.
 const MAX_LISTED: usize = 10;
@@ -28,28 +31,67 @@ impl ClusterStatus {
     /// call the machine with an ID.
     pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
         let text = describe(self, &name);
-        let volumes = self
-            .volumes_at_risk
-            .iter()
-            .filter(|it| it.waits_for_its_machine());
-        let mut units = Vec::from_iter(volumes.flat_map(|it| &it.units).map(String::as_str));
-        units.dedup();
-        let (units, verb) = (
-            model::text::names(&units),
-            if units.len() == 1 {
-                "has its"
-            } else {
-                "have their"
-            },
+        let Some(begin) = text.strip_suffix(" may fail.") else {
+            return text;
+        };
+        let (waiting, emptied) = self.units_that_need_their_machine();
+        let clause = |units: &[&str], one, several| match units.len() {
+            0 => None,
+            1 => Some(format!("{} {one}", names(units))),
+            _ => Some(format!("{} {several}", names(units))),
+        };
+        let waiting = match self.tolerated_failures() {
+            Some(2..) => clause(
+                &waiting,
+                "has its data on too few machines, and would wait for them",
+                "have their data on too few machines, and would wait for them",
+            ),
+            _ => clause(
+                &waiting,
+                "has its data on one machine, and would wait for it",
+                "have their data on one machine, and would wait for it",
+            ),
+        };
+        let emptied = clause(
+            &emptied,
+            "would continue without its data",
+            "would continue without their data",
         );
-        match text.strip_suffix(" may fail.") {
-            Some(begin) if !units.is_empty() => {
-                format!(
-                    "{begin} may fail, except that {units} {verb} data on one machine, and would wait for it."
-                )
-            }
-            _ => text,
+        match Vec::from_iter(waiting.into_iter().chain(emptied)).join(", and that ") {
+            none if none.is_empty() => text,
+            exceptions => format!("{begin} may fail, except that {exceptions}."),
         }
+    }
+
+    /// The units that would wait for their data after the tolerated failures, and those that would
+    /// continue without it.
+    pub fn units_that_need_their_machine(&self) -> (Vec<&str>, Vec<&str>) {
+        let failures = self.tolerated_failures().unwrap_or(1);
+        let units = |is_selected: &dyn Fn(&&Volume) -> bool| {
+            let volumes = self.volumes_at_risk.iter().filter(is_selected);
+            Vec::from_iter(BTreeSet::from_iter(
+                volumes.flat_map(|it| &it.units).map(String::as_str),
+            ))
+        };
+        (
+            units(&|it| it.may_wait_after(failures)),
+            units(&|it| it.stays_behind() && !it.sticky),
+        )
+    }
+
+    /// Says why the cluster would not be writable if these machines failed at once.
+    pub fn outage_without(&self, machines: &[&str]) -> Option<String> {
+        let votes = Votes::count(&self.members);
+        let mut left = votes.online.clone();
+        left.retain(|it| !machines.contains(&it.machine_id.as_str()));
+        (left.len() < votes.online.len() && !votes.survives(self, &left, 0)).then(|| {
+            format!(
+                "The cluster would not be writable: {} of {} voters would be online, and it needs {}. No \
+                 unit would move until a voter returns, or until \"fleetctl cluster recover\". Addresses, \
+                 fenced units and units with replicated volumes would be down.",
+                left.len(), votes.all(), votes.quorum()
+            )
+        })
     }
 }
 

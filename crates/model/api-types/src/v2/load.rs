@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 const NEARLY_FULL_PERCENT: u64 = 90;
 const AMPLE_BYTES: u64 = 50 << 30;
 
+/// Where the images of replicated volumes are mounted.
+const IMAGE_DIRECTORY: &str = "/var/lib/fleet-volumes/";
+
 /// The load of the selected machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -98,6 +101,9 @@ pub struct Pressure {
 pub struct Disk {
     /// The mount point.
     pub path: String,
+    /// For the image of a replicated volume or of its replica, the last part of the volume's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<String>,
     /// Its space now.
     pub current: Space,
     /// The share of its inodes that are in use; 0 if it has no fixed number of them.
@@ -170,7 +176,7 @@ impl MachineLoad {
 
     /// The disk that needs attention first.
     pub fn fullest_disk(&self) -> Option<&Disk> {
-        let disks = self.disks.iter().rev();
+        let disks = self.disks.iter().rev().filter(|it| it.volume.is_none());
         disks.max_by_key(|it| (it.is_nearly_full(), it.current.used_percent()))
     }
 }
@@ -216,12 +222,27 @@ impl fmt::Display for Pressure {
 }
 
 impl Disk {
-    /// Whether an operator should make room.
+    /// The value of `volume` for the file system with this mount point.
+    pub fn volume_at(path: &str) -> Option<&str> {
+        let image = path.strip_prefix(IMAGE_DIRECTORY)?;
+        Some(image.rsplit_once('-')?.0)
+    }
+
+    /// What people call the disk.
+    pub fn title(&self) -> String {
+        match &self.volume {
+            Some(name) if self.path.starts_with(IMAGE_DIRECTORY) => format!("Replica of {name}"),
+            Some(_) => format!("Volume {}", self.path),
+            None => format!("Disk {}", self.path),
+        }
+    }
+
+    /// Whether an operator should make room. A volume reports that itself, while a unit uses it.
     pub fn is_nearly_full(&self) -> bool {
         let space = self.current;
         let lacks_space =
             space.used_percent() >= NEARLY_FULL_PERCENT && space.free_bytes < AMPLE_BYTES;
-        lacks_space || self.lacks_inodes()
+        self.volume.is_none() && (lacks_space || self.lacks_inodes())
     }
 
     /// What is left: `12G of 100G free`, followed by the inodes if few of them remain.

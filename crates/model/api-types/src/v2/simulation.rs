@@ -45,6 +45,12 @@ pub struct Simulation {
     pub pending: BTreeMap<String, String>,
     /// The pending units that are already pending now.
     pub already_pending: Vec<String>,
+    /// Why the store would lose its majority. The rest then happens only when it has one again.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub outage: String,
+    /// The data that the lost machines would take with them, one line for each volume.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub data_at_risk: Vec<String>,
     /// Units that would stay assigned to a lost machine for a time, ordered by machine and name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retained: Vec<RetainedUnit>,

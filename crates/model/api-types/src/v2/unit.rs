@@ -124,6 +124,9 @@ pub struct UnitStatus {
     /// Whether the unit ends by itself (`Type=oneshot`). systemd calls it activating while it runs.
     #[serde(skip_serializing_if = "Not::not")]
     pub job: bool,
+    /// Its `MinReady=`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_ready: Option<usize>,
     /// The state that the operator wants.
     #[serde(skip_serializing_if = "Extensible::is_absent")]
     pub desired_state: Extensible<DesiredState>,

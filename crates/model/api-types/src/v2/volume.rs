@@ -1,13 +1,14 @@
 //! The volumes of the cluster, and the requests about them.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+mod listing;
+mod loss;
 
-use model::volume::{
-    DATA_DIRECTORY, InventoryEntry, KEEP_MOVED, OldKind, Ties, VolumeMode, VolumeName, VolumeRecord,
-};
-use model::{Cluster, MachineId, Unit};
+use std::collections::BTreeMap;
+
+use model::volume::{Level, VolumeMode};
 use serde::{Deserialize, Serialize};
+
+use super::Extensible;
 
 /// The answer to `GET /fleet/v2/volumes`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -62,6 +63,15 @@ pub struct Volume {
     pub replicas: Vec<VolumeReplica>,
     /// Whether its units would continue if its machine were lost now.
     pub survives: bool,
+    /// What remains if its machine is lost. Absent if the data is scratch, or not the latest.
+    #[serde(skip_serializing_if = "Extensible::is_absent")]
+    pub protection: Extensible<Level>,
+    /// The machines on which its units would continue.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub successors: Vec<String>,
+    /// Why the protection is not better although nothing is broken, one sentence each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<String>,
     /// What an operator must attend to, one sentence each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
@@ -110,44 +120,6 @@ pub struct VolumeReplica {
 }
 
 impl Volume {
-    /// Lists the directories of all volumes. `now` is the time since the Unix epoch.
-    pub fn all(cluster: &Cluster, now: Duration) -> Vec<Volume> {
-        let mut users: BTreeMap<&VolumeName, Vec<&Unit>> = BTreeMap::new();
-        for unit in cluster.units.values().filter(|it| !it.name.is_template()) {
-            for name in unit.requirements.iter().flat_map(|it| it.volume_names()) {
-                users.entry(name).or_default().push(unit);
-            }
-        }
-        let (records, unlisted) = (&cluster.volumes, InventoryEntry::default());
-        let mut entries = BTreeMap::new();
-        for (name, record) in records.all.iter().filter(|(_, it)| !it.ended) {
-            entries.insert((name, &record.machine), &unlisted);
-        }
-        for (machine, inventory) in records.inventories.iter() {
-            entries.extend(
-                inventory
-                    .volumes
-                    .iter()
-                    .map(|(name, it)| ((name, machine), it)),
-            );
-        }
-        let mut all = Vec::new();
-        for ((name, machine), entry) in entries {
-            let users = users.get(name).map_or(&[][..], Vec::as_slice);
-            let directory = Directory {
-                cluster,
-                name,
-                machine,
-                entry,
-                users,
-            };
-            all.extend(directory.present(now));
-            all.extend(directory.old());
-        }
-        all.sort();
-        all
-    }
-
     /// Where the directory is.
     pub fn directory(&self) -> &str {
         if self.path.is_empty() {
@@ -165,6 +137,8 @@ impl Volume {
     ) -> String {
         let state = self.state.as_str();
         match self.expires {
+            // its units may return to it
+            _ if self.offline && self.state == VolumeState::LeftBehind => "offline".to_owned(),
             _ if self.offline => format!("{state}, offline"),
             _ if !self.moving_to.is_empty() => format!("moving to {}", machine(&self.moving_to)),
             Some(expires) => format!("{state}, kept until {:.10}", time(expires)),
@@ -188,11 +162,6 @@ impl Volume {
         self.is_managed() && self.mode == "replicate"
     }
 
-    /// Whether its units would not run until its machine is back.
-    pub fn waits_for_its_machine(&self) -> bool {
-        self.is_managed() && !self.survives
-    }
-
     /// Whether a move of its units leaves this data behind.
     pub fn stays_behind(&self) -> bool {
         self.state == VolumeState::InUse && self.mode == VolumeMode::Local.as_str()
@@ -201,155 +170,6 @@ impl Volume {
     /// Whether it is the valid directory of a volume that follows its units or is replicated.
     pub fn is_managed(&self) -> bool {
         self.state == VolumeState::InUse && ["follow", "replicate"].contains(&&*self.mode)
-    }
-}
-
-/// What a machine has of a volume.
-struct Directory<'a> {
-    cluster: &'a Cluster,
-    name: &'a VolumeName,
-    machine: &'a MachineId,
-    entry: &'a InventoryEntry,
-    /// The units that name the volume, on any machine.
-    users: &'a [&'a Unit],
-}
-
-impl Directory<'_> {
-    fn common(&self) -> Volume {
-        Volume {
-            units: Vec::from_iter(self.entry.unit.iter().map(ToString::to_string)),
-            name: self.name.to_string(),
-            machine_id: self.machine.to_string(),
-            offline: !self.cluster.machines.contains_key(self.machine),
-            ..Volume::default()
-        }
-    }
-
-    fn old(&self) -> impl Iterator<Item = Volume> {
-        self.entry.old.iter().map(|old| Volume {
-            state: match old.kind {
-                OldKind::Moved => VolumeState::Moved,
-                OldKind::Replaced => VolumeState::Replaced,
-            },
-            path: old.path.clone(),
-            expires: (old.kind == OldKind::Moved).then(|| old.since + KEEP_MOVED.as_secs()),
-            ..self.common()
-        })
-    }
-
-    /// None for a directory that merely lies beside volumes, such as `/var/lib/dpkg`.
-    fn present(&self, now: Duration) -> Option<Volume> {
-        let (cluster, records) = (self.cluster, &self.cluster.volumes);
-        let record = records.managed(self.name);
-        let held = record.filter(|it| it.machine == *self.machine);
-        let is_last = records.last_used_on(self.name) == [self.machine];
-        let is_here = |unit: &&&Unit| match record {
-            Some(_) => held.is_some(),
-            None if cluster
-                .schedule
-                .get(self.machine)
-                .is_some_and(|it| it.contains_key(&unit.name)) =>
-            {
-                true
-            }
-            None => is_last && !cluster.targets.contains_key(&unit.name),
-        };
-        let here = Vec::from_iter(self.users.iter().filter(is_here).copied());
-        let is_known = self.entry.unit.is_some()
-            || matches!(self.name, VolumeName::Podman(_))
-            || self.name.to_string().starts_with(DATA_DIRECTORY);
-        if held.is_none() && (self.entry.absent || (!is_known && here.is_empty())) {
-            return None;
-        }
-        let mut volume = self.common();
-        let Some(requirements) = here.first().and_then(|it| it.requirements.as_ref()) else {
-            if !self.users.is_empty() {
-                volume.state = VolumeState::LeftBehind;
-            }
-            return Some(volume);
-        };
-        let modes = here
-            .iter()
-            .filter_map(|it| Some(it.requirements.as_ref()?.volumes.as_ref()?.mode));
-        let mode = modes.max_by_key(|mode| mode.is_managed())?;
-        volume.state = VolumeState::InUse;
-        volume.units = here.iter().map(|it| it.name.to_string()).collect();
-        volume.mode = mode.as_str().to_owned();
-        volume.sticky = requirements.sticky || requirements.global;
-        for unit in &here {
-            let Some(backup) = records.backups.get(&unit.name) else {
-                continue;
-            };
-            volume.backup_time = volume
-                .backup_time
-                .max(Some(backup.backup.time).filter(|it| *it > 0));
-            volume.verify_time = volume
-                .verify_time
-                .max(Some(backup.verification.time).filter(|it| *it > 0));
-            let managed = unit
-                .requirements
-                .as_ref()
-                .and_then(|it| it.managed_volumes());
-            let is_wanted = managed.is_some() && unit.desired != model::DesiredState::Inactive;
-            let fault = backup.fault(now.as_secs()).filter(|_| is_wanted);
-            volume
-                .problems
-                .extend(fault.map(|it| format!("The backup of {} {it}.", unit.name)));
-        }
-        if self.entry.full {
-            volume.problems.push(format!(
-                "{} is nearly full; raise VolumeSize=, or delete data.",
-                self.name
-            ));
-        }
-        if let Some(record) = held {
-            self.add_copies(&mut volume, record, mode, now);
-        }
-        Some(volume)
-    }
-
-    fn add_copies(
-        &self,
-        volume: &mut Volume,
-        record: &VolumeRecord,
-        mode: VolumeMode,
-        now: Duration,
-    ) {
-        let (name, records) = (self.name, &self.cluster.volumes);
-        volume.moving_to = record.transfer.iter().map(|it| it.to.to_string()).collect();
-        let VolumeMode::Replicate { max_loss, .. } = mode else {
-            return;
-        };
-        for machine in &record.replicas {
-            let replica = records.replicas.get(name).and_then(|it| it.get(machine));
-            let valid = replica.filter(|it| it.generation == record.generation);
-            volume.replicas.push(VolumeReplica {
-                machine_id: machine.to_string(),
-                age_seconds: valid.map(|it| it.age(now).as_secs()),
-            });
-            if let Some(replica) = replica.filter(|it| !it.problem.is_empty() && !volume.offline) {
-                let (machine, problem) = (machine.short(), &replica.problem);
-                volume.problems.push(format!(
-                    "Machine {machine} cannot replicate {name}: {problem}."
-                ));
-            }
-        }
-        volume.survives = self.can_fail_over(max_loss, now);
-    }
-
-    /// Whether another machine has recent replicas of this volume and of all that are tied to it.
-    fn can_fail_over(&self, max_loss: Duration, now: Duration) -> bool {
-        let assigned = self.cluster.schedule.get(self.machine);
-        let units = assigned.into_iter().flat_map(|it| it.keys());
-        let units =
-            units.filter_map(|it| Some((it, self.cluster.units.get(it)?.requirements.as_deref()?)));
-        let ties = Ties::find(self.name, units);
-        let successors = |name| self.cluster.volumes.successors(name, max_loss, now);
-        let mut common = successors(self.name);
-        for other in ties.replicated().into_iter().map(successors) {
-            common.retain(|it| other.contains(it));
-        }
-        !common.is_empty() && !ties.are_pinned()
     }
 }
 

@@ -1,5 +1,4 @@
 //! The exact JSON of API objects.
-#![allow(clippy::unwrap_used)]
 
 use api_types::{v1, v2};
 use model::DesiredState;

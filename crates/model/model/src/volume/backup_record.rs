@@ -20,6 +20,9 @@ pub struct BackupRecord {
     pub verification: BackupJob,
     /// The machines that have backups of the unit, the latest first.
     pub machines: Vec<MachineId>,
+    /// Whether the latest backup is outside of the cluster.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outside: bool,
     /// Which backups this cluster has made.
     #[serde(skip_serializing_if = "is_default")]
     pub history: BackupHistory,
@@ -64,6 +67,11 @@ pub struct BackupHistory {
 }
 
 impl BackupRecord {
+    /// Whether a backup is somewhere else than on this machine.
+    pub fn survives(&self, machine: &MachineId) -> bool {
+        self.outside || self.machines != std::slice::from_ref(machine)
+    }
+
     /// Why the unit lacks a backup that it should have. Continues "The backup of UNIT".
     pub fn fault(&self, now: u64) -> Option<String> {
         let fault = |job: &BackupJob, failed: &str, overdue: &str| {

@@ -12,6 +12,8 @@ pub enum VolumeRefusal {
     HolderOffline(UnitName, VolumeName, MachineId),
     /// That machine has lost the volume of this unit, and no replica here is recent enough.
     DataLost(UnitName, VolumeName, MachineId),
+    /// As `HolderOffline`, but the machine was removed from the cluster.
+    HolderRemoved(UnitName, VolumeName, MachineId),
     /// The volume of this unit is not managed yet, and its data is on that machine.
     DataElsewhere(UnitName, VolumeName, MachineId),
     /// The holder is lost, and only other machines have recent replicas.
@@ -27,6 +29,15 @@ pub enum VolumeRefusal {
 }
 
 impl VolumeRefusal {
+    /// Tells a removed holder from one that is off. The scheduler does not know the members.
+    pub fn note_removal(&mut self, is_member: impl Fn(&MachineId) -> bool) {
+        if let VolumeRefusal::HolderOffline(unit, volume, holder) = self.clone()
+            && !is_member(&holder)
+        {
+            *self = VolumeRefusal::HolderRemoved(unit, volume, holder);
+        }
+    }
+
     /// Completes a sentence about the machines that refuse the unit.
     pub(crate) fn describe(&self, machines: usize) -> String {
         let verb = |singular: &'static str, plural| if machines == 1 { singular } else { plural };
@@ -39,6 +50,12 @@ impl VolumeRefusal {
             VolumeRefusal::DataLost(_, volume, holder) => {
                 format!(
                     "{lacks} {volume}, which machine {} has lost",
+                    holder.short()
+                )
+            }
+            VolumeRefusal::HolderRemoved(_, volume, holder) => {
+                format!(
+                    "{lacks} {volume}, which was on the removed machine {}",
                     holder.short()
                 )
             }
@@ -66,15 +83,15 @@ impl VolumeRefusal {
     pub(crate) fn remedy(&self) -> String {
         match self {
             VolumeRefusal::HolderOffline(unit, _, holder) => format!(
-                "start machine {}, or continue with a backup (\"fleetctl volume restore {unit}\"), \
-                 with an older replica (\"fleetctl volume adopt {unit}\") or without data \
-                 (\"fleetctl volume adopt --empty {unit}\")",
-                holder.short()
+                "start machine {}, or {}",
+                holder.short(),
+                without_holder(unit)
             ),
             VolumeRefusal::DataLost(unit, ..) => format!(
                 "continue with a backup (\"fleetctl volume restore {unit}\") or with older data \
                  (\"fleetctl volume adopt {unit}\")"
             ),
+            VolumeRefusal::HolderRemoved(unit, ..) => without_holder(unit),
             VolumeRefusal::DataElsewhere(unit, _, machine) => format!(
                 "use that data (\"fleetctl volume adopt --machine {} {unit}\"), or start without it \
                  (\"fleetctl volume adopt --empty {unit}\")",
@@ -93,4 +110,11 @@ impl VolumeRefusal {
             }
         }
     }
+}
+
+fn without_holder(unit: &UnitName) -> String {
+    format!(
+        "continue with a backup (\"fleetctl volume restore {unit}\"), with an older replica \
+         (\"fleetctl volume adopt {unit}\") or without data (\"fleetctl volume adopt --empty {unit}\")"
+    )
 }

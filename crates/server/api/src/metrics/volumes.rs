@@ -16,7 +16,7 @@ pub(super) fn write(volumes: &[Volume], page: &Page) {
     };
     gauges(
         "fleet_volume_problems",
-        "Backups of a volume that have failed or are overdue, and replicas that fail",
+        "Faults that lower the protection of a volume, as fleetctl why lists them",
         |it| Some(it.problems.len() as f64),
     );
     gauges(
@@ -33,6 +33,11 @@ pub(super) fn write(volumes: &[Volume], page: &Page) {
         "fleet_volume_survives_machine",
         "1 if the units of a replicated volume would continue without its machine",
         |it| it.is_replicated().then(|| it.survives.into()),
+    );
+    gauges(
+        "fleet_volume_protection",
+        "What remains of a volume without its machine: 0 nothing, 1 a backup, 2 a replica, 3 a failover",
+        |it| it.protection.known().map(|level| (level as u8).into()),
     );
     let ages = in_use().flat_map(|volume| {
         let replicas = volume.replicas.iter();

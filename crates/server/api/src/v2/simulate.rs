@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_types::v2::{PlannedMove, RetainedUnit, Simulation, SimulationRequest};
+use api_types::v2::{
+    ClusterStatus, PlannedMove, RetainedUnit, Simulation, SimulationRequest, Volume,
+};
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -12,6 +14,7 @@ use model::{Change, Cluster, MachineId, RecordChange};
 use scheduler::{Explainer, Hypothesis, Plan, PlanContext, Retention};
 use unitfile::UnitName;
 
+use super::cluster::status::describe_store;
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
@@ -27,9 +30,18 @@ pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Resp
     })
     .await??;
     let (cluster, context) = api.planner_input().await?;
+    let store = api
+        .cluster
+        .as_ref()
+        .and_then(|it| Some(describe_store(it, it.store.as_deref()?)));
     let simulation = worker::plan(move || {
         check_machines(&cluster, &hypotheses).map_err(ApiError::bad_request)?;
-        Ok::<_, ApiError>(simulate(&cluster, &hypotheses, &context))
+        Ok::<_, ApiError>(simulate(
+            &cluster,
+            store.unwrap_or_default(),
+            &hypotheses,
+            &context,
+        ))
     });
     Ok(json::response(&simulation.await??))
 }
@@ -88,7 +100,12 @@ fn check_machines(cluster: &Cluster, hypotheses: &[Hypothesis]) -> Result<(), St
     Ok(())
 }
 
-fn simulate(cluster: &Cluster, hypotheses: &[Hypothesis], context: &PlanContext) -> Simulation {
+fn simulate(
+    cluster: &Cluster,
+    mut store: ClusterStatus,
+    hypotheses: &[Hypothesis],
+    context: &PlanContext,
+) -> Simulation {
     let (simulated, plan) = scheduler::simulate(cluster, hypotheses, context);
     let explainer = Explainer::new(&simulated, context);
     let pending = plan.pending.iter().map(|unit| {
@@ -109,7 +126,22 @@ fn simulate(cluster: &Cluster, hypotheses: &[Hypothesis], context: &PlanContext)
             _ => None,
         })
         .flatten();
+    let lost = Vec::from_iter(hypotheses.iter().filter_map(|it| match it {
+        Hypothesis::Lost(id) => Some(id.as_str()),
+        _ => None,
+    }));
+    for member in &mut store.members {
+        member
+            .online
+            .get_or_insert(cluster.machines.contains_key(member.machine_id.as_str()));
+    }
+    let volumes = Volume::all(cluster, context.now);
     Simulation {
+        outage: store.outage_without(&lost).unwrap_or_default(),
+        data_at_risk: volumes
+            .iter()
+            .filter_map(|it| it.describe_loss(&lost))
+            .collect(),
         moves: planned_moves(&plan),
         pending: pending.collect(),
         already_pending: already_pending.map(ToString::to_string).collect(),

@@ -46,6 +46,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         next_hash: next_hash(cluster, unit),
         global,
         job: requirements.is_some_and(|requirements| requirements.is_job),
+        min_ready: requirements.and_then(|it| it.min_ready?.try_into().ok()),
         desired_state: unit.desired.into(),
         current_state,
         machine_id: machine.map(ToString::to_string).unwrap_or_default(),

@@ -25,8 +25,11 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let name = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let fence_problem = api.etcd_problems.borrow().fencing.clone();
+    let members = api.members();
+    // machines without certificates are no members of anything
+    let is_member = move |id: &MachineId| members.is_empty() || members.contains_key(id);
     let explanation = api.query(move |snapshot| {
-        let mut explanation = explain(snapshot, &name)?;
+        let mut explanation = explain(snapshot, &name, is_member)?;
         let unit = snapshot.cluster().units.get(&name);
         let requirements = unit.and_then(|unit| unit.requirements.as_ref());
         if requirements.is_some_and(|requirements| requirements.fence) {
@@ -43,11 +46,20 @@ pub(crate) async fn get(
 }
 
 /// Returns `None` if the unit does not exist.
-fn explain(snapshot: &mut Snapshot, name: &UnitName) -> Option<Explanation> {
+fn explain(
+    snapshot: &mut Snapshot,
+    name: &UnitName,
+    is_member: impl Fn(&MachineId) -> bool,
+) -> Option<Explanation> {
     let status = unit_status(snapshot, name.as_str());
     let (cluster, explainer) = snapshot.explain();
     let unit = cluster.units.get(name)?;
-    let refusals = explainer.all_refusals(name);
+    let mut refusals = explainer.all_refusals(name);
+    for refusal in refusals.iter_mut().flat_map(|(_, it)| it) {
+        if let Refusal::Volume(refusal) = refusal {
+            refusal.note_removal(&is_member);
+        }
+    }
     let drained_machine = cluster.targets.get(name).filter(|id| {
         let cordon = cluster.cordons.get(*id);
         cordon.is_some_and(|cordon| cordon.drain.is_some())

@@ -5,6 +5,7 @@ use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::EventKind;
+use model::volume::HAS_MOVED;
 use serde::Deserialize;
 
 use crate::Visit;
@@ -112,16 +113,25 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
 fn health(event: &Event) -> Health {
     use EventKind as Kind;
     match event.kind.known() {
+        Some(Kind::VolumeChanged) if event.reason.contains(HAS_MOVED) => Health::Busy,
         Some(
             Kind::Failed
             | Kind::Unhealthy
             | Kind::MachineLost
             | Kind::MassFailure
-            | Kind::RolloutFailed,
+            | Kind::RolloutFailed
+            | Kind::VolumeChanged
+            | Kind::DataLeftBehind
+            | Kind::BackupFailed,
         ) => Health::Bad,
-        Some(Kind::Restarted | Kind::Pending | Kind::MachineUnstable | Kind::RolloutRestored) => {
-            Health::Warning
-        }
+        Some(
+            Kind::Restarted
+            | Kind::VolumeCopyFailed
+            | Kind::DeploymentFailed
+            | Kind::Pending
+            | Kind::MachineUnstable
+            | Kind::RolloutRestored,
+        ) => Health::Warning,
         Some(Kind::Moved | Kind::Updated | Kind::RolloutStarted | Kind::Draining) => Health::Busy,
         Some(
             Kind::Started

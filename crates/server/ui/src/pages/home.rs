@@ -10,7 +10,6 @@ use model::text::{names, unit_count};
 
 use super::machines::{self, Tile};
 use super::{events, rollouts, sets, store};
-use crate::Visit;
 use crate::error::Result;
 use crate::links::{set_link, unit_link};
 use crate::machine_index::MachineIndex;
@@ -18,6 +17,7 @@ use crate::page::{Page, Section};
 use crate::paging::more;
 use crate::unit_row::{self, UnitRow};
 use crate::widgets::{Health, ago, command, count, excerpt};
+use crate::{Visit, min_ready};
 
 /// Entries of one kind that a list shows.
 const LISTED: usize = 6;
@@ -93,6 +93,11 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         now: *now,
     };
     let mut problems = overview.problems();
+    problems.add(
+        min_ready::notices(&statuses, machines.offline()).into_iter(),
+        None,
+        Markup::clone,
+    );
     add_cluster_problems(&mut problems, status.as_ref(), &machines, &orphans);
     add_duplicates(&mut problems, &duplicates, &machines);
     add_shortages(&mut problems, &load, &machines);
@@ -243,7 +248,7 @@ fn add_cluster_problems(
     let name = |id: &str| machines.name(id).to_owned();
     let diagnosis = status.iter().flat_map(|status| status.diagnose(name));
     problems.add(diagnosis, None, |problem| {
-        html! { (Health::Bad.badge("cluster")) " " (problem) }
+        html! { (Health::Bad.badge("cluster")) " " (machines.reason(problem)) }
     });
     let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
     problems.add(orphans.iter().take(1), None, |_| {

@@ -94,7 +94,7 @@ fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
         memory(&sources, machine.memory_text(), machine.memory_total_bytes),
     ];
     graphs.extend(machine.disks.iter().map(|disk| Graph {
-        title: format!("Disk {}", disk.path),
+        title: disk.title(),
         current: disk.room_text(),
         lines: vec![line("", &disk.history, disk.current, |it| {
             Some(it.used_percent())

@@ -12,9 +12,11 @@ pub(crate) fn tolerance(status: Option<&ClusterStatus>, machines: &MachineIndex)
     let Some(status) = status else {
         return html! { p { "These machines have no certificates of a cluster, so their fault tolerance is unknown." } };
     };
+    let (waiting, emptied) = status.units_that_need_their_machine();
     html! {
         @match status.tolerated_failures() {
             Some(0) => p { (Health::Warning.badge("no machine may fail")) },
+            Some(spare) if waiting.len() + emptied.len() > 0 => p { (Health::Warning.badge(&format!("{} may fail, but not all data would follow", count(spare, "machine")))) },
             Some(spare) => p { (Health::Good.badge(&format!("{} may fail", count(spare, "machine")))) },
             None => {},
         }

@@ -23,7 +23,7 @@ use crate::paging::more;
 use crate::unit_row;
 use crate::unit_view::{UnitView, pattern};
 use crate::widgets::{ago, fact, version};
-use crate::{Visit, actions, diff};
+use crate::{Visit, actions, diff, min_ready};
 
 const JOURNAL_LINES: u64 = 30;
 /// Instances of a template, or machines of a global unit, that are listed.
@@ -72,6 +72,11 @@ pub(crate) async fn get(
             unitfile::expand_specifiers(&it.value, &unit.unit)
         }
     });
+    // one instance does not know the others
+    let copies = unit
+        .instances
+        .iter()
+        .chain(Some(unit.status()).filter(|it| it.global));
     let body = html! {
         div.title {
             div {
@@ -86,6 +91,7 @@ pub(crate) async fn get(
             } @else if let Some(last) = runs.first().filter(|last| last.run.result.is_failure()) {
                 p #reason .notice.bad { "Last run " (last.run.result.as_str()) ". " (last.run.message()) }
             }
+            @for notice in min_ready::notices(copies, unit.machines.offline()) { p.notice.warning { (notice) } }
             @if let Some(rollout) = rollout { section #rollout { (rollouts::summary(rollout, &unit.machines, *now)) } }
             @if !unit.unit.is_template() {
                 div.columns {

@@ -82,6 +82,7 @@ pub(crate) async fn get(
                 button { "Search" }
             }
         }
+        @for notice in crate::min_ready::notices(&units, machines.offline()) { p.notice.warning { (notice) } }
         (namespaces::tabs("/units", units.iter().map(|unit| unit.name.as_str()), &filter.namespace))
         nav.tabs aria-label="States" {
             @for (state, label) in STATES {

@@ -54,11 +54,16 @@ pub(crate) async fn of_unit(visit: &Visit, unit: &str, machines: &MachineIndex) 
 fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
     let rows = volumes.iter().map(|it| {
         [
-            html! { code { (it.directory()) } @for problem in &it.problems { p.muted { (machines.reason(problem)) } } },
+            html! {
+                code { (it.directory()) }
+                @for problem in &it.problems { p.notice.bad { (machines.reason(problem)) } }
+                @for limit in &it.limits { p.muted { (machines.reason(limit)) } }
+            },
             html! { @for unit in &it.units { (unit_link(unit)) " " } },
             machines.link(&it.machine_id),
             state(it),
             html! { (it.mode) },
+            html! { @if !it.protection.is_absent() { span data-label="protection" { (it.protection) } } },
             html! { @if let Some(size) = it.size_bytes { (format_size(size)) } },
             html! {
                 @for replica in &it.replicas {
@@ -72,7 +77,15 @@ fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
         ]
     });
     let header = [
-        "Volume", "Unit", "Machine", "State", "Mode", "Size", "Replicas", "Backup",
+        "Volume",
+        "Unit",
+        "Machine",
+        "State",
+        "Mode",
+        "Protection",
+        "Size",
+        "Replicas",
+        "Backup",
     ];
     table(header, rows, "No volumes")
 }
@@ -80,9 +93,11 @@ fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
 fn state(volume: &Volume) -> Markup {
     let (health, text) = match volume.state {
         VolumeState::InUse if volume.offline => (Health::Bad, "offline"),
-        VolumeState::InUse if !volume.moving_to.is_empty() => (Health::Warning, "moving"),
-        VolumeState::InUse if volume.problems.is_empty() => (Health::Good, "in use"),
-        VolumeState::InUse | VolumeState::LeftBehind => (Health::Warning, volume.state.as_str()),
+        VolumeState::InUse if !volume.problems.is_empty() => (Health::Bad, "at risk"),
+        VolumeState::InUse if !volume.moving_to.is_empty() => (Health::Busy, "moving"),
+        VolumeState::InUse => (Health::Good, "in use"),
+        VolumeState::LeftBehind if volume.offline => (Health::Warning, "offline"),
+        VolumeState::LeftBehind => (Health::Warning, "left behind"),
         state => return html! { (state.as_str()) },
     };
     health.badge(text)

@@ -36,9 +36,11 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .members;
     // a wrong name removes no machine
     let found = options.machines.iter().map(|text| find(&members, text));
-    for machine_id in found.collect::<anyhow::Result<BTreeSet<_>>>()? {
+    let found = found.collect::<anyhow::Result<BTreeSet<_>>>()?;
+    crate::volumes::warn_of_data_on(client, &Vec::from_iter(found.iter().map(String::as_str)))
+        .await;
+    for machine_id in found {
         let id = format::machine_id(&machine_id, false);
-        crate::volumes::warn_of_data_on(client, &machine_id).await;
         client
             .remove_member(&machine_id, options.force)
             .await

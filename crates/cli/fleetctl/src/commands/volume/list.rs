@@ -1,5 +1,7 @@
 //! `fleetctl volume list`: the volumes on all machines.
 
+use std::io::IsTerminal;
+
 use api_types::v2::Volume;
 use clap::Args;
 use client::Client;
@@ -44,18 +46,35 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         return Ok(output::print_json(&listed.volumes)?);
     }
     let header = [
-        "UNIT", "VOLUME", "MACHINE", "STATE", "MODE", "SIZE", "REPLICAS", "BACKUP", "VERIFIED",
+        "UNIT",
+        "VOLUME",
+        "MACHINE",
+        "STATE",
+        "MODE",
+        "SIZE",
+        "REPLICAS",
+        "BACKUP",
+        "VERIFIED",
+        "PROTECTION",
     ];
+    // scripts keep the columns that they know
+    let is_shown = |column: &str| match column {
+        "VERIFIED" => listed.volumes.iter().any(|it| it.verify_time.is_some()),
+        "PROTECTION" => std::io::stdout().is_terminal(),
+        _ => true,
+    };
+    let shown = header.map(is_shown);
     let rows = listed.volumes.iter().map(|it| row(it, options.full));
-    // scripts that verify nothing keep the columns that they know
-    let columns =
-        header.len() - usize::from(listed.volumes.iter().all(|it| it.verify_time.is_none()));
-    let lines = [header.map(str::to_owned)].into_iter().chain(rows);
-    output::print(&table::render(&Vec::from_iter(
-        lines.map(|it| it[..columns].to_vec()),
-    )));
+    let lines = [header.map(str::to_owned)]
+        .into_iter()
+        .chain(rows)
+        .map(|line| {
+            let cells = line.into_iter().zip(shown);
+            Vec::from_iter(cells.filter_map(|(cell, is_shown)| is_shown.then_some(cell)))
+        });
+    output::print(&table::render(&Vec::from_iter(lines)));
     for problem in listed.volumes.iter().flat_map(|it| &it.problems) {
-        output::eprint(&format!("WARNING: {problem}"));
+        volumes::warn(problem);
     }
     for (machine, error) in &listed.errors {
         output::eprint(&format!("No sizes from machine {machine:.8}: {error}"));
@@ -63,7 +82,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
-fn row(volume: &Volume, full: bool) -> [String; 9] {
+fn row(volume: &Volume, full: bool) -> [String; 10] {
     let machine = |id: &str| format::machine_id(id, full);
     let time = timestamp::format_seconds;
     [
@@ -76,5 +95,6 @@ fn row(volume: &Volume, full: bool) -> [String; 9] {
         or_dash(&volume.describe_replicas(machine)),
         or_dash(&volume.backup_time.map(time).unwrap_or_default()),
         or_dash(&volume.verify_time.map(time).unwrap_or_default()),
+        or_dash(&volume.protection.to_string()),
     ]
 }

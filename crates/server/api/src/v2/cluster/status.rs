@@ -52,7 +52,7 @@ pub(crate) async fn get(
     };
     let missing = async {
         let is_asked = diagnosis.is_some() && can_read_records(&known);
-        let read = async { tokio::join!(missing_copies(&api), volumes_at_risk(&api)) };
+        let read = async { tokio::join!(missing_copies(&api), volumes_at_risk(&api, &known)) };
         OptionFuture::from(is_asked.then_some(read)).await
     };
     let (reports, missing, ()) =
@@ -103,13 +103,16 @@ async fn missing_copies(api: &Api) -> Option<Vec<ManifestCopies>> {
     Some(manifests)
 }
 
-/// The volumes that have problems, or whose units would wait for their machines.
-async fn volumes_at_risk(api: &Api) -> Option<Vec<Volume>> {
+/// The volumes that have problems, or that would not survive the failures which the store tolerates.
+async fn volumes_at_risk(api: &Api, status: &ClusterStatus) -> Option<Vec<Volume>> {
     let mut volumes = timeout(CONNECT_TIMEOUT, api.all_volumes())
         .await
         .ok()?
         .ok()?;
-    volumes.retain(|it| it.waits_for_its_machine() || !it.problems.is_empty());
+    let failures = status.tolerated_failures().unwrap_or(1);
+    volumes.retain(|it| {
+        it.may_wait_after(failures) || (it.stays_behind() && !it.sticky) || !it.problems.is_empty()
+    });
     Some(volumes)
 }
 

@@ -1,0 +1,147 @@
+//! Builds the list of volumes from the records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::volume::{
+    DATA_DIRECTORY, Directory, Gap, InventoryEntry, KEEP_MOVED, Level, OldKind, VolumeMode,
+    VolumeName,
+};
+use model::{Cluster, MachineId, Unit};
+
+use super::{Volume, VolumeReplica, VolumeState};
+
+impl Volume {
+    /// Lists the directories of all volumes. `now` is the time since the Unix epoch.
+    pub fn all(cluster: &Cluster, now: Duration) -> Vec<Volume> {
+        let mut users: BTreeMap<&VolumeName, Vec<&Unit>> = BTreeMap::new();
+        for unit in cluster.units.values().filter(|it| !it.name.is_template()) {
+            for name in unit.requirements.iter().flat_map(|it| it.volume_names()) {
+                users.entry(name).or_default().push(unit);
+            }
+        }
+        let (records, unlisted) = (&cluster.volumes, InventoryEntry::default());
+        let mut entries = BTreeMap::new();
+        for (name, record) in records.all.iter().filter(|(_, it)| !it.ended) {
+            entries.insert((name, &record.machine), &unlisted);
+        }
+        for (machine, inventory) in records.inventories.iter() {
+            let volumes = inventory.volumes.iter();
+            entries.extend(volumes.map(|(name, it)| ((name, machine), it)));
+        }
+        let mut all = Vec::new();
+        for ((name, machine), entry) in entries {
+            let users = users.get(name).map_or(&[][..], Vec::as_slice);
+            let units = &units_on(cluster, name, machine, users);
+            let directory = Directory {
+                cluster,
+                name,
+                machine,
+                units,
+            };
+            let common = Volume {
+                units: Vec::from_iter(entry.unit.iter().map(ToString::to_string)),
+                name: name.to_string(),
+                machine_id: machine.to_string(),
+                offline: !cluster.machines.contains_key(machine),
+                ..Volume::default()
+            };
+            all.extend(entry.old.iter().map(|old| Volume {
+                state: match old.kind {
+                    OldKind::Moved => VolumeState::Moved,
+                    OldKind::Replaced => VolumeState::Replaced,
+                },
+                path: old.path.clone(),
+                expires: (old.kind == OldKind::Moved).then(|| old.since + KEEP_MOVED.as_secs()),
+                ..common.clone()
+            }));
+            if is_volume(directory, entry) {
+                all.push(present(common, directory, users, now));
+            }
+        }
+        all.sort();
+        all
+    }
+}
+
+/// Those of the `users` of a volume whose directory is the one on this machine.
+fn units_on<'a>(
+    cluster: &Cluster,
+    name: &VolumeName,
+    machine: &MachineId,
+    users: &[&'a Unit],
+) -> Vec<&'a Unit> {
+    let is_last = cluster.volumes.last_used_on(name) == [machine];
+    let assigned = cluster.schedule.get(machine);
+    let is_here = |unit: &&Unit| match cluster.volumes.managed(name) {
+        Some(record) => record.machine == *machine,
+        None if assigned.is_some_and(|it| it.contains_key(&unit.name)) => true,
+        None => is_last && !cluster.targets.contains_key(&unit.name),
+    };
+    users.iter().copied().filter(is_here).collect()
+}
+
+/// False for a directory that merely lies beside volumes, such as `/var/lib/dpkg`.
+fn is_volume(directory: Directory<'_>, entry: &InventoryEntry) -> bool {
+    let is_known = entry.unit.is_some()
+        || !directory.units.is_empty()
+        || matches!(directory.name, VolumeName::Podman(_))
+        || directory.name.to_string().starts_with(DATA_DIRECTORY);
+    directory.record().is_some() || (is_known && !entry.absent)
+}
+
+fn present(mut volume: Volume, directory: Directory<'_>, users: &[&Unit], now: Duration) -> Volume {
+    let Directory {
+        cluster,
+        name,
+        units,
+        ..
+    } = directory;
+    if let Some(mode) = directory.mode() {
+        let mut requirements = units.iter().flat_map(|it| &it.requirements);
+        volume.state = VolumeState::InUse;
+        volume.units = units.iter().map(|it| it.name.to_string()).collect();
+        volume.mode = mode.as_str().to_owned();
+        volume.sticky = requirements.any(|it| it.sticky || it.global);
+    } else if !users.is_empty() {
+        volume.state = VolumeState::LeftBehind;
+    }
+    if let Some(record) = directory.record() {
+        let replica = |machine: &MachineId| {
+            let valid = cluster.volumes.replicas_of(name).find(|it| it.0 == machine);
+            VolumeReplica {
+                machine_id: machine.to_string(),
+                age_seconds: valid.map(|(_, it)| it.age(now).as_secs()),
+            }
+        };
+        volume.moving_to = record.transfer.iter().map(|it| it.to.to_string()).collect();
+        volume.replicas = record.replicas.iter().map(replica).collect();
+    }
+    let is_scratch = Directory {
+        units: users,
+        ..directory
+    }
+    .mode()
+        == Some(VolumeMode::Scratch);
+    let is_superseded = cluster.volumes.managed(name).is_some() && directory.record().is_none();
+    if is_scratch || is_superseded {
+        return volume;
+    }
+    let protection = directory.protection(now);
+    let (problems, limits) = protection.gaps.into_iter().partition(Gap::is_problem);
+    let describe = |gaps: Vec<Gap>| gaps.iter().map(|it| it.describe(name)).collect();
+    Volume {
+        protection: protection.level.into(),
+        survives: protection.level == Level::Failover,
+        successors: protection
+            .successors
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        backup_time: protection.backup_time,
+        verify_time: protection.verify_time,
+        problems: describe(problems),
+        limits: describe(limits),
+        ..volume
+    }
+}

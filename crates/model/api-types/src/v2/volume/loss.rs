@@ -1,0 +1,67 @@
+//! What the protection of a volume means when machines fail or leave.
+
+use model::volume::Level;
+
+use super::{Volume, VolumeState};
+
+impl Volume {
+    /// The protection; none if the data needs none. fleetd 1.3.0 tells only whether the units survive.
+    fn level(&self) -> Option<Level> {
+        let of_earlier_release = if self.survives {
+            Level::Failover
+        } else {
+            Level::None
+        };
+        let has_data = self.is_managed() || self.stays_behind();
+        self.protection
+            .known()
+            .or(has_data.then_some(of_earlier_release))
+    }
+
+    /// Whether the units would wait for their data after some `failures` of machines at once.
+    pub fn may_wait_after(&self, failures: usize) -> bool {
+        self.is_managed() && !(self.survives && self.successors.len().max(1) >= failures)
+    }
+
+    /// Whether no other machine has the latest data of a unit of the cluster.
+    pub fn is_only_copy(&self) -> bool {
+        let is_replicated = self.replicas.iter().any(|it| it.age_seconds == Some(0));
+        !self.units.is_empty()
+            && !is_replicated
+            && self.level().is_some_and(|it| it < Level::Failover)
+    }
+
+    /// Says what remains of the data without these machines. None if they do not matter, or if the
+    /// units continue on a replica.
+    pub fn describe_loss(&self, machines: &[&str]) -> Option<String> {
+        let level = self.level().filter(|_| !self.units.is_empty())?;
+        let is_lost = |id: &String| machines.contains(&id.as_str());
+        let replicas = self.replicas.iter().filter(|it| it.age_seconds.is_some());
+        let (lost, kept): (Vec<_>, Vec<_>) = replicas
+            .map(|it| &it.machine_id)
+            .partition(|it| is_lost(it));
+        let (name, units, machine) = (&self.name, self.units.join(", "), &self.machine_id);
+        if !is_lost(machine) {
+            let last = lost.first().filter(|_| kept.is_empty())?;
+            return Some(format!(
+                "machine {last:.8} has the last replica of {name} ({units})"
+            ));
+        }
+        let has_no_successor = !self.successors.is_empty() && self.successors.iter().all(is_lost);
+        let rest = match level {
+            Level::Failover if !has_no_successor => return None,
+            _ if !kept.is_empty() => "a replica remains, for \"fleetctl volume adopt\"",
+            Level::None => "no replica and no backup remains",
+            _ if self.backup_time.is_none() => "no replica and no backup remains",
+            _ => "\"fleetctl volume restore\" would return to its last backup",
+        };
+        let data = match self.state {
+            VolumeState::InUse => "the data",
+            VolumeState::Unused => "the unused data",
+            _ => "earlier data",
+        };
+        Some(format!(
+            "machine {machine:.8} has {data} of {units} in {name}; {rest}"
+        ))
+    }
+}

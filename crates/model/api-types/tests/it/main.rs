@@ -1,0 +1,5 @@
+//! The objects of the API.
+#![allow(clippy::unwrap_used)]
+
+mod json;
+mod protection;

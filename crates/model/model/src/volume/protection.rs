@@ -1,0 +1,228 @@
+//! How the data of a volume is protected now, and why not better.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::{Gap, Ties, VolumeMode, VolumeName, VolumeRecord, Volumes};
+use crate::deployment::UnknownName;
+use crate::deployment::names::names;
+use crate::{Cluster, DesiredState, MachineId, Unit};
+
+/// What remains of a directory when its machine is lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// Nothing.
+    None,
+    /// A backup, which an operator can restore.
+    Backup,
+    /// A replica, which an operator can adopt.
+    Replica,
+    /// A recent replica, on which the units continue by themselves.
+    Failover,
+}
+
+names! { Level:
+    None "none",
+    Backup "backup",
+    Replica "replica",
+    Failover "failover",
+}
+
+/// The result of [`Directory::protection`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Protection {
+    /// What remains when the machine is lost.
+    pub level: Level,
+    /// The machines on which the units would continue.
+    pub successors: Vec<MachineId>,
+    /// The time of the latest backup, in seconds since the Unix epoch.
+    pub backup_time: Option<u64>,
+    /// When a backup was last read back.
+    pub verify_time: Option<u64>,
+    /// Why the protection is not better.
+    pub gaps: Vec<Gap>,
+}
+
+/// The directory of a volume on one machine.
+#[derive(Debug, Clone, Copy)]
+pub struct Directory<'a> {
+    /// The records.
+    pub cluster: &'a Cluster,
+    /// The volume.
+    pub name: &'a VolumeName,
+    /// The machine.
+    pub machine: &'a MachineId,
+    /// The units that use this directory, or will when they start.
+    pub units: &'a [&'a Unit],
+}
+
+fn options(unit: &Unit) -> Option<&Volumes> {
+    unit.requirements.as_ref()?.volumes.as_deref()
+}
+
+impl<'a> Directory<'a> {
+    /// The `VolumeMode=` that counts; none without a unit.
+    pub fn mode(self) -> Option<VolumeMode> {
+        let modes = self.units.iter().filter_map(|it| Some(options(it)?.mode));
+        modes.max_by_key(|mode| (mode.is_managed(), mode.size()))
+    }
+
+    /// The record of the volume, if this is its valid directory.
+    pub fn record(self) -> Option<&'a VolumeRecord> {
+        let record = self.cluster.volumes.managed(self.name);
+        record.filter(|it| it.machine == *self.machine)
+    }
+
+    /// Judges the directory. `now` is the time since the Unix epoch.
+    pub fn protection(self, now: Duration) -> Protection {
+        let records = &self.cluster.volumes;
+        let inventory = records.inventories.get(self.machine);
+        let entry = inventory.and_then(|it| it.volumes.get(self.name));
+        let (mut gaps, mut successors) = (Vec::new(), Vec::new());
+        match (self.mode(), self.record()) {
+            (Some(VolumeMode::Local), _) => gaps.push(Gap::Local),
+            (Some(mode), Some(record)) if mode.is_managed() => {
+                gaps.extend(
+                    (!self.is_online(self.machine))
+                        .then(|| Gap::HolderOffline(self.machine.clone())),
+                );
+                gaps.extend(entry.filter(|it| it.full).map(|_| Gap::Full));
+                if let VolumeMode::Replicate { max_loss, .. } = mode {
+                    let recent = records.successors(self.name, max_loss, now);
+                    gaps.extend(self.replica_gaps(record, &recent, now));
+                    match self.successors(recent, max_loss, now) {
+                        Ok(machines) => successors = machines,
+                        Err(gap) => gaps.push(gap),
+                    }
+                } else {
+                    gaps.push(Gap::NotReplicated);
+                }
+                gaps.extend(self.backup_gaps(now));
+            }
+            _ => {}
+        }
+        // backups outlast their unit, and say nothing about a directory that is not the valid one
+        let former = entry
+            .and_then(|it| it.unit.as_ref())
+            .filter(|_| self.record().is_some());
+        let units = self.units.iter().map(|it| &it.name).chain(former);
+        let backups = Vec::from_iter(
+            units
+                .filter_map(|it| records.backups.get(it))
+                .filter(|it| it.backup.time > 0),
+        );
+        let level = if !successors.is_empty() {
+            Level::Failover
+        } else if self.record().is_some() && self.replicas().next().is_some() {
+            Level::Replica
+        } else if backups.iter().any(|it| it.survives(self.machine)) {
+            Level::Backup
+        } else {
+            Level::None
+        };
+        let backup_time = backups.iter().map(|it| it.backup.time).max();
+        Protection {
+            level,
+            successors,
+            backup_time,
+            verify_time: backups
+                .iter()
+                .map(|it| it.verification.time)
+                .max()
+                .filter(|it| *it > 0),
+            gaps,
+        }
+    }
+
+    fn is_online(self, machine: &MachineId) -> bool {
+        self.cluster.machines.contains_key(machine)
+    }
+
+    fn replicas(self) -> impl Iterator<Item = (&'a MachineId, &'a super::Replica)> {
+        let replicas = self.cluster.volumes.replicas_of(self.name);
+        replicas.filter(move |(it, _)| *it != self.machine && self.is_online(it))
+    }
+
+    fn replica_gaps(self, record: &VolumeRecord, recent: &[&MachineId], now: Duration) -> Vec<Gap> {
+        if record.replicas.is_empty() {
+            return vec![Gap::NoReplica];
+        }
+        let published = self.cluster.volumes.replicas.get(self.name);
+        let gap = |machine: &MachineId| {
+            let problem = published.and_then(|it| Some(&it.get(machine)?.problem));
+            // without the holder, all replicas fail
+            let problem = problem.filter(|it| !it.is_empty() && self.is_online(self.machine));
+            let (id, replica) = (machine.clone(), self.replicas().find(|it| it.0 == machine));
+            Some(match (problem, replica) {
+                _ if !self.is_online(machine) => Gap::ReplicaOffline(id),
+                (Some(problem), _) => Gap::ReplicaFails(id, problem.clone()),
+                _ if recent.contains(&machine) => return None,
+                (_, Some((_, replica))) => Gap::ReplicaBehind(id, replica.age(now)),
+                (_, None) => Gap::ReplicaIncomplete(id),
+            })
+        };
+        record.replicas.iter().filter_map(gap).collect()
+    }
+
+    /// Those of the machines with a recent replica that can take all units which are tied to the volume.
+    fn successors(
+        self,
+        mut machines: Vec<&MachineId>,
+        max_loss: Duration,
+        now: Duration,
+    ) -> Result<Vec<MachineId>, Gap> {
+        let cluster = self.cluster;
+        let assigned = cluster.schedule.get(self.machine).into_iter().flatten();
+        let units = assigned
+            .filter_map(|(it, _)| cluster.units.get(it))
+            .chain(self.units.iter().copied());
+        let ties = Ties::find(
+            self.name,
+            units.filter_map(|it| Some((&it.name, it.requirements.as_deref()?))),
+        );
+        if ties.are_pinned() {
+            return Err(Gap::Pinned);
+        }
+        machines.retain(|it| *it != self.machine && self.is_online(it));
+        if machines.is_empty() {
+            return Ok(Vec::new());
+        }
+        for other in ties.replicated() {
+            let theirs = cluster.volumes.successors(other, max_loss, now);
+            machines.retain(|it| theirs.contains(it));
+            if machines.is_empty() {
+                return Err(Gap::TiedVolume(other.clone()));
+            }
+        }
+        machines.retain(|id| {
+            ties.requirements()
+                .all(|it| cluster.is_suitable(&cluster.machines[*id], it))
+        });
+        if machines.is_empty() {
+            return Err(Gap::Unsuitable);
+        }
+        Ok(machines.into_iter().cloned().collect())
+    }
+
+    fn backup_gaps(self, now: Duration) -> Vec<Gap> {
+        let has_schedule =
+            |unit: &Unit| options(unit).is_some_and(|it| !it.backup_times.is_empty());
+        let mut gaps = Vec::new();
+        for unit in self.units {
+            let Some(record) = self.cluster.volumes.backups.get(&unit.name) else {
+                continue;
+            };
+            let is_wanted = unit.desired != DesiredState::Inactive;
+            let fault = record.fault(now.as_secs()).filter(|_| is_wanted);
+            gaps.extend(fault.map(|it| Gap::BackupFault(unit.name.clone(), it)));
+            if record.backup.time > 0 && !record.survives(self.machine) {
+                gaps.push(Gap::BackupBeside(unit.name.clone()));
+            }
+        }
+        if !self.units.iter().any(|it| has_schedule(it)) {
+            gaps.push(Gap::NoSchedule);
+        }
+        gaps
+    }
+}

@@ -50,6 +50,7 @@ fn undo_a_migration(cluster: &Cluster, mode: &str) -> Result<()> {
     let holder = cluster.machine("m2")?;
     let log = holder.shared_storage().join("shop.log");
     std::fs::write(log.with_extension("py"), PROGRAM)?;
+    holder.give_own_disk(2)?;
     cluster.wait_for_votes()?;
     cluster.fleetctl("cordon m1 m3")?;
     deploy(cluster, mode, 1, "")?;
@@ -61,7 +62,7 @@ fn undo_a_migration(cluster: &Cluster, mode: &str) -> Result<()> {
 
     std::fs::write(&log, "")?;
     let mut undo = holder.command(["fleetctl", "undo", "--set", "shop", "--with-data"])?;
-    let mut undo = undo.stderr(Stdio::piped()).spawn()?;
+    let mut undo = undo.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(undo.stderr.take().context("no pipe")?).lines();
     ensure!(lines.any(|it| it.is_ok_and(|it| it.starts_with("Restoring the data"))));
     holder.cut_power()?;

@@ -82,6 +82,9 @@ impl Request {
         let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
         undone.retain(|it| it.has_reached_units());
         let first = undone.first().ok_or(UndoError::NothingSince(target))?;
+        if first.restores_data() {
+            return Err(UndoError::Restored(first.number));
+        }
         let made = backups_of(first).filter(|it| !it.id.is_empty());
         self.restores = made
             .filter(|it| self.units.contains_key(&it.unit))

@@ -225,7 +225,9 @@ fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
         let _ = writeln!(text, "restore {}", backup.id);
     }
     for (unit, (name, hash)) in request.units.values().zip(hashes) {
-        let state = unit.state.map_or("", |state| state.as_str());
+        // the states of jobs depend on files that an undo with data replaces early
+        let state = unit.state.filter(|_| request.restores.is_empty());
+        let state = state.map_or("", |state| state.as_str());
         let _ = writeln!(text, "{name} {hash} {state}");
     }
     for (name, version) in credential_versions(&request.credentials) {

@@ -116,6 +116,11 @@ pub enum UndoError {
     /// The first deployment to take back has made no backup of this unit.
     #[error("no backup of {1} was made before deployment {0}. {BY_HAND}")]
     NoBackupOf(u64, UnitName),
+    /// The first deployment to take back is an undo with data.
+    #[error(
+        "deployment {0} has returned the data already; \"fleetctl volume list\" shows what it has set aside"
+    )]
+    Restored(u64),
     /// The backup of this unit is a dump.
     #[error(
         "the backup of {0} is the output of VolumeDump=, which only its program can load; fetch it with \

@@ -22,8 +22,10 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
 pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<String> {
     if request.restores.is_empty() {
         let has_backup = request.clone().with_data(cluster).is_ok();
-        let note = "The data stays as it is; --with-data also returns it to the backup before the undone deployment";
-        return Vec::from_iter(has_backup.then(|| note.to_owned()));
+        let note = |number| {
+            format!("The data stays as it is; \"--to {number} --with-data\" returns it too")
+        };
+        return Vec::from_iter(request.undoes.filter(|_| has_backup).map(note));
     }
     let volumes = |unit: &UnitName| {
         let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());

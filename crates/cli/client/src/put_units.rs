@@ -124,7 +124,7 @@ impl Client {
             name: unit.name.clone(),
             code: status.as_u16(),
             message: error_message(&response),
-            rollout: String::new(),
+            ..PutResult::default()
         })
     }
 }

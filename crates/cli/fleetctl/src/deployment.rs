@@ -206,7 +206,10 @@ pub(crate) async fn follow(
     } else {
         format!("{title} started")
     });
-    Ok(data_steps().await? && await_outcome(client, deployment, blocking).await?)
+    let succeeded = data_steps().await? && await_outcome(client, deployment, blocking).await?;
+    // the units run, but not with the sizes that their files ask for
+    output::eprint(&plan.shortfalls.join("\n"));
+    Ok(succeeded)
 }
 
 /// Waits until a deployment has ended or is paused. Returns whether nothing has failed.

@@ -324,6 +324,7 @@ impl Sent {
             self.refused.insert(name.to_owned());
             return;
         }
+        output::eprint(&result.warnings.join("\n"));
         let is_in_rollout = !result.rollout.is_empty();
         // fleet 1.0 would have stopped the unit; scripts may read that
         let is_terminal = std::io::stdout().is_terminal();

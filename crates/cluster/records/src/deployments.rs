@@ -32,6 +32,7 @@ const MAX_TXN_BYTES: usize = 1 << 20;
 pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
     RecordKind::DeploymentParts,
     RecordKind::Files,
+    RecordKind::Inventories,
     RecordKind::Machines,
     RecordKind::Metadata,
     RecordKind::Rollouts,

@@ -42,7 +42,7 @@ pub use option_names::{
     has_placement,
 };
 pub use option_names::{IMAGE_VERSION, PODMAN_VERSION, QUADLET, QUADLET_USES, RESOLVE_NAMES};
-pub use option_names::{VOLUME_BACKUP, VOLUME_MODE, VOLUME_OPTIONS};
+pub use option_names::{VOLUME_BACKUP, VOLUME_MODE, VOLUME_OPTIONS, VOLUME_SIZE};
 pub use port::{AutoPorts, Port, port_variable};
 pub use references::TemplateReference;
 pub use section::DEFAULT_WEIGHT;

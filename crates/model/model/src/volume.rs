@@ -27,7 +27,7 @@ pub use records::{
     VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
-pub use size::{Shortfall, shortfalls};
+pub use size::{Shortfall, shortfalls, shortfalls_of};
 pub use ties::{Tied, Ties};
 
 /// How long the directory that a move has left behind is kept.

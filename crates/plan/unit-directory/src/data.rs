@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deployment_plan::Request;
+use deployment_plan::{Plan, Request};
 use model::deployment::{Action, Content};
 use model::files::{self, words};
 use model::volume::{self, DATA_DIRECTORY, VolumeName};
@@ -39,6 +39,21 @@ pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<String>
         format!("WARNING: {name} has no backup from before that deployment, and stays as it is")
     };
     all.difference(&restored).map(warning).collect()
+}
+
+/// Warns of each `VolumeSize=` that a machine cannot provide.
+pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<String> {
+    let units = plan.content.units.iter().filter(|it| it.is_present());
+    let all = units.filter_map(|it| {
+        Some(volume::shortfalls_of(
+            cluster,
+            &it.name,
+            plan.files.get(&it.hash)?,
+        ))
+    });
+    Vec::from_iter(BTreeSet::from_iter(
+        all.flatten().map(|it| format!("WARNING: {it}")),
+    ))
 }
 
 /// Warns of data that a move, this deployment or the next one would take from a unit.

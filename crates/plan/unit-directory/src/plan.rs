@@ -170,11 +170,13 @@ impl Plan {
             Effect::Join(_) => progress(cluster, header, unit),
             Effect::Record | Effect::Unchanged(_) => planned_progress(unit),
         };
+        let shortfalls = data::shortfalls(plan, cluster);
         v2::Plan {
             deployment: description.deployment(&plan.set, header, progress),
             changes: plan.has_changes(),
             joined: matches!(plan.effect, Effect::Join(_)),
-            warnings: self.warnings.clone(),
+            warnings: [&self.warnings[..], &shortfalls].concat(),
+            shortfalls,
             backups: plan.backups.iter().map(ToString::to_string).collect(),
             skipped: plan.skipped.iter().map(ToString::to_string).collect(),
         }

@@ -120,6 +120,9 @@ pub struct Plan {
     /// What the author should know, one line each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Those of the warnings that name a `VolumeSize=` which a machine cannot provide.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shortfalls: Vec<String>,
     /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,

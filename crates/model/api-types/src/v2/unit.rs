@@ -95,6 +95,9 @@ pub struct PutResult {
     /// The ID of the rollout that updates the unit; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub rollout: String,
+    /// What the author should know, one line each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The units to watch.

@@ -1,11 +1,12 @@
 //! Plays the scenarios in `scenarios/`, with the lines of [`TestCluster`] and these:
 //!
-//! - `backup UNIT MACHINE` and `last-user MACHINE VOLUME UNIT` write what machines report,
+//! - `backup UNIT MACHINE`, `last-user MACHINE VOLUME UNIT`, `no-room MACHINE` and `gone VOLUME` write
+//!   what machines report,
 //! - `protection` prints the volumes, and the verdict of `cluster status` for three voters,
 //! - `without MACHINE...` prints what their loss would cost.
 
 use api_types::v2::{ClusterStatus, Member, StoreRole, Volume};
-use model::volume::{BackupRecord, VolumeChange};
+use model::volume::{BackupRecord, Inventory, VolumeChange, VolumeRecord};
 use test_cluster::{TestCluster, machine_id, unit};
 
 #[test]
@@ -46,6 +47,24 @@ fn line(test: &mut TestCluster, line: &str) -> String {
                 machine_id(machine),
                 Some(inventory),
             ));
+        }
+        ["no-room", machine] => {
+            let inventory = Inventory {
+                room: Some(1 << 20),
+                ..(*records.inventories[machine]).clone()
+            };
+            records.apply(VolumeChange::Inventory(
+                machine_id(machine),
+                Some(inventory),
+            ));
+        }
+        ["gone", volume] => {
+            let name = volume.parse().unwrap();
+            let record = VolumeRecord {
+                lost: true,
+                ..records.managed(&name).unwrap().clone()
+            };
+            records.apply(VolumeChange::Volume(name, Some(record)));
         }
         ["protection"] => {
             for it in volumes {

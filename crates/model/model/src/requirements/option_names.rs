@@ -53,7 +53,8 @@ pub(super) const WAIT_FOR_JOB: &str = "WaitForJobSec";
 /// See [`volume`](crate::volume).
 pub const VOLUME_MODE: &str = "VolumeMode";
 pub(super) const VOLUME_PATH: &str = "VolumePath";
-pub(super) const VOLUME_SIZE: &str = "VolumeSize";
+/// The size of a replicated volume.
+pub const VOLUME_SIZE: &str = "VolumeSize";
 pub(super) const VOLUME_MAX_LOSS: &str = "VolumeMaxLossSec";
 /// When the volumes of a unit are backed up.
 pub const VOLUME_BACKUP: &str = "VolumeBackup";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use unitfile::UnitName;
 
-use super::VolumeName;
+use super::{Shortfall, VolumeName};
 use crate::{MachineId, format_time_span};
 
 /// One reason why a volume is not protected better.
@@ -18,6 +18,10 @@ pub enum Gap {
     Pinned,
     /// The machine with the valid directory is not registered.
     HolderOffline(MachineId),
+    /// The holder has found that its directory is gone.
+    HolderLost(MachineId),
+    /// A machine cannot provide the `VolumeSize=`.
+    Shortfall(Shortfall),
     /// The image is nearly full.
     Full,
     /// The holder has chosen no machine for a replica.
@@ -72,6 +76,11 @@ impl Gap {
                 "The latest data of {name} is on the offline machine {}.",
                 id.short()
             ),
+            Gap::HolderLost(id) => format!(
+                "Machine {} has lost {name}; see \"fleetctl why\".",
+                id.short()
+            ),
+            Gap::Shortfall(shortfall) => format!("{shortfall}."),
             Gap::Full => format!("{name} is nearly full; raise VolumeSize=, or delete data."),
             Gap::NoReplica => format!(
                 "A replica of {name} needs another machine with btrfs that may run its units."

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::{Gap, Ties, VolumeMode, VolumeName, VolumeRecord, Volumes};
+use super::{Gap, Replica, Ties, VolumeMode, VolumeName, VolumeRecord, Volumes, shortfalls};
 use crate::deployment::UnknownName;
 use crate::deployment::names::names;
 use crate::{Cluster, DesiredState, MachineId, Unit};
@@ -87,8 +87,14 @@ impl<'a> Directory<'a> {
                     (!self.is_online(self.machine))
                         .then(|| Gap::HolderOffline(self.machine.clone())),
                 );
+                gaps.extend(record.lost.then(|| Gap::HolderLost(self.machine.clone())));
                 gaps.extend(entry.filter(|it| it.full).map(|_| Gap::Full));
-                if let VolumeMode::Replicate { max_loss, .. } = mode {
+                if let VolumeMode::Replicate { size, max_loss } = mode {
+                    gaps.extend(
+                        shortfalls(self.cluster, self.name, size)
+                            .into_iter()
+                            .map(Gap::Shortfall),
+                    );
                     let recent = records.successors(self.name, max_loss, now);
                     gaps.extend(self.replica_gaps(record, &recent, now));
                     match self.successors(recent, max_loss, now) {
@@ -139,7 +145,8 @@ impl<'a> Directory<'a> {
         self.cluster.machines.contains_key(machine)
     }
 
-    fn replicas(self) -> impl Iterator<Item = (&'a MachineId, &'a super::Replica)> {
+    /// The replicas of the valid directory on machines that are online.
+    pub fn replicas(self) -> impl Iterator<Item = (&'a MachineId, &'a Replica)> {
         let replicas = self.cluster.volumes.replicas_of(self.name);
         replicas.filter(move |(it, _)| *it != self.machine && self.is_online(it))
     }
@@ -152,7 +159,8 @@ impl<'a> Directory<'a> {
         let gap = |machine: &MachineId| {
             let problem = published.and_then(|it| Some(&it.get(machine)?.problem));
             // without the holder, all replicas fail
-            let problem = problem.filter(|it| !it.is_empty() && self.is_online(self.machine));
+            let problem =
+                problem.filter(|it| !it.is_empty() && !record.lost && self.is_online(self.machine));
             let (id, replica) = (machine.clone(), self.replicas().find(|it| it.0 == machine));
             Some(match (problem, replica) {
                 _ if !self.is_online(machine) => Gap::ReplicaOffline(id),

@@ -2,9 +2,12 @@
 
 use std::fmt;
 
+use unitfile::{UnitFile, UnitName};
+
 use super::{REPLICAS, VolumeName, VolumeRecords};
+use crate::requirements::is_replicated;
 use crate::resources::format_size;
-use crate::{Cluster, MachineId};
+use crate::{Cluster, MachineId, Requirements};
 
 /// A machine whose disk has no room for an image of the wanted size.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,4 +78,18 @@ pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortf
         |id: &MachineId| record.is_some_and(|it| it.machine == *id || it.replicas.contains(id));
     all.retain(|it| lacks_machines || is_chosen(&it.machine));
     all
+}
+
+/// The shortfalls that a unit would have with a file.
+pub fn shortfalls_of(cluster: &Cluster, unit: &UnitName, file: &UnitFile) -> Vec<Shortfall> {
+    let find = || {
+        let volumes = Requirements::from_unit_file(unit, file).volumes?;
+        Some(shortfalls(
+            cluster,
+            volumes.names.first()?,
+            volumes.mode.size()?,
+        ))
+    };
+    let has_image = is_replicated(file) && !unit.is_template();
+    has_image.then(find).flatten().unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::SET_NAME;
+use model::volume::shortfalls_of;
 use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState};
 use records::RecordKind;
 use unitfile::UnitName;
@@ -115,18 +116,45 @@ pub(crate) async fn put(
         rollout,
         start,
     };
+    let has_sizes = requests.iter().flatten().any(UnitRequest::has_volume_size);
+    let kinds = [
+        RecordKind::Inventories,
+        RecordKind::Machines,
+        RecordKind::Volumes,
+    ];
+    let disks = if has_sizes {
+        Some(api.read_records(&kinds).await?)
+    } else {
+        None
+    };
     let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
     let mut results = Vec::new();
     for (name, request) in names.into_iter().zip(requests) {
+        let warnings = disks
+            .iter()
+            .zip(&request)
+            .flat_map(|(disks, it)| size_warnings(disks, it))
+            .collect();
         let result = match request {
             Ok(_) => written
                 .next()
                 .unwrap_or_else(|| Err(ApiError::no_such_unit())),
             Err(error) => Err(error.into()),
         };
-        results.push(put_result(name, result));
+        results.push(PutResult {
+            warnings,
+            ..put_result(name, result)
+        });
     }
     Ok(json::response(&PutResults { results }))
+}
+
+/// Warns of a `VolumeSize=` that a machine cannot provide.
+fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<String> {
+    let change = request.to_change(None).ok();
+    let file = change.iter().filter_map(|it| it.file());
+    let shortfalls = file.flat_map(|it| shortfalls_of(cluster, &request.name, it));
+    shortfalls.map(|it| format!("WARNING: {it}")).collect()
 }
 
 /// Parses the name of a set. Empty: the units keep their sets.
@@ -145,14 +173,14 @@ pub(super) fn put_result(name: String, result: Result<Accepted, ApiError>) -> Pu
         Ok(Accepted { status, rollout }) => PutResult {
             name,
             code: status.as_u16(),
-            message: String::new(),
             rollout: rollout.unwrap_or_default().to_string(),
+            ..PutResult::default()
         },
         Err(error) => PutResult {
             name,
             code: error.status.as_u16(),
             message: error.message,
-            rollout: String::new(),
+            ..PutResult::default()
         },
     }
 }

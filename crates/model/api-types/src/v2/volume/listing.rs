@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::volume::{
-    DATA_DIRECTORY, Directory, Gap, InventoryEntry, KEEP_MOVED, Level, OldKind, VolumeMode,
-    VolumeName,
+    DATA_DIRECTORY, Directory, Gap, InventoryEntry, Level, OldKind, VolumeMode, VolumeName,
 };
 use model::{Cluster, MachineId, Unit};
 
@@ -52,7 +51,7 @@ impl Volume {
                     OldKind::Replaced => VolumeState::Replaced,
                 },
                 path: old.path.clone(),
-                expires: (old.kind == OldKind::Moved).then(|| old.since + KEEP_MOVED.as_secs()),
+                expires: old.expires(records.all.get(name)),
                 ..common.clone()
             }));
             if is_volume(directory, entry) {
@@ -108,7 +107,7 @@ fn present(mut volume: Volume, directory: Directory<'_>, users: &[&Unit], now: D
     }
     if let Some(record) = directory.record() {
         let replica = |machine: &MachineId| {
-            let valid = cluster.volumes.replicas_of(name).find(|it| it.0 == machine);
+            let valid = directory.replicas().find(|it| it.0 == machine);
             VolumeReplica {
                 machine_id: machine.to_string(),
                 age_seconds: valid.map(|(_, it)| it.age(now).as_secs()),

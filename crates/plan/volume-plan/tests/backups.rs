@@ -100,10 +100,12 @@ impl World {
         backups::made(record, &backup);
         self.repository.push(backup);
         let expired = Vec::from_iter(
-            backups::expired(record, &self.repository)
+            backups::expired(record, &self.repository, &[])
                 .into_iter()
                 .cloned(),
         );
+        let needed = Vec::from_iter(expired.iter().map(|it| it.id.as_str()));
+        assert!(backups::expired(record, &self.repository, &needed).is_empty());
         self.repository.retain(|it| !expired.contains(it));
     }
 }

@@ -32,6 +32,12 @@ impl Volumes {
             self.registry.backup_record(unit).await?,
             made.listing.backups(),
         );
+        let sets = self.registry.snapshot(&[RecordKind::Sets]).await?.sets;
+        let steps = sets
+            .values()
+            .flat_map(|it| &it.deployments)
+            .flat_map(|it| &it.steps);
+        let needed = Vec::from_iter(steps.filter_map(|it| Some(it.task.backup()?.id.as_str())));
         let is_leftover = |it: &&Snapshot| {
             !it.is_complete && it.backup.position.series == made.backup.position.series
         };
@@ -43,7 +49,7 @@ impl Volumes {
             .map(|it| &it.backup);
         let ids = Vec::from_iter(
             leftovers
-                .chain(backups::expired(&record, &present))
+                .chain(backups::expired(&record, &present, &needed))
                 .map(|it| it.id.clone()),
         );
         if !ids.is_empty() {

@@ -17,8 +17,13 @@ const KEEP_LAST: usize = 10;
 const KEEP_PERIODS: [(u64, usize); 4] = [(HOUR, 24), (DAY, 14), (7 * DAY, 8), (31 * DAY, 12)];
 
 /// Returns the backups that may be removed from a repository, the latest first. The latest backup is
-/// in that repository, descends from all of them, and is not known to be damaged.
-pub fn expired<'a>(record: &BackupRecord, present: &'a [Backup]) -> Vec<&'a Backup> {
+/// in that repository, descends from all of them, and is not known to be damaged. An undo may
+/// return to the backups with the IDs in `needed`.
+pub fn expired<'a>(
+    record: &BackupRecord,
+    present: &'a [Backup],
+    needed: &[&str],
+) -> Vec<&'a Backup> {
     let has_latest = present.iter().any(|it| it.is_recorded_as_latest(record));
     if !has_latest || !record.verification.problem.is_empty() {
         return Vec::new();
@@ -39,6 +44,6 @@ pub fn expired<'a>(record: &BackupRecord, present: &'a [Backup]) -> Vec<&'a Back
             .filter(|it| periods.insert(it.time / length));
         kept.extend(last_of_period.take(count).map(|it| &it.id));
     }
-    ancestors.retain(|it| !kept.contains(&it.id));
+    ancestors.retain(|it| !kept.contains(&it.id) && !needed.contains(&it.id.as_str()));
     ancestors
 }

@@ -42,6 +42,17 @@ impl TestCluster {
                 };
                 VolumeChange::Replica(name, machine_id(machine), Some(replica))
             }
+            ["lost"] => {
+                VolumeChange::Volume(name, record.map(|it| VolumeRecord { lost: true, ..it }))
+            }
+            ["loss-on", machine, seconds] => {
+                let loss = Some(Duration::from_secs(seconds.parse().unwrap()));
+                let replica = Replica {
+                    loss,
+                    ..records.replicas[&name][machine].clone()
+                };
+                VolumeChange::Replica(name, machine_id(machine), Some(replica))
+            }
             ["used-on", machine, time] => {
                 let mut inventory = records
                     .inventories

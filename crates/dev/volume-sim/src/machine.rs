@@ -43,6 +43,8 @@ pub(crate) struct Machine {
     pub(crate) seen: Option<VolumeRecord>,
     pub(crate) copied: Copied,
     pub(crate) loss: LossMeter,
+    /// When the holder has sent the snapshot that `loss` measures.
+    pub(crate) heard_at: Option<u64>,
     pub(crate) is_granted: bool,
     pub(crate) is_up: bool,
 }
@@ -67,6 +69,7 @@ impl Machine {
             seen: None,
             copied: Copied::Nothing,
             loss: LossMeter::default(),
+            heard_at: None,
             is_granted: false,
             is_up: false,
         }
@@ -89,7 +92,7 @@ impl Machine {
         } else {
             Copied::Nothing
         };
-        self.loss = LossMeter::default();
+        (self.loss, self.heard_at) = Default::default();
         if let Some(snapshot) = self.disk.snapshot {
             self.loss.note_news(
                 self.time(now).abs_diff(snapshot.complete_until),

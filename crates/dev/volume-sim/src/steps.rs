@@ -206,6 +206,7 @@ impl World {
             complete_until: machine.time(state.snapshot),
         });
         if pull.replica.is_none() {
+            machine.heard_at = Some(self.now);
             machine
                 .loss
                 .note_news(Duration::ZERO, Duration::from_secs(self.now));

@@ -120,7 +120,7 @@ impl World {
             let lacks_little =
                 self.holder_seen.last() <= Some(&(replica.snapshot + MAX_LOSS.as_secs()));
             let has_watched = machine.online_since <= Some(replica.snapshot)
-                && machine.copied != volume_plan::Copied::Leftovers;
+                && machine.heard_at == Some(replica.snapshot);
             !(lacks_little && has_watched)
                 || records
                     .successors(&self.name, MAX_LOSS, machine.time(self.now))

@@ -2,6 +2,8 @@
 
 mod migration;
 mod power_cuts;
+mod replicas;
+mod sequences;
 mod virtual_machine;
 
 use anyhow::{Result, ensure};

@@ -1,0 +1,213 @@
+//! Plays the scenarios about the states of one volume on the machines `a`, `b` and `c`.
+//!
+//! `2@7` is snapshot 7 of generation 2, `2` the end of that generation, and `2'` another generation with
+//! the same number. `2*` is a generation that 1.3.0 has begun, and `?` a state without a label.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::volume::{
+    Inventory, InventoryEntry, OldDirectory, OldKind, Replica, State, VolumeChange, VolumeName,
+    VolumeRecord, shortfalls,
+};
+use model::{Cluster, Machine, MachineId, RecordChange};
+use volume_plan::{Location, LossMeter, expired, find_states, must_set_aside, size_to_grow_to};
+
+const DAY: u64 = 24 * 3600;
+
+#[derive(Default)]
+struct Player {
+    cluster: Cluster,
+    meter: LossMeter,
+    now: Duration,
+}
+
+fn name() -> VolumeName {
+    "/srv/db".parse().unwrap()
+}
+
+fn id(text: &str) -> MachineId {
+    text.parse().unwrap()
+}
+
+fn number(text: &str) -> u64 {
+    text.parse().unwrap()
+}
+
+fn state(text: &str) -> Option<State> {
+    let (generation, snapshot) = text
+        .split_once('@')
+        .map_or((text, State::END), |it| (it.0, number(it.1)));
+    Some(State {
+        origin: 1,
+        generation: generation.trim_end_matches(['\'', '*']).parse().ok()?,
+        branch: match generation.chars().last() {
+            Some('*') => 0,
+            Some('\'') => 2,
+            _ => 1,
+        },
+        snapshot,
+    })
+}
+
+impl Player {
+    fn record(&mut self) -> &mut VolumeRecord {
+        let entry = Arc::make_mut(&mut self.cluster.volumes.all).entry(name());
+        entry.or_insert_with(|| VolumeRecord::new(id("a"), 1, 1))
+    }
+
+    fn inventory(&mut self, machine: &str) -> &mut Inventory {
+        Arc::make_mut(
+            Arc::make_mut(&mut self.cluster.volumes.inventories)
+                .entry(id(machine))
+                .or_default(),
+        )
+    }
+
+    fn entry(&mut self, machine: &str) -> &mut InventoryEntry {
+        let absent = InventoryEntry {
+            absent: true,
+            ..InventoryEntry::default()
+        };
+        self.inventory(machine)
+            .volumes
+            .entry(name())
+            .or_insert(absent)
+    }
+
+    fn begin(&mut self, generation: u64, machine: &str) {
+        let previous = self.record().machine.clone();
+        self.entry(previous.as_str()).absent = true;
+        self.entry(machine).absent = false;
+        let record = self.record();
+        (record.machine, record.generation) = (id(machine), generation);
+    }
+
+    fn change(&mut self, words: &[&str]) {
+        match *words {
+            ["online", ref machines @ ..] => {
+                for it in ["a", "b", "c"] {
+                    self.cluster.apply(RecordChange::Machine(
+                        id(it),
+                        machines.contains(&it).then(|| Machine::new(id(it))),
+                    ));
+                }
+            }
+            ["generation", tip, "on", machine, "from", base] => {
+                let (tip, record) = (state(tip).unwrap(), self.record());
+                (record.lineage, record.lost) = (record.lineage().fork(state(base), tip), false);
+                self.begin(tip.generation, machine);
+            }
+            ["generation", tip, "on", machine, "by", "1.3.0", reason] => {
+                self.begin(number(tip), machine);
+                self.record().is_copy = reason == "move";
+                self.record().drop_outdated_fields();
+            }
+            ["disk-lost", machine] => {
+                (self.record().lost, self.entry(machine).absent) = (true, true)
+            }
+            ["stray-directory", machine] => self.entry(machine).absent = false,
+            ["replica", machine, it, "day", day] => {
+                let replica =
+                    Replica::of(state(it).unwrap(), Duration::from_secs(number(day) * DAY));
+                self.cluster.volumes.apply(VolumeChange::Replica(
+                    name(),
+                    id(machine),
+                    Some(replica),
+                ));
+            }
+            [kind @ ("moved" | "replaced"), machine, it, "day", day] => {
+                self.entry(machine).old.push(OldDirectory {
+                    path: format!("{kind} {it}"),
+                    kind: if kind == "moved" {
+                        OldKind::Moved
+                    } else {
+                        OldKind::Replaced
+                    },
+                    since: number(day) * DAY,
+                    state: state(it),
+                    written: None,
+                });
+            }
+            ["image", machine, size, "room", room] => {
+                self.record().replicas.insert(id(machine));
+                let inventory = self.inventory(machine);
+                inventory.images.insert(name(), number(size) << 20);
+                (inventory.room, inventory.can_replicate) = (Some(number(room) << 20), true);
+            }
+            ["snapshot-arrives", age] => self
+                .meter
+                .note_news(Duration::from_secs(number(age)), self.now),
+            ["holder", "unknown", seconds] => self.now += Duration::from_secs(number(seconds)),
+            ["holder", seen, seconds] => {
+                for _ in 0..number(seconds) {
+                    self.now += Duration::from_secs(1);
+                    self.meter.note_holder(seen == "down", self.now);
+                }
+            }
+            _ => panic!("no such line: {words:?}"),
+        }
+    }
+
+    fn line(&mut self, line: &str) -> String {
+        let words = Vec::from_iter(line.split(' '));
+        let answer: Vec<String> = match words[..] {
+            ["candidates"] => find_states(&self.cluster, &name())
+                .into_iter()
+                .map(|it| match it.location {
+                    Location::Old(old) => format!("{} {}", it.machine, old.path),
+                    other => format!("{} {other:?}", it.machine).to_lowercase(),
+                })
+                .collect(),
+            ["overwrite", machine, it] => {
+                let is_kept = must_set_aside(
+                    state(it).unwrap(),
+                    &self.record().lineage(),
+                    &self.entry(machine).old,
+                );
+                vec![if is_kept { "set aside" } else { "deleted" }.to_owned()]
+            }
+            ["expire", machine, "day", day] => {
+                let (old, now) = (
+                    self.entry(machine).old.clone(),
+                    Duration::from_secs(number(day) * DAY),
+                );
+                expired(&self.cluster, &name(), &old, now)
+                    .iter()
+                    .map(|it| it.path.clone())
+                    .collect()
+            }
+            ["grow", size] => {
+                let (size, max_loss) = (number(size) << 20, Duration::ZERO);
+                let mode = model::volume::VolumeMode::Replicate { size, max_loss };
+                let growth =
+                    size_to_grow_to(&self.cluster, &name(), Some(mode)).map(|_| "grows".to_owned());
+                shortfalls(&self.cluster, &name(), size)
+                    .iter()
+                    .map(ToString::to_string)
+                    .chain(growth)
+                    .collect()
+            }
+            ["loss"] => Vec::from_iter(
+                self.meter
+                    .loss(Duration::from_secs(6))
+                    .map(|it| format!("{it:?}")),
+            ),
+            _ => {
+                self.change(&words);
+                return String::new();
+            }
+        };
+        format!("{line}: [{}]\n", answer.join(", "))
+    }
+}
+
+#[test]
+fn scenarios() {
+    testkit::scenario::play("tests/states", || {
+        let mut player = Player::default();
+        player.line("online a b c");
+        move |line| player.line(line)
+    });
+}

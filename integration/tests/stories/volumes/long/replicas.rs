@@ -1,0 +1,130 @@
+//! What a replicated volume keeps, and how it grows.
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster};
+
+use super::sequences::{start, unit, wait_for_files, write};
+use super::shell;
+use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::{run_story, wait_until_moved};
+
+fn update(cluster: &Cluster, unit: &str) -> Result<String> {
+    cluster.write_unit("db.service", unit)?;
+    cluster.fleetctl("start --replace db.service 2>&1")
+}
+
+#[test]
+fn a_replica_keeps_all_that_files_can_have() -> Result<()> {
+    const FILL: &str = "cd /var/lib/db; echo secret >own; chown clerk:clerk own; chmod 4700 own; ln own link
+        truncate -s 1G holes; mkfifo fifo; odd=$(printf 'new\\nline\\377'); touch \"$odd\"
+        echo 'a /var/lib/db/holes - - - - u:clerk:rw' | systemd-tmpfiles --create -; chmod o= holes
+        for it in outer outer/inner \"outer/$odd\"; do btrfs -q subvolume create \"$it\"; echo 1 >\"$it/file\"; done
+        btrfs -q subvolume snapshot -r outer frozen; chmod 755 .";
+    const DESCRIBE: &str = "cd /var/lib/db; ls -bAR; cat outer/*/file frozen/file
+        stat -c '%N %U %G %a %h %s %y' own link holes fifo; test $(stat -c %b holes) -lt 100
+        setpriv --reuid=clerk --regid=clerk --clear-groups test -w holes";
+    const READ_IMAGE: &str = "! setpriv --reuid=65534 head -c 1 /var/lib/fleet-volumes/*.img";
+    run_story("volume-keeps", 3, Backing::EmbeddedStore, |cluster| {
+        for number in 1..=3 {
+            shell(
+                cluster,
+                &format!("m{number}"),
+                &format!("useradd -u 400{number} clerk; mkdir -pm 755 /var/lib/fleet-volumes"),
+            )?;
+        }
+        start(cluster, &unit("", ""))?;
+        shell(cluster, "m2", READ_IMAGE)?;
+        shell(cluster, "m2", FILL)?;
+        write(cluster, "m2", "outer/inner/first", &["m1", "m3"])?;
+        write(cluster, "m2", "outer/inner/second", &["m1", "m3"])?;
+        // at rest, only one snapshot is left
+        wait_for_text(&["=1="], || {
+            shell(
+                cluster,
+                "m2",
+                "set /var/lib/fleet-volumes/*/snapshots/*.ok; echo =$#=",
+            )
+        })?;
+        let before = shell(cluster, "m2", DESCRIBE)?;
+        cluster.fleetctl("move db m3")?;
+        let moved = shell(cluster, "m3", DESCRIBE)?;
+        ensure!(before == moved, "{before}\n{moved}");
+        cluster.wait_for_replicas("db")?;
+        cluster.machine("m3")?.kill()?;
+        let failed_over = shell(
+            cluster,
+            &wait_until_moved(cluster, "db.service", "m3")?,
+            DESCRIBE,
+        )?;
+        ensure!(before == failed_over, "{before}\n{failed_over}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_dynamic_user_comes_and_goes() -> Result<()> {
+    run_story("volume-user", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        write(cluster, "m2", "first", &[])?;
+        for (service, next) in [("DynamicUser=yes", "m3"), ("User=nobody", "m2")] {
+            update(cluster, &unit(service, ""))?;
+            wait_for_files(cluster, "first")?;
+            cluster.fleetctl(&format!("move db {next}"))?;
+            cluster.fleetctl("exec db test -w /var/lib/db/first")?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_volume_does_not_outgrow_its_replicas() -> Result<()> {
+    const SIZE: &str = "du -m --apparent-size /var/lib/fleet-volumes/*.img";
+    run_story("volume-grow", 3, Backing::EmbeddedStore, |cluster| {
+        shell(
+            cluster,
+            "m3",
+            "mkdir /var/lib/fleet-volumes; mount -t tmpfs -o size=400M none /var/lib/fleet-volumes",
+        )?;
+        start(cluster, &unit("", ""))?;
+        let output = update(cluster, &unit("", "VolumeSize=500M"))?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        ensure!(shell(cluster, "m2", SIZE)?.starts_with("300"));
+        ensure!(output.contains("cannot grow to 500M"), "{output}");
+        wait_for_output(cluster, "why db", "cannot grow to 500M")?;
+        update(cluster, &unit("", "VolumeSize=350M"))?;
+        wait_for_text(&["350"], || shell(cluster, "m3", SIZE)).map(drop)
+    })
+}
+
+#[test]
+fn a_full_volume_grows_while_its_unit_is_elsewhere() -> Result<()> {
+    const FILL: &str = "mountpoint -q /var/lib/db; for n in 1 2 3; do cat /dev/urandom >>/var/lib/db/large || sync -f /var/lib/db; done";
+    run_story("volume-stuck", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        shell(cluster, "m2", FILL)?;
+        let sum = shell(cluster, "m2", "cksum /var/lib/db/large")?;
+        cluster.fleetctl("unload db")?;
+        let elsewhere = format!("MachineID={}\nVolumeSize=600M", cluster.machine("m3")?.id());
+        update(cluster, &unit("", &elsewhere))?;
+        wait_for_text(&[&sum], || shell(cluster, "m3", "cksum /var/lib/db/large")).map(drop)
+    })
+}
+
+#[test]
+fn replicas_get_a_full_copy_when_a_difference_fails() -> Result<()> {
+    // `btrfs receive` then finds no parent, and the full copy does not fit beside the old one
+    const DAMAGE: &str = "for it in /var/lib/fleet-volumes/*/snapshots/*/; do btrfs property set -f -ts $it ro false || true; done";
+    run_story("volume-anew", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        shell(
+            cluster,
+            "m2",
+            "head -c 170M /dev/urandom >/var/lib/db/large",
+        )?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        for machine in ["m1", "m3"] {
+            shell(cluster, machine, DAMAGE)?;
+        }
+        write(cluster, "m2", "second", &["m1", "m3"])
+    })
+}

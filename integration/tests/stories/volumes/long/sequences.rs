@@ -1,0 +1,154 @@
+//! A second failure follows the first.
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster};
+
+use super::{REPLICATE, shell};
+use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::{SLEEP, run_story, wait_until_moved};
+
+pub(super) fn unit(service: &str, options: &str) -> String {
+    format!(
+        "{SLEEP}StateDirectory=db\n{service}\n[X-Fleet]\nUpdateSettleSec=1\n{REPLICATE}\n{options}\n"
+    )
+}
+
+/// Starts `db.service` on m2.
+pub(super) fn start(cluster: &Cluster, unit: &str) -> Result<()> {
+    cluster.wait_for_votes()?;
+    cluster.fleetctl("cordon m1 m3")?;
+    cluster.start("db.service", unit)?;
+    cluster.fleetctl("uncordon m1 m3")?;
+    cluster.wait_active("db.service")?;
+    cluster.wait_for_replicas("db")
+}
+
+/// Writes a file on the holder, and waits until these machines have it in a complete snapshot.
+pub(super) fn write(cluster: &Cluster, holder: &str, file: &str, replicas: &[&str]) -> Result<()> {
+    shell(
+        cluster,
+        holder,
+        &format!("echo written >/var/lib/db/{file}"),
+    )?;
+    let read = format!(
+        "for it in /var/lib/fleet-volumes/*/snapshots/*.ok; do cat ${{it%.ok}}/{file} || true; done"
+    );
+    replicas
+        .iter()
+        .try_for_each(|it| wait_for_text(&["written"], || shell(cluster, it, &read)).map(drop))
+}
+
+/// Waits until the unit runs on these files.
+pub(super) fn wait_for_files(cluster: &Cluster, files: &str) -> Result<()> {
+    wait_for_output(
+        cluster,
+        "exec db sh -c 'cd /var/lib/db; echo : * :'",
+        &format!(": {files} :"),
+    )
+}
+
+/// Leaves m2 with the data from before its failover, and m1 with the only replica of the later data.
+fn lose_two_holders(cluster: &Cluster) -> Result<()> {
+    start(cluster, &unit("", "VolumeMaxLossSec=5"))?;
+    write(cluster, "m2", "first", &["m1", "m3"])?;
+    cluster.machine("m2")?.kill()?;
+    if wait_until_moved(cluster, "db.service", "m2")? != "m3" {
+        cluster.fleetctl("move db m3")?;
+    }
+    write(cluster, "m3", "second", &["m1"])?;
+    cluster.machine("m3")?.kill()?;
+    // a replica that has been off cannot know for how long its holder has kept writing
+    cluster.machine("m1")?.kill()?;
+    let is_old =
+        "test -z \"$(find /var/lib/fleet-volumes -name '*.img' -newermt '-6 seconds')\"; echo old";
+    cluster.machine("m1")?.boot()?;
+    wait_for_text(&["old"], || shell(cluster, "m1", is_old))?;
+    cluster.machine("m2")?.boot()?;
+    wait_for_output(cluster, "volume list", "replaced")?;
+    wait_for_output(cluster, "why db", "fleetctl volume adopt")
+}
+
+#[test]
+fn adopt_continues_with_the_newest_data_after_two_failures() -> Result<()> {
+    run_story("volume-adopt", 3, Backing::EmbeddedStore, |cluster| {
+        lose_two_holders(cluster)?;
+        let output = cluster.fleetctl("volume adopt --yes db 2>&1")?;
+        ensure!(
+            output.contains("DATA OF") && output.contains("with the replica of"),
+            "{output}"
+        );
+        wait_for_files(cluster, "first second")
+    })
+}
+
+#[test]
+fn a_replica_keeps_what_an_operator_passes_over() -> Result<()> {
+    run_story("volume-older", 3, Backing::EmbeddedStore, |cluster| {
+        lose_two_holders(cluster)?;
+        cluster.fleetctl("volume adopt --yes --machine m2 db")?;
+        wait_for_files(cluster, "first")?;
+        write(
+            cluster,
+            &cluster.wait_active("db.service")?,
+            "third",
+            &["m1"],
+        )?;
+        shell(
+            cluster,
+            "m1",
+            "test -s /var/lib/.fleet/db/replaced-*/second",
+        )?;
+        let id = &cluster.machine("m1")?.id()[..8];
+        wait_for_output(cluster, "volume list db | grep replaced", id)
+    })
+}
+
+#[test]
+fn a_holder_without_its_disk_fails_over() -> Result<()> {
+    run_story("volume-disk", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        let holder = cluster.machine("m2")?;
+        cluster.fleetctl("cordon --grace 10min m2")?;
+        holder.poweroff()?;
+        std::fs::remove_dir_all(holder.root().join("var/lib/fleet-volumes"))?;
+        holder.boot()?;
+        let next = wait_until_moved(cluster, "db.service", "m2")?;
+        write(cluster, &next, "second", &["m2"])?;
+
+        // this disk fails while the unit runs
+        shell(cluster, &next, "rm /var/lib/fleet-volumes/*.img")?;
+        wait_until_moved(cluster, "db.service", &next)?;
+        wait_for_files(cluster, "first second")?;
+        cluster.wait_for_replicas("db")
+    })
+}
+
+#[test]
+fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()> {
+    run_story("volume-past", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        cluster.fleetctl("cordon --grace 10min m2")?;
+        let holder = cluster.machine("m2")?;
+        let images = std::fs::read_dir(holder.root().join("var/lib/fleet-volumes"))?;
+        let image = images
+            .last()
+            .transpose()?
+            .map(|it| it.path().with_extension("img"))
+            .unwrap_or_default();
+        let earlier = holder.root().join("root/earlier.img");
+        holder.poweroff()?;
+        std::fs::copy(&image, &earlier)?;
+        holder.boot()?;
+        wait_for_files(cluster, "first")?;
+        write(cluster, "m2", "second", &["m1", "m3"])?;
+        holder.poweroff()?;
+        std::fs::rename(&earlier, &image)?;
+        holder.boot()?;
+        wait_for_text(&["written"], || {
+            shell(cluster, "m1", "cat /var/lib/.fleet/db/replaced-*/second")
+        })
+        .map(drop)
+    })
+}

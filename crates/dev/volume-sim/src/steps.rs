@@ -174,7 +174,7 @@ impl World {
             .disk
             .image
             .max(pull.size.filter(|it| *it <= machine.capacity));
-        let has_place = pull.size.is_none() || machine.disk.image.is_some();
+        let has_place = pull.size.is_none() || machine.disk.image > self.full_size;
         let Some(sent) = self.send(pull).filter(|_| has_place) else {
             return;
         };

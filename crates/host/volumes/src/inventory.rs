@@ -69,6 +69,7 @@ impl Volumes {
 
     /// Deletes the directories whose time has come, and frees space in full images.
     pub(crate) async fn keep_up(&self) -> Infallible {
+        self.mount_images().await;
         loop {
             sleep(INTERVAL).await;
             let inventory = self
@@ -81,6 +82,22 @@ impl Volumes {
                 if let Err(error) = self.free_space(name, entry).await {
                     tracing::warn!(volume = %name, %error, "cannot free space");
                 }
+            }
+        }
+    }
+
+    /// An image that no keeper uses may still have states that were set aside.
+    async fn mount_images(&self) {
+        let entries = self.ledger.entries.borrow().clone();
+        for name in entries
+            .keys()
+            .filter(|it| images::size(it).is_some() && !images::is_mounted(it))
+        {
+            if let Err(error) = Task::Upkeep(self.ledger.volume(name), Upkeep::Inspect)
+                .run()
+                .await
+            {
+                tracing::warn!(volume = %name, %error, "cannot mount an image");
             }
         }
     }

@@ -93,7 +93,7 @@ impl Ledger {
         let _writing = self.writing.lock().await;
         let mut entries = self.entries.borrow().clone();
         change(&mut entries);
-        entries.retain(|_, entry| *entry != Entry::default());
+
         if entries != *self.entries.borrow() {
             let (path, text) = (self.path.clone(), serde_json::to_vec_pretty(&entries)?);
             let written = tokio::task::spawn_blocking(move || replace(&path, &text)).await?;

@@ -47,7 +47,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
             ..Plan::waiting("moving to another machine")
         },
         (true, true) => Plan {
-            step: grow(situation),
+            step: maintain(situation, record),
             ..Plan::waiting("moving to another machine")
         },
     }
@@ -91,12 +91,6 @@ fn find_directory(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Pl
         access: Some(access),
         step,
     })
-}
-
-fn grow(situation: &Situation<'_>) -> Option<Step> {
-    // a machine that took over with a smaller image has noted the size of the previous one
-    let present = situation.custody.size.min(situation.image)?;
-    situation.growth.filter(|it| *it > present).map(Step::Grow)
 }
 
 fn wait_for_next_holder() -> Plan {
@@ -155,11 +149,21 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         }
         _ => {}
     }
+    Plan {
+        access: Some(Access::Granted),
+        step: maintain(situation, record),
+    }
+}
+
+/// Keeps the record up to date, and lets the image grow. A move that is stuck may wait for both.
+fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
+    // a machine that took over with a smaller image has noted the size of the previous one
+    let size = situation.custody.size.min(situation.image);
     let mut next = VolumeRecord {
-        size: custody.size.min(situation.image),
+        size,
         ..record.clone()
     };
-    if custody.size.is_none() {
+    if size.is_none() {
         next.replicas.clear();
     } else if let Some(replicas) = situation.replicas {
         next.replicas.clone_from(replicas);
@@ -169,10 +173,10 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         .take_if(|it| !next.replicas.contains(it) && Some(&*it) != next_machine);
     next.failures
         .retain(|_, failure| situation.now < failure.until);
-    Plan {
-        access: Some(Access::Granted),
-        step: (next != *record)
-            .then_some(Step::Write(next))
-            .or_else(|| grow(situation)),
+    if next != *record {
+        return Some(Step::Write(next));
     }
+    size.and(situation.growth)
+        .filter(|it| Some(*it) > size)
+        .map(Step::Grow)
 }

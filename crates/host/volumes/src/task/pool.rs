@@ -74,6 +74,9 @@ impl Pool {
         if !pool.image.exists() {
             return Ok(None);
         }
+        // two tasks may need it at the same time
+        let mounting = File::open(&pool.image)?;
+        mounting.lock()?;
         if pool.device().is_none() {
             pool.mount()?;
         }

@@ -19,6 +19,7 @@ use volume_plan::space::Pressure;
 use super::command::{command, output, run, sync};
 use super::owners::Owners;
 use super::pool::{BACKUP_PREFIX, Pool};
+use super::subvolumes::Nested;
 use crate::files::space;
 use crate::unix_time;
 
@@ -39,7 +40,7 @@ pub(super) struct Note {
     /// The accounts of its holder.
     pub(super) owners: Owners,
     /// On the holder: the result of [`Pool::capture`].
-    pub(super) nested_changes: u64,
+    pub(super) nested: Nested,
 }
 
 /// The name of a snapshot. A later one is greater.
@@ -157,7 +158,8 @@ impl Pool {
     pub(super) fn free_space_beside(&self, kept: Option<Snapshot>) -> Result<()> {
         self.delete_backups()?;
         self.delete_snapshots_where(|it| Some(*it) != kept)?;
-        sync(&self.path(""))?;
+        // unlike syncfs(2), this wakes the thread that frees the space
+        run!("btrfs", "filesystem", "sync", self.path(""))?;
         run!("btrfs", "subvolume", "sync", self.path(""))?;
         sync(&self.path(""))
     }
@@ -194,22 +196,14 @@ impl Pool {
             generation: of.generation,
             number,
         };
-        let nested_changes = self.capture(&snapshot.path())?;
-        self.accept(
-            snapshot,
-            &Note {
-                of,
-                owners,
-                nested_changes,
-            },
-            now,
-        )
-        .map(|()| snapshot)
+        let nested = self.capture(&snapshot.path())?;
+        self.accept(snapshot, &Note { of, owners, nested }, now)
+            .map(|()| snapshot)
     }
 
     /// Whether `live` has changed since a snapshot of it. Only changes on the disk count.
     pub(super) fn has_changed_since(&self, snapshot: Snapshot) -> Result<bool> {
-        self.differs_from(&snapshot.path(), self.note(snapshot).nested_changes)
+        self.differs_from(&snapshot.path(), &self.note(snapshot).nested)
     }
 
     /// Writes all changes to the disk. Returns a number that is the same if there were none.

@@ -3,6 +3,7 @@
 //! A snapshot of btrfs has an empty placeholder for each of those. Here they become plain directories
 //! that share their blocks, as they do in a volume that follows its unit.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,50 +18,66 @@ use crate::place::SUBVOLUME_INODE;
 /// The inode number of a placeholder.
 const PLACEHOLDER_INODE: u64 = 2;
 
-/// The output of `btrfs subvolume list`: lines such as `ID 256 gen 10 cgen 7 top level 5 path live`.
-struct Listing(String);
+/// For the ID of each subvolume in `live`, the transaction of btrfs in which it was captured.
+pub(super) type Nested = BTreeMap<u64, u64>;
 
-impl Listing {
-    /// The sum of a field of the subvolumes with the selected paths.
-    fn sum(&self, name: &str, is_selected: impl Fn(&str) -> bool) -> u64 {
-        let lines = self.0.lines().filter_map(|it| it.split_once(" path "));
-        let field = |(fields, _): (&str, &str)| {
-            fields
-                .split(' ')
-                .skip_while(|it| *it != name)
-                .nth(1)?
-                .parse()
-                .ok()
-        };
-        lines
-            .filter(|it| is_selected(it.1))
-            .filter_map(field)
-            .fold(0, u64::saturating_add)
+/// A line of `btrfs subvolume list`, such as `ID 256 gen 10 cgen 7 top level 5 path live`.
+struct Subvolume {
+    id: u64,
+    /// The transaction of its latest change.
+    changed: u64,
+    /// The transaction that has created it.
+    created: u64,
+    path: String,
+}
+
+impl Subvolume {
+    fn parse(line: &str) -> Option<Subvolume> {
+        let (fields, path) = line.split_once(" path ")?;
+        let mut numbers = fields.split(' ').filter_map(|it| it.parse().ok());
+        Some(Subvolume {
+            id: numbers.next()?,
+            changed: numbers.next()?,
+            created: numbers.next()?,
+            path: path.to_owned(),
+        })
     }
 
-    /// A number that changes with each write to a subvolume in `live`; 0 if there is none.
-    fn nested_changes(&self) -> u64 {
-        self.sum("gen", |it| it != LIVE && Path::new(it).starts_with(LIVE))
+    fn is_nested(&self) -> bool {
+        self.path.split_once('/').is_some_and(|it| it.0 == LIVE)
     }
 }
 
+/// The transaction that has created a subvolume; 0 if it is missing.
+fn creation(list: &[Subvolume], path: &str) -> u64 {
+    list.iter()
+        .filter(|it| it.path == path)
+        .map(|it| it.created)
+        .min()
+        .unwrap_or(0)
+}
+
 impl Pool {
-    fn list(&self) -> Result<Listing> {
-        run!("btrfs", "subvolume", "list", "-c", self.path("")).map(Listing)
+    fn list(&self) -> Result<Vec<Subvolume>> {
+        let list = run!("btrfs", "subvolume", "list", "-c", self.path(""))?;
+        Ok(list.lines().filter_map(Subvolume::parse).collect())
     }
 
     /// Whether `live` has changed since the call of [`capture`](Self::capture) with this name and this
     /// result. Only changes on the disk count.
-    pub(super) fn differs_from(&self, name: &str, nested_changes: u64) -> Result<bool> {
+    pub(super) fn differs_from(&self, name: &str, nested: &Nested) -> Result<bool> {
         let list = self.list()?;
-        let changed = list.sum("gen", |it| it == LIVE);
-        Ok(changed == 0
-            || changed > list.sum("cgen", |it| it == name)
-            || list.nested_changes() != nested_changes)
+        let live = list
+            .iter()
+            .filter(|it| it.path == LIVE)
+            .map(|it| it.changed)
+            .max();
+        let has_changed = |it: &Subvolume| it.is_nested() && Some(&it.changed) > nested.get(&it.id);
+        Ok(live.is_none_or(|it| it > creation(&list, name)) || list.iter().any(has_changed))
     }
 
     /// Takes a read-only snapshot of `live` with all that is in it.
-    pub(super) fn capture(&self, name: &str) -> Result<u64> {
+    pub(super) fn capture(&self, name: &str) -> Result<Nested> {
         let target = self.path(name);
         run!(
             "btrfs",
@@ -70,8 +87,8 @@ impl Pool {
             self.path(LIVE),
             &target
         )?;
-        if self.list()?.nested_changes() == 0 {
-            return Ok(0);
+        if !self.list()?.iter().any(Subvolume::is_nested) {
+            return Ok(Nested::new());
         }
         // a backup and a replica may need a snapshot at the same time
         let part = format!("part-of-{}", name.split('/').next().unwrap_or(name));
@@ -83,9 +100,9 @@ impl Pool {
         captured
     }
 
-    fn fill_placeholders(&self, target: &Path, part: &str) -> Result<u64> {
+    fn fill_placeholders(&self, target: &Path, part: &str) -> Result<Nested> {
         run!("btrfs", "property", "set", "-ts", target, "ro", "false")?;
-        let (mut open, mut changes) = (directories_with(target, PLACEHOLDER_INODE)?, 0);
+        let (mut open, mut nested) = (directories_with(target, PLACEHOLDER_INODE)?, Nested::new());
         while let Some(path) = open.pop() {
             let (source, copy) = (self.path(LIVE).join(&path), target.join(&path));
             let inode = fs::symlink_metadata(&source).map_or(0, |it| it.ino());
@@ -97,6 +114,7 @@ impl Pool {
                 inode == SUBVOLUME_INODE,
                 "the subvolume {path:?} was removed during a snapshot"
             );
+            let id = run!("btrfs", "inspect-internal", "rootid", &source)?;
             self.delete(part)?;
             run!(
                 "btrfs",
@@ -106,7 +124,7 @@ impl Pool {
                 source,
                 self.path(part)
             )?;
-            changes += self.list()?.sum("cgen", |it| it == part);
+            nested.insert(id.trim().parse()?, creation(&self.list()?, part));
             fs::remove_dir(&copy)?;
             run!("cp", "-aT", "--reflink=auto", self.path(part), copy)?;
             let inner = directories_with(&self.path(part), PLACEHOLDER_INODE)?;
@@ -114,7 +132,7 @@ impl Pool {
         }
         sync(target)?;
         run!("btrfs", "property", "set", "-ts", target, "ro", "true")?;
-        Ok(changes)
+        Ok(nested)
     }
 
     /// Deletes a subvolume with those in it, if it exists.

@@ -137,7 +137,7 @@ fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()
             .transpose()?
             .map(|it| it.path().with_extension("img"))
             .unwrap_or_default();
-        let earlier = holder.root().join("root/earlier.img");
+        let earlier = holder.root().join("earlier.img");
         holder.poweroff()?;
         std::fs::copy(&image, &earlier)?;
         holder.boot()?;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | the name of a container | refused if they must share a machine; otherwise a warning | refused |
 //! | a volume | a warning | refused |
-//! | a `Port=` | | refused if they must share a machine |
+//! | a `Port=`, or a published port on loopback | | refused if they must share a machine |
 //! | a name in a network | | refused |
 //! | a path that they write to, a `.kube` | | refused if they are copies of one unit |
 //!
@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 
 use model::deployment::Content;
 use model::files::words;
@@ -46,6 +47,7 @@ enum Resource {
     Alias { network: String, name: String },
     Path(String),
     Port(u16),
+    LoopbackPort(SocketAddr),
     Manifest(String),
 }
 
@@ -113,7 +115,7 @@ impl Comparison<'_> {
         let is_separate = Namespace::of(&unit.file) != Namespace::of(file);
         match resource {
             Resource::Path(_) | Resource::Manifest(_) if !is_copy => {}
-            Resource::Port(_) if !is_separate || !self.must_share_machine(unit, other) => {}
+            Resource::Port(_) | Resource::LoopbackPort(_) if !is_separate || !self.must_share_machine(unit, other) => {}
             _ if is_separate && self.allow_shared => {}
             _ if is_separate => findings.refusals.push(format!(
                 "{both}, which a namespace does not separate: {}, or accept this with --allow-shared",
@@ -256,6 +258,8 @@ fn resources(unit: &UnitName, file: &UnitFile) -> BTreeSet<Resource> {
             QuadletKind::Kube => Some(Resource::Manifest(plain(unit, file).to_owned())),
             _ => None,
         });
+        let published = quadlet.values("PublishPort").into_iter();
+        found.extend(published.filter_map(|it| loopback_port(&expand(it))));
         for mount in quadlet.mounts() {
             match &mount.source {
                 MountSource::Volume(name) => drop(found.insert(Resource::Volume(expand(name)))),
@@ -280,6 +284,13 @@ fn resources(unit: &UnitName, file: &UnitFile) -> BTreeSet<Resource> {
     }
     found.extend(paths.iter().map(|path| Resource::Path(expand(path))));
     found
+}
+
+/// The TCP port of the machine in `127.0.0.1:8080:80`, which implies no `Port=`.
+fn loopback_port(published: &str) -> Option<Resource> {
+    let address: SocketAddr = published.rsplit_once(':')?.0.parse().ok()?;
+    let is_fixed = address.port() != 0 && !published.ends_with("/udp");
+    (is_fixed && address.ip().is_loopback()).then_some(Resource::LoopbackPort(address))
 }
 
 /// The path of the machine in `-/srv/data:/data` or `append:/var/log/app`.
@@ -315,6 +326,7 @@ impl Resource {
             Resource::Alias { .. } => "remove NetworkAlias= or set it with --var",
             Resource::Path(_) => "use StateDirectory= or a volume, put %N into the path",
             Resource::Port(_) => "use Port=NAME:auto",
+            Resource::LoopbackPort(_) => "set it with --var",
             Resource::Manifest(_) => "use a .pod and .container files",
         }
     }
@@ -330,6 +342,7 @@ impl fmt::Display for Resource {
             }
             Resource::Path(path) => write!(f, "the writable path {path}"),
             Resource::Port(port) => write!(f, "the port {port} on one machine"),
+            Resource::LoopbackPort(port) => write!(f, "the port {port} on one machine"),
             Resource::Manifest(_) => f.write_str("the pods and volumes of one manifest"),
         }
     }

@@ -138,7 +138,8 @@ impl Volumes {
             .filter_map(|it| Some((it.clone(), images::size(it)?)))
             .collect();
         let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
-        let is_known = |name: &VolumeName| volumes.contains_key(name);
+        let is_known =
+            |name: &VolumeName| volumes.contains_key(name) || images::size(name).is_some();
         let forget = |all: &mut Entries| {
             all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
         };

@@ -131,6 +131,7 @@ fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()
         write(cluster, "m2", "first", &["m1", "m3"])?;
         cluster.fleetctl("cordon --grace 10min m2")?;
         let holder = cluster.machine("m2")?;
+        holder.poweroff()?;
         let images = std::fs::read_dir(holder.root().join("var/lib/fleet-volumes"))?;
         let image = images
             .last()
@@ -138,7 +139,6 @@ fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()
             .map(|it| it.path().with_extension("img"))
             .unwrap_or_default();
         let earlier = holder.root().join("earlier.img");
-        holder.poweroff()?;
         std::fs::copy(&image, &earlier)?;
         holder.boot()?;
         wait_for_files(cluster, "first")?;

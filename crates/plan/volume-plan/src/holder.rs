@@ -124,6 +124,8 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     if !demand.has_units && record.transfer.as_ref().is_some_and(|it| it.copied) {
         let released = VolumeRecord {
             released: true,
+            // the directory may have been packed a moment ago
+            size: custody.size.min(situation.image),
             ..record.clone()
         };
         return Plan::new(waiting("moving to another machine"), Step::Write(released));
@@ -159,6 +161,8 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
 fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     // a machine that took over with a smaller image has noted the size of the previous one
     let size = situation.custody.size.min(situation.image);
+    // the next machine relies on the form in which the volume was released
+    let size = size.filter(|_| !record.released || record.size.is_some());
     let mut next = VolumeRecord {
         size,
         ..record.clone()

@@ -74,9 +74,11 @@ fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) 
 /// The machine's units need a volume that another machine holds.
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let (to, holder) = (situation.machine.clone(), record.machine.short());
+    // the image may have disappeared since the latest pass
+    let has_place = record.size.is_none() || situation.image.is_some();
     let pass = match situation.copied {
         // restored records may show a generation in use that has ended since
-        Copied::Generation(_, Pass::Final) if !record.released => None,
+        Copied::Generation(_, Pass::Final) if !record.released || !has_place => None,
         Copied::Generation(generation, pass) if generation == record.generation => Some(pass),
         _ => None,
     };
@@ -112,7 +114,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         // the machine with a later generation may be about to correct the record
         _ if situation.is_after_rollback => None,
         (_, Some(Pass::Final)) => claim(Reason::Copy, Some(record.lineage().tip())),
-        _ if *succession == Succession::Successor(record.generation) => {
+        _ if has_place && *succession == Succession::Successor(record.generation) => {
             claim(Reason::Failover, situation.replica)
         }
         _ if *succession != Succession::HolderOnline => {

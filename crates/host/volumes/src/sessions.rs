@@ -45,6 +45,9 @@ pub enum Session {
         pass: Pass,
         /// How it is read.
         reading: Reading,
+        /// Whether the machine can receive snapshots with holes.
+        #[serde(default)]
+        takes_holes: bool,
     },
     /// To copy the newest snapshot that the other machine has of this generation of a volume.
     Replica(VolumeName, u64),
@@ -132,6 +135,7 @@ impl Volumes {
                 generation,
                 pass,
                 reading,
+                takes_holes,
             } => {
                 let volume = self.ledger.volume(&name);
                 let may_send = move |entries: &Entries| {
@@ -156,6 +160,7 @@ impl Volumes {
                         pass,
                         reading,
                         to,
+                        takes_holes,
                     },
                     Some((entries, may_send)),
                 )

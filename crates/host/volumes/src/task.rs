@@ -72,6 +72,7 @@ pub(crate) enum Task {
         pass: Pass,
         reading: Reading,
         to: MachineId,
+        takes_holes: bool,
     },
     /// Serves a session: lets a machine copy this machine's replica of this generation.
     SendReplica(Volume, u64),
@@ -183,12 +184,13 @@ impl Task {
                 pass,
                 reading,
                 to,
+                takes_holes,
             } => {
                 let place = Place::find(&volume)?;
                 match reading {
                     Reading::Changes(since) => rsync::send_changes(&place, since, pass),
                     Reading::Rsync(arguments) => rsync::send(&place, &arguments),
-                    Reading::Snapshots => send::follow(&volume, held, pass, &to),
+                    Reading::Snapshots => send::follow(&volume, held, pass, &to, takes_holes),
                 }
             }
             Task::SendReplica(volume, generation) => send::replica(&volume.name, generation),

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use nix::unistd::{Group, User};
+use rustix::buffer::spare_capacity;
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,9 @@ const ACL_USER: u8 = 2;
 const ACL_GROUP: u8 = 8;
 
 const CAPABILITIES: &str = "security.capability";
+
+/// The kernel's limit.
+const MAX_ATTRIBUTE_BYTES: usize = 64 << 10;
 
 /// The numbers that users and groups have on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -152,8 +156,9 @@ impl Renumbering {
 }
 
 fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
-    let mut value = vec![0; lgetxattr(path, name, &mut [0_u8; 0]).ok()?];
-    lgetxattr(path, name, &mut value[..]).ok().map(|_| value)
+    let mut value = Vec::with_capacity(MAX_ATTRIBUTE_BYTES);
+    lgetxattr(path, name, spare_capacity(&mut value)).ok()?;
+    Some(value)
 }
 
 /// An ACL has a version of four bytes, and entries of eight: a tag, permissions, and an ID.

@@ -12,7 +12,7 @@ use super::command::{Process, command, sync};
 use super::connect::{self, Connection};
 use super::old;
 use super::pool::Pool;
-use super::send::{FULL, INTERVAL, Message};
+use super::send::{FULL, INTERVAL, Message, knows_holes};
 use super::snapshots::{self, Note, Snapshot};
 use super::{Report, read_line, report, write_line};
 use crate::place::Place;
@@ -132,6 +132,7 @@ impl Receiver<'_> {
                     generation,
                     pass,
                     reading,
+                    takes_holes: knows_holes(),
                 },
             ),
         }

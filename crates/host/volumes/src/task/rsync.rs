@@ -115,6 +115,7 @@ fn session(place: &Place, pull: &Pull, reading: Reading) -> Session {
         generation: pull.generation,
         pass: pull.pass,
         reading,
+        takes_holes: false,
     }
 }
 

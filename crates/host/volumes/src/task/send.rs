@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
 use volume_plan::space::Pressure;
 
-use super::command::{Process, command, lock};
+use super::command::{Process, command, lock, run};
 use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
@@ -30,6 +30,14 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 const SHARED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
+
+/// Whether this machine's kernel and btrfs-progs know version 2 of the stream. In version 1, a hole
+/// that a program punches into a file arrives as zeros.
+pub(super) fn knows_holes() -> bool {
+    let kernel = std::fs::read_to_string("/sys/fs/btrfs/features/send_stream_version");
+    kernel.is_ok_and(|it| it.trim() != "1")
+        && run!("btrfs", "send", "--help").is_ok_and(|it| it.contains("--proto"))
+}
 
 /// A line from the sender.
 #[derive(Serialize, Deserialize)]
@@ -62,11 +70,14 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
     let (mut output, mut input) = (connect::accept()?, io::stdin().lock());
     let theirs: Vec<Snapshot> = read_line(&mut input)?;
     if theirs.last() < Some(&newest) {
+        let parent = common_parent(&pool, &theirs, newest)?;
         send_snapshot(
             &pool,
             newest,
-            common_parent(&pool, &theirs, newest)?,
-            false,
+            Form {
+                parent,
+                ..Form::default()
+            },
             &mut output,
         )?;
         let age = unix_time().saturating_sub(pool.complete_until(newest));
@@ -77,7 +88,13 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
 }
 
 /// Serves [`Reading::Snapshots`](crate::sessions::Reading::Snapshots).
-pub(super) fn follow(volume: &Volume, held: State, pass: Pass, to: &MachineId) -> Result<()> {
+pub(super) fn follow(
+    volume: &Volume,
+    held: State,
+    pass: Pass,
+    to: &MachineId,
+    takes_holes: bool,
+) -> Result<()> {
     let pool = Pool::require(&volume.name)?;
     let mut output = connect::accept()?;
     let theirs = read_line(&mut io::stdin().lock())?;
@@ -87,6 +104,7 @@ pub(super) fn follow(volume: &Volume, held: State, pass: Pass, to: &MachineId) -
         held,
         pass,
         to,
+        with_holes: takes_holes && knows_holes(),
         theirs,
         unchanged_at: None,
     };
@@ -108,6 +126,7 @@ struct Sender<'a> {
     held: State,
     pass: Pass,
     to: &'a MachineId,
+    with_holes: bool,
     /// The snapshots that the replica has, the oldest first.
     theirs: Vec<Snapshot>,
     /// The result of [`Pool::flush`] when this snapshot was last found to have all writes.
@@ -135,7 +154,16 @@ impl Sender<'_> {
             return write_line(output, &Message::Unchanged(snapshot));
         }
         let checked = Instant::now();
-        send_snapshot(&self.pool, snapshot, parent, has_diverged, output)?;
+        send_snapshot(
+            &self.pool,
+            snapshot,
+            Form {
+                parent,
+                has_diverged,
+                with_holes: self.with_holes,
+            },
+            output,
+        )?;
         let age = if has_all_writes {
             checked.elapsed()
         } else {
@@ -212,12 +240,25 @@ fn common_parent(pool: &Pool, theirs: &[Snapshot], wanted: Snapshot) -> Result<O
     Ok(theirs.rfind(|it| ours.contains(it) && *it <= wanted))
 }
 
+/// How a snapshot is sent.
+#[derive(Clone, Copy, Default)]
+struct Form {
+    /// The snapshot to which only the difference is sent.
+    parent: Option<Snapshot>,
+    has_diverged: bool,
+    /// See [`knows_holes`].
+    with_holes: bool,
+}
+
 /// Sends [`Message::Begin`] and the stream.
 fn send_snapshot(
     pool: &Pool,
     snapshot: Snapshot,
-    parent: Option<Snapshot>,
-    has_diverged: bool,
+    Form {
+        parent,
+        has_diverged,
+        with_holes,
+    }: Form,
     output: &mut impl Write,
 ) -> Result<()> {
     let is_incremental = parent.is_some();
@@ -231,6 +272,7 @@ fn send_snapshot(
         },
     )?;
     let mut send = command!("btrfs", "--quiet", "send");
+    send.args(with_holes.then_some("--proto=2"));
     if let Some(parent) = parent {
         send.arg("-p").arg(pool.path(&parent.path()));
     }

@@ -51,14 +51,13 @@ impl Volume {
         let rest = match level {
             Level::Failover if !has_no_successor => return None,
             _ if !kept.is_empty() => "a replica remains, for \"fleetctl volume adopt\"",
-            Level::None => "no replica and no backup remains",
-            _ if self.backup_time.is_none() => "no replica and no backup remains",
+            Level::None => "the cluster would have no replica or backup of it",
+            _ if self.backup_time.is_none() => "the cluster would have no replica or backup of it",
             _ => "\"fleetctl volume restore\" would return to its last backup",
         };
         let data = match self.state {
-            VolumeState::InUse => "the data",
             VolumeState::Unused => "the unused data",
-            _ => "earlier data",
+            _ => "the data",
         };
         Some(format!(
             "machine {machine:.8} has {data} of {units} in {name}; {rest}"

@@ -119,7 +119,9 @@ fn assert_documented(page: &str) {
         "| `fleet_store_backup_age_seconds` | gauge |",
         "| `fleet_store_tolerated_failures` | gauge |",
         "| `fleet_volume_last_backup_timestamp_seconds` | gauge |",
+        "| `fleet_volume_last_verify_timestamp_seconds` | gauge |",
         "| `fleet_volume_problems` | gauge |",
+        "| `fleet_volume_protection` | gauge |",
         "| `fleet_volume_replica_age_seconds` | gauge |",
         "| `fleet_volume_survives_machine` | gauge |",
     ];

@@ -5,10 +5,21 @@ use std::fmt;
 /// restic prints this before each line of ssh, including those of a server's banner.
 const FROM_SSH: &str = "subprocess ";
 
+/// Parts of the errors of ssh. restic may lose its last lines, so their position does not tell them
+/// from a banner.
+const SSH_ERRORS: [&str; 5] = [
+    "Host key verification",
+    "Permission denied",
+    "ssh: ",
+    "Connection ",
+    "Received disconnect",
+];
+const NO_LOGIN: &str = "cannot log in with ssh";
+
 const MAX_CHARACTERS: usize = 400;
 
 /// A part of a message in lower case, and what an operator can do about it.
-const REMEDIES: [(&str, &str); 13] = [
+const REMEDIES: [(&str, &str); 11] = [
     (
         "wrong password",
         "pass the key of these backups to \"fleetctl volume target\" with --key-file",
@@ -18,11 +29,9 @@ const REMEDIES: [(&str, &str); 13] = [
         "pass the certificate of the server's CA to \"fleetctl volume target\" with --ca-file",
     ),
     (
-        "host key verification",
-        "put the server's key into /root/.ssh/known_hosts on every machine",
+        NO_LOGIN,
+        "on every machine, root needs an SSH key that the server accepts, and the server in ~/.ssh/known_hosts",
     ),
-    ("permission denied (", SSH_KEY),
-    ("authentication failures", SSH_KEY),
     (
         "remove(<lock",
         "the target must allow deletions in the directories \"locks\"",
@@ -40,7 +49,6 @@ const REMEDIES: [(&str, &str); 13] = [
 ];
 const CREDENTIALS: &str =
     "check the credentials in --env-file of \"fleetctl volume target\", and their rights";
-const SSH_KEY: &str = "root of every machine needs an SSH key that the server accepts";
 const FULL: &str = "check the free space";
 
 /// A run of restic that has failed.
@@ -78,15 +86,18 @@ impl Failure {
             .find(|it| it.contains("Fatal: ") || it.contains("already locked"));
         let mut parts = Vec::from_iter(own.first().into_iter().chain(fatal).map(String::as_str));
         parts.dedup();
-        if parts
+        if let Some(refused) = parts
             .iter()
-            .any(|it| it.contains("unable to start the sftp session"))
+            .find(|it| it.contains("unable to start the sftp session"))
         {
-            // the cause follows the banner
-            parts = of_ssh
-                .iter()
-                .rfind(|it| !it.contains("Disconnected from"))
-                .map_or(parts, |it| vec![&it[FROM_SSH.len()..]]);
+            let mut said = of_ssh.iter().filter_map(|it| Some(it.split_once(": ")?.1));
+            parts = if refused.contains(super::DIRECTORY) {
+                // between machines, fleetd takes the place of ssh
+                vec![said.next_back().unwrap_or(refused)]
+            } else {
+                let cause = said.rfind(|line| SSH_ERRORS.iter().any(|it| line.contains(it)));
+                [NO_LOGIN].into_iter().chain(cause).collect()
+            };
         }
         let parts = parts
             .iter()
@@ -94,8 +105,8 @@ impl Failure {
         let message = Vec::from_iter(parts).join("; ");
         let text = message.to_lowercase();
         let has = |parts: &[&str]| parts.iter().any(|it| text.contains(it));
-        let lacks_config =
-            has(&["config file"]) && has(&["does not exist", "no such file", "not found"]);
+        let lacks_config = has(&["config file", "stat(<config/>)"])
+            && has(&["does not exist", "no such file", "not found"]);
         let kind = if code == Some(10) || (lacks_config && !has(&["access key"])) {
             Kind::NoRepository
         } else if code == Some(11) || has(&["already locked"]) {
@@ -117,8 +128,19 @@ impl Failure {
     }
 }
 
-/// Whether a line says that the repository does not allow a deletion.
-pub(super) fn is_refused_removal(line: &str) -> bool {
+/// Whether a line reports a failure that restic would retry in vain.
+pub(super) fn is_permanent(line: &str) -> bool {
+    let causes = [
+        "bucket does not exist",
+        "x509: ",
+        "Access Key Id",
+        "request signature",
+    ];
+    is_refused_removal(line)
+        || retried(line).is_some_and(|(_, cause)| causes.iter().any(|it| cause.contains(it)))
+}
+
+fn is_refused_removal(line: &str) -> bool {
     let refusals = ["forbidden", "denied", "not permitted"];
     line.starts_with("Remove(<") && refusals.iter().any(|it| line.to_lowercase().contains(it))
 }
@@ -183,7 +205,7 @@ mod tests {
         let refused = "subprocess ssh: Permission denied (publickey).\nFatal: unable to start the sftp session";
         let text = failure(&format!("{banner}{refused}")).to_string();
         assert!(
-            text.starts_with("restic: ssh: Permission denied (publickey); root"),
+            text.starts_with("restic: cannot log in with ssh; Permission denied (publickey); on"),
             "{text}"
         );
     }

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::failure::{Failure, is_refused_removal, retried};
+use super::failure::{Failure, is_permanent, retried};
 use crate::task::command::start_error;
 
 /// How long one request may keep failing.
@@ -110,7 +110,7 @@ impl Messages {
     /// Fails if further attempts are useless.
     fn add(&mut self, line: &str) -> Result<()> {
         let line = line.trim().trim_start_matches("\x1b[2K").to_owned();
-        let mut is_final = is_refused_removal(&line);
+        let mut is_final = is_permanent(&line);
         if let Some((request, _)) = retried(&line) {
             let entry = self.failing.entry(request.to_owned());
             is_final |= entry.or_insert((Instant::now(), line.clone())).0.elapsed() > RETRY_LIMIT;

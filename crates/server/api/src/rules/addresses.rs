@@ -6,7 +6,9 @@ use std::sync::Arc;
 use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
-use model::protocol::{ADDRESSES, HEALTH_CHECKS, MIN_READY, NAMESPACES, UPDATE_OPTIONS};
+use model::protocol::{
+    ADDRESSES, HEALTH_CHECKS, MIN_READY, NAMESPACES, UPDATE_OPTIONS, VOLUME_VERIFY,
+};
 use model::requirements::later_update_option;
 use model::{Cluster, DesiredState, Requirements};
 use unitfile::UnitName;
@@ -59,12 +61,14 @@ impl<'a> ChangedUnit<'a> {
     /// The options of a new unit file that earlier releases would ignore, with their protocols.
     fn new_options(&self) -> impl Iterator<Item = (&'static str, u32)> {
         let it = &self.requirements;
+        let is_verified = it.volumes.iter().any(|it| !it.verify_times.is_empty());
         let options = [
             (!it.addresses.is_empty(), "Address", ADDRESSES),
             (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
             (it.namespace.is_some(), "Namespace", NAMESPACES),
             (!it.auto_ports.is_empty(), "Port=auto", NAMESPACES),
             (it.min_ready.is_some(), "MinReady", MIN_READY),
+            (is_verified, "VolumeVerify", VOLUME_VERIFY),
         ];
         let used = options
             .into_iter()

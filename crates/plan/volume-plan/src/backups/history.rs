@@ -80,7 +80,7 @@ pub fn removed(record: &mut BackupRecord, deleted: &[Backup], remaining: &[Backu
         let own = remaining.iter().filter(|it| it.is_own(record));
         let latest = own.max_by_key(|it| it.order()).cloned();
         made(record, &latest.unwrap_or_default());
-        record.verification.time = 0;
+        (record.verification.time, record.verification.problem) = (0, String::new());
     }
 }
 

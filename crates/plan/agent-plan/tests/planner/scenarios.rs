@@ -15,6 +15,7 @@
 //! | `elsewhere UNIT MACHINE`, `handover UNIT STATE`, `awaits-fetch UNIT BOOL`, `desired UNIT STATE` | what the records say |
 //! | `ready-since UNIT TIME` | the Unix time since which it has been ready on any machine |
 //! | `fail UNIT ACTION KIND`, `slow UNIT`, `heal UNIT` | how its actions end |
+//! | `volume PATH granted`, `volume PATH REASON` | the machine has the valid directory, or revokes it |
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
 //! | `state UNIT` | prints the published state |
@@ -33,6 +34,7 @@ use model::MachineId;
 use model::content::Digest;
 use model::handover::HandoverState;
 use model::health::Peers;
+use model::volume::Access;
 use unitfile::{Hash, UnitName};
 
 use crate::world::{World, unit, verb};
@@ -67,6 +69,15 @@ impl Player {
             }
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired"] => world.observe(Observation::LeaseExpired),
+            ["volume", path, access] => {
+                let access = match access {
+                    "granted" => Access::Granted,
+                    reason => Access::Revoked(reason.to_owned()),
+                };
+                world.observe(Observation::Volumes(
+                    [(path.parse().unwrap(), access)].into(),
+                ));
+            }
             ["rejoin"] => world.doubt_claims(),
             ["reloaded"] => world.observe(Observation::Reloaded),
             ["sleep", seconds] => world.now += Duration::from_secs_f64(seconds.parse().unwrap()),

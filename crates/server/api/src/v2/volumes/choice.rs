@@ -2,7 +2,7 @@
 
 use api_types::v2::{Volume, VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
 use model::volume::{VolumeName, Volumes};
-use model::{Cluster, MachineId, Requirements};
+use model::{Cluster, Machine, MachineId, Requirements};
 use unitfile::UnitName;
 use volume_plan::{Location, choose_machine, find_states, machine_for_new_data};
 
@@ -29,7 +29,8 @@ pub(super) fn choose(
         // the holder writes the record about backups
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
             let holder = Subject::find(cluster, unit).ok().and_then(|it| it.holder());
-            let online = holder.filter(|it| cluster.machines.contains_key(*it));
+            let is_able = |it: &Machine| it.protocols.include(model::protocol::VOLUME_VERIFY);
+            let online = holder.filter(|it| cluster.machines.get(*it).is_some_and(is_able));
             selected.unwrap_or_else(|| online.unwrap_or(here).clone())
         }
         VolumeAction::Restore { unit, .. } if !cluster.units.contains_key(unit.as_str()) => {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use nix::unistd::{Group, User};
@@ -14,6 +14,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use serde::{Deserialize, Serialize};
 
+use super::command::run;
 use crate::files::visit_all;
 
 const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
@@ -22,6 +23,7 @@ const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
 const ACL_USER: u8 = 2;
 const ACL_GROUP: u8 = 8;
 
+const SET_ID_BITS: u32 = 0o6000;
 const CAPABILITIES: &str = "security.capability";
 
 /// The kernel's limit.
@@ -109,7 +111,14 @@ impl Owners {
         }
         // two users may have each other's numbers, so a file with several names changes once
         let mut linked = HashSet::new();
+        let mut set_id: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
         let changed = visit_all(directory, |path, metadata| {
+            if metadata.is_file() && metadata.mode() & SET_ID_BITS != 0 {
+                set_id
+                    .entry(metadata.ino())
+                    .or_default()
+                    .push(path.to_owned());
+            }
             let is_new = metadata.nlink() < 2 || linked.insert((metadata.dev(), metadata.ino()));
             if is_new {
                 renumbering.apply(path, metadata)
@@ -117,7 +126,8 @@ impl Owners {
                 Ok(())
             }
         });
-        changed.with_context(|| format!("cannot change the owners in {}", directory.display()))
+        changed.with_context(|| format!("cannot change the owners in {}", directory.display()))?;
+        set_id.values().try_for_each(|it| renew_inode(it))
     }
 }
 
@@ -153,6 +163,17 @@ impl Renumbering {
         }
         Ok(())
     }
+}
+
+/// Replaces a file, given all its names, with a copy. For a file that a replica already has,
+/// `btrfs send` sends the new owner without the mode, and the replica would lose the set-ID bits.
+fn renew_inode(names: &[PathBuf]) -> Result<()> {
+    let copy = names[0].with_file_name(crate::random_text(16)?);
+    run!("cp", "-aT", "--reflink=auto", &names[0], &copy)?;
+    for name in names {
+        fs::remove_file(name).and_then(|()| fs::hard_link(&copy, name))?;
+    }
+    Ok(fs::remove_file(copy)?)
 }
 
 fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {

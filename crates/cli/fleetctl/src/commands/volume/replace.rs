@@ -51,7 +51,17 @@ Examples:
 
 pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()> {
     let unit = find_argument(client, &options.subject.unit).await.name;
-    print_candidates(client, &unit).await;
+    // an earlier release has no such list, and the request itself reports a wrong unit
+    let all = client
+        .volume_candidates(&unit)
+        .await
+        .unwrap_or_default()
+        .candidates;
+    let is_in_place = all
+        .first()
+        .is_some_and(|it| it.path.as_ref() == Some(&it.volume));
+    let restarts = options.empty || options.subject.machine.is_some() || !is_in_place;
+    print_candidates(&unit, all);
     let data = if options.empty {
         "without data"
     } else {
@@ -63,7 +73,10 @@ pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()
         empty: options.empty,
         newest: false,
     };
-    let result = options.subject.send(client, action, &question).await;
+    let result = options
+        .subject
+        .send(client, action, &question, restarts)
+        .await;
     let result = result.with_context(|| format!("Unable to adopt the data of {unit}"))?;
     output::print(&format::with_names(
         &format!("Unit {unit} continues {result}"),
@@ -72,13 +85,7 @@ pub(super) async fn adopt(client: &Client, options: &Adopt) -> anyhow::Result<()
     Ok(())
 }
 
-/// An earlier release has no such list, and the request itself reports a wrong unit.
-async fn print_candidates(client: &Client, unit: &str) {
-    let all = client
-        .volume_candidates(unit)
-        .await
-        .unwrap_or_default()
-        .candidates;
+fn print_candidates(unit: &str, all: Vec<api_types::v2::VolumeCandidate>) {
     if all.is_empty() {
         return;
     }
@@ -106,6 +113,7 @@ impl Subject {
         client: &Client,
         action: VolumeAction,
         question: &str,
+        restarts: bool,
     ) -> anyhow::Result<String> {
         let machine = match &self.machine {
             Some(text) => crate::machines::find_live(client, text).await?.id,
@@ -115,7 +123,9 @@ impl Subject {
             confirm::ask(question)?;
         }
         let unit = find_argument(client, &self.unit).await.name;
-        let before = starts(client, &unit).await;
+        let before = starts(client, &unit)
+            .await
+            .map(|it| if restarts { it } else { BTreeSet::new() });
         let result = volumes::request(client, action, &machine).await?;
         // the next command of a script needs the unit
         let restarted = async {

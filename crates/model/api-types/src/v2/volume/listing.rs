@@ -45,11 +45,14 @@ impl Volume {
                 offline: !cluster.machines.contains_key(machine),
                 ..Volume::default()
             };
+            // no unit may ever have run on the machine of a replica
+            let owner = entry.unit.as_ref().or(users.first().map(|it| &it.name));
             all.extend(entry.old.iter().map(|old| Volume {
                 state: match old.kind {
                     OldKind::Moved => VolumeState::Moved,
                     OldKind::Replaced => VolumeState::Replaced,
                 },
+                units: Vec::from_iter(owner.map(ToString::to_string)),
                 path: old.path.clone(),
                 expires: old.expires(records.all.get(name)),
                 ..common.clone()

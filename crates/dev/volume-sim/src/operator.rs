@@ -16,10 +16,12 @@ impl World {
         };
         let (index, all) = (self.index_of(&id), find_states(&self.cluster, &self.name));
         let found = all.iter().find(|it| it.machine == id).unwrap();
-        let Some(data) = self
-            .data_at(index, &found.location)
-            .filter(|_| self.takes_requests(index))
-        else {
+        let data = self.data_at(index, &found.location);
+        self.require(
+            data.is_some() || !self.is_holder_down(),
+            "adopt has chosen a holder that has lost its data",
+        );
+        let Some(data) = data.filter(|_| self.takes_requests(index)) else {
             return false;
         };
         let lineage = self.record().unwrap().lineage();

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use model::volume::{OldDirectory, State, VolumeName};
+use model::volume::{OldDirectory, OldKind, State, VolumeName};
 use model::{Cluster, Machine, MachineId, Requirements};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
@@ -101,7 +101,30 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
         }
     }
     all.sort_by(|one, other| other.0.cmp(&one.0));
-    all.into_iter().map(|(_, found)| found).collect()
+    let mut ordered: Vec<Found> = Vec::new();
+    for (_, found) in all {
+        let index = ordered.iter().position(|it| has_moved_after(&found, it));
+        ordered.insert(index.unwrap_or(ordered.len()), found);
+    }
+    ordered
+}
+
+/// 1.3.0 labels no directory. What its move has left behind was valid until that move, so there the
+/// time has to do.
+fn has_moved_after(found: &Found, other: &Found) -> bool {
+    let Location::Old(OldDirectory {
+        kind: OldKind::Moved,
+        state: None,
+        since,
+        ..
+    }) = found.location
+    else {
+        return false;
+    };
+    match &other.location {
+        Location::Old(old) => old.since < since,
+        _ => other.written.is_some_and(|it| it < since),
+    }
 }
 
 /// The machine with the newest states, of those that have the most volumes of a unit.

@@ -63,9 +63,13 @@ impl Lineage {
         self.0.iter().any(|it| it.includes(state))
     }
 
-    /// Whether the tip descends from a generation that 1.3.0 has begun.
-    pub(super) fn began_without_branches(&self) -> bool {
+    /// Whether the tip descends from a generation that 1.3.0 has begun, and from each one since.
+    pub(super) fn includes_unlabeled_moves(&self) -> bool {
         self.0.first().is_some_and(|it| it.branch == 0)
+            && self
+                .0
+                .windows(2)
+                .all(|it| it[0].generation + 1 == it[1].generation)
     }
 
     /// The lineage of a state, as far as this one has its ancestors.

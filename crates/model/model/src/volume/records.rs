@@ -272,9 +272,9 @@ impl OldDirectory {
     /// deletes it, because the valid directory does not descend from it.
     pub fn expires(&self, record: Option<&VolumeRecord>) -> Option<u64> {
         let lineage = record.filter(|it| !it.lost && !it.removed)?.lineage();
-        let has_descendant = self
-            .state
-            .map_or(lineage.began_without_branches(), |it| lineage.includes(it));
+        let has_descendant = self.state.map_or(lineage.includes_unlabeled_moves(), |it| {
+            lineage.includes(it)
+        });
         (self.kind == OldKind::Moved && has_descendant)
             .then(|| self.since.saturating_add(KEEP_MOVED.as_secs()))
     }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::volume::VolumeName;
-use nix::sys::statvfs::{FsFlags, statvfs};
+
 use volume_plan::space::Space;
 
 use crate::files::space;
@@ -26,6 +26,16 @@ pub(crate) fn size(volume: &VolumeName) -> Option<u64> {
     fs::metadata(file(volume)).ok().map(|it| it.len())
 }
 
+/// Whether the directory is a link that leads out of fleetd's sandbox, as into `/home`. Only tasks then
+/// notice that an image is missing or too small.
+pub(crate) fn are_hidden() -> bool {
+    Path::new(DIRECTORY).is_symlink() && !Path::new(DIRECTORY).exists()
+}
+
+pub(crate) fn may_exist(volume: &VolumeName) -> bool {
+    size(volume).is_some() || are_hidden()
+}
+
 pub(crate) fn is_mounted(volume: &VolumeName) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
     device(&root(volume)).is_some_and(|it| Some(it) != device(DIRECTORY.as_ref()))
@@ -33,8 +43,14 @@ pub(crate) fn is_mounted(volume: &VolumeName) -> bool {
 
 /// Whether btrfs has made the image read-only, as it does after an error of the disk.
 pub(crate) fn has_failed(volume: &VolumeName) -> bool {
-    is_mounted(volume)
-        && statvfs(&root(volume)).is_ok_and(|it| it.flags().contains(FsFlags::ST_RDONLY))
+    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let root = fs::canonicalize(root(volume)).ok();
+    // the last field has the options of the file system; the sandbox may make a mount of it read-only
+    String::from_utf8_lossy(&mounts).lines().any(|line| {
+        let mut fields = line.split(' ');
+        fields.nth(4).map(Path::new) == root.as_deref()
+            && fields.next_back().is_some_and(|it| it.starts_with("ro,"))
+    })
 }
 
 /// The space of the disk that has the images, or will have them.
@@ -42,4 +58,5 @@ pub(crate) fn disk() -> Option<Space> {
     Path::new(DIRECTORY)
         .ancestors()
         .find_map(|it| space(it).ok())
+        .filter(|_| !are_hidden())
 }

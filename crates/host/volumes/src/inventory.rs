@@ -91,7 +91,7 @@ impl Volumes {
         let entries = self.ledger.entries.borrow().clone();
         for name in entries
             .keys()
-            .filter(|it| images::size(it).is_some() && !images::is_mounted(it))
+            .filter(|it| images::may_exist(it) && !images::is_mounted(it))
         {
             if let Err(error) = Task::Upkeep(self.ledger.volume(name), Upkeep::Inspect)
                 .run()
@@ -138,8 +138,7 @@ impl Volumes {
             .filter_map(|it| Some((it.clone(), images::size(it)?)))
             .collect();
         let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
-        let is_known =
-            |name: &VolumeName| volumes.contains_key(name) || images::size(name).is_some();
+        let is_known = |name: &VolumeName| volumes.contains_key(name) || images::may_exist(name);
         let forget = |all: &mut Entries| {
             all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
         };

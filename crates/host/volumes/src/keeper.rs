@@ -153,7 +153,7 @@ impl Keeper {
             is_after_rollback: rollback.is_some_and(|it| it.elapsed() < ROLLBACK_TIME),
             custody: &custody,
             directory: self.directory(custody.size.is_some()),
-            image: images::size(name),
+            image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
             demand: volumes.demand(name),
             copied: self.pulling.copied,
             replica: self.pulling.replica().and_then(|it| it.state()),

@@ -162,7 +162,7 @@ impl Place {
     pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
         let entries = fs::read_dir(&self.work).into_iter().flatten().flatten();
         // a link leads nowhere until its image is mounted, and after that was lost
-        let is_unmounted = || images::size(&self.name).is_some() && !images::is_mounted(&self.name);
+        let is_unmounted = || images::may_exist(&self.name) && !images::is_mounted(&self.name);
         let entries = entries.filter(|it| it.path().exists() || is_unmounted());
         let mut all = Vec::from_iter(entries.filter_map(|entry| {
             let name = entry.file_name();

@@ -222,7 +222,7 @@ impl Change {
             Change::Install(claim) => directory::install(&place, claim, history),
             Change::SetAside(kind) => directory::set_aside(&place, kind, history),
             Change::Discard => directory::discard(&place, history),
-            Change::Pack(size) => directory::pack(&place, size),
+            Change::Pack(size) => directory::pack(&place, size, history),
             Change::Mount => directory::mount(&place, history),
             Change::Relocate => directory::relocate(&place),
             Change::Grow(size) => pool::Pool::require(&place.name)?.grow(size),

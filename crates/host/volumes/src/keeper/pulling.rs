@@ -78,9 +78,7 @@ impl Pulling {
 
     /// Finds the replica in an image that no pull has reported. An operator may need it.
     pub(super) async fn inspect(&mut self, volume: Volume) {
-        if self.replica.is_some()
-            || self.task.is_some()
-            || crate::images::size(&volume.name).is_none()
+        if self.replica.is_some() || self.task.is_some() || !crate::images::may_exist(&volume.name)
         {
             return;
         }

@@ -94,8 +94,11 @@ pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<
             return make_live(place, &pool, None).and_then(|()| mount(place, history));
         }
         Source::Subvolume { .. } => {
-            make_live(place, &Pool::require(&place.name)?, history.live())?;
-            mount(place, history)?;
+            let pool = Pool::require(&place.name)?;
+            make_live(place, &pool, history.live())?;
+            // it has handed out the same inode numbers as the previous `live`, so a difference could be wrong
+            old::keep_diverged(place, &pool, &history.lineage)?;
+            return pool.delete_snapshots().and_then(|()| mount(place, history));
         }
     }
     match Pool::open(&place.name)? {
@@ -167,7 +170,7 @@ pub(super) fn discard(place: &Place, history: &History) -> Result<()> {
 }
 
 /// Leaves the plain directory as it is, until the custody names the image.
-pub(super) fn pack(place: &Place, size: u64) -> Result<()> {
+pub(super) fn pack(place: &Place, size: u64, history: &History) -> Result<()> {
     require_replaceable(place)?;
     let bytes = survey(&place.directory, Duration::MAX)?.bytes;
     ensure!(
@@ -176,7 +179,13 @@ pub(super) fn pack(place: &Place, size: u64) -> Result<()> {
         bytes >> 20
     );
     let pool = Pool::create(&place.name, size)?;
-    pool.prepare_from_directory(&place.directory)?;
+    pool.prepare_from_directory(&place.directory).or_else(|_| {
+        // the image may be full of the data that a restore has replaced
+        old::keep_diverged(place, &pool, &history.lineage)?;
+        old::move_out_of_image(place)?;
+        pool.free_space()?;
+        pool.prepare_from_directory(&place.directory)
+    })?;
     make_live(place, &pool, None)?;
     Ok(fs::write(create_work(place)?.join(PACKED), "")?)
 }
@@ -225,13 +234,21 @@ pub(super) fn copy_to_restored(place: &Place, source: &Path) -> Result<()> {
     rsync::copy_locally(source, &restored)
 }
 
-/// Returns the source of a claim on the directory `restored`. A volume in an image gets it there.
+/// Returns the source of a claim on the directory `restored`. A volume in an image gets it there, if
+/// it fits beside the present data. Otherwise it is packed when that data has been set aside.
 pub(super) fn offer_restored(place: &Place) -> Result<Source> {
     let restored = place.work.join(RESTORED);
     let Some(pool) = Pool::open(&place.name)?.filter(|_| place.has_subvolume()) else {
         return sync(&restored).map(|()| Source::Restored);
     };
     let prepared = pool.prepare_from_directory(&restored);
+    if prepared.is_err()
+        && survey(&restored, Duration::MAX)?.bytes < pool.size()?
+        && require_space(&place.work, pool.size()?).is_ok()
+    {
+        return sync(&restored).map(|()| Source::Restored);
+    }
+    let prepared = prepared.context("it does not fit into the image; raise VolumeSize=");
     remove(&restored)?;
     prepared.and(Ok(Source::Subvolume { size: pool.size()? }))
 }

@@ -15,13 +15,10 @@ use volume_plan::space::Pressure;
 
 use super::command::{self, create_directory, rename, require_space, run, sync};
 use super::directory::{create_work, require_replaceable, unmount};
-use super::pool::{LIVE, Pool};
+use super::pool::{DIVERGED, LIVE, Pool};
 use super::rsync;
 use crate::files::{has_entries, survey, visit_all};
 use crate::place::{Label, Place};
-
-/// The subvolume in which a diverged snapshot gets this machine's owners.
-const DIVERGED: &str = "diverged";
 
 /// Labels the next directory that is set aside, and returns its path.
 fn label_next(place: &Place, kind: OldKind, label: Label) -> Result<PathBuf> {
@@ -50,9 +47,14 @@ fn label_of(directory: &Path, state: Option<State>) -> Label {
 fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) -> Result<()> {
     let link = label_next(place, OldKind::Replaced, label_of(&pool.path(name), state))?;
     let kept = pool.path(&link.file_name().unwrap_or_default().to_string_lossy());
-    symlink(&kept, link)?;
+    symlink(&kept, &link)?;
     sync(&place.work)?;
-    rename(&pool.path(name), &kept)
+    pool.ensure_headroom();
+    let renamed = rename(&pool.path(name), &kept);
+    if !kept.exists() {
+        command::remove(&link).and_then(|()| command::remove(&Label::path(&link)))?;
+    }
+    renamed
 }
 
 /// Sets `live` aside, if it exists.
@@ -73,6 +75,7 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
     if !must_set_aside(state, successor, &place.old_directories()) {
         return Ok(());
     }
+    pool.ensure_headroom();
     pool.delete(DIVERGED)?;
     run!(
         "btrfs",
@@ -121,7 +124,8 @@ pub(super) fn make_room(place: &Place, pool: &Pool) -> Result<()> {
     Ok(())
 }
 
-/// Moves what was set aside in the image to the machine's disk, as far as that has room.
+/// Moves what was set aside in the image to the machine's disk, as far as that has room. A state
+/// that cannot be read stays.
 pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
     let copy = place.work.join("copying");
     for old in place
@@ -130,8 +134,9 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
         .filter(|it| Path::new(&it.path).is_symlink())
     {
         command::remove(&copy)?;
-        if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok() {
-            rsync::copy_locally(old.path.as_ref(), &copy)?;
+        if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok()
+            && rsync::copy_locally(old.path.as_ref(), &copy).is_ok()
+        {
             rename(
                 &copy,
                 &label_next(
@@ -146,7 +151,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
             remove(place, old)?;
         }
     }
-    Ok(())
+    command::remove(&copy)
 }
 
 /// A directory loses its name first, so that a part of it is never taken for a complete state.

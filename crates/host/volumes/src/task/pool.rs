@@ -10,6 +10,7 @@
 //! | `snapshots/GENERATION-TIME` | see `snapshots` |
 //! | `backup-ID` | the content of the latest backup |
 //! | `replaced-TIME` | an earlier `live`, or a snapshot that has diverged |
+//! | `reading`, `diverged`, `part-of-NAME` | temporary: for restic, for new owners, for a nested subvolume |
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -26,6 +27,12 @@ use crate::images::{self, DIRECTORY};
 pub(super) const LIVE: &str = "live";
 pub(super) const NEXT: &str = "next";
 pub(super) const BACKUP_PREFIX: &str = "backup-";
+pub(super) const READING: &str = "reading";
+pub(super) const DIVERGED: &str = "diverged";
+pub(super) const PART_PREFIX: &str = "part-of-";
+
+/// The free bytes with which btrfs can still rename a subvolume.
+const HEADROOM: u64 = 16 << 20;
 
 /// Reading must not count as a change, and discarding would give the reserved space away.
 const MOUNT_OPTIONS: &str = "noatime,nodiscard";
@@ -79,6 +86,12 @@ impl Pool {
         mounting.lock()?;
         if pool.device().is_none() {
             pool.mount()?;
+            // a power cut may have left them; they only cost space
+            for prefix in [READING, DIVERGED, PART_PREFIX] {
+                pool.names(prefix)?
+                    .iter()
+                    .for_each(|it| drop(pool.delete(it)));
+            }
         }
         Ok(Some(pool))
     }
@@ -120,6 +133,14 @@ impl Pool {
             run!("btrfs", "filesystem", "resize", "max", &self.root)?;
         }
         Ok(())
+    }
+
+    /// Lets a full image grow a little, so that a state in it can be set aside.
+    pub(super) fn ensure_headroom(&self) {
+        if space(&self.root).is_ok_and(|it| it.free < HEADROOM) {
+            // the next step says if the space is still missing
+            let _ = self.size().and_then(|it| self.grow(it + 2 * HEADROOM));
+        }
     }
 
     fn format(&self, size: u64) -> Result<()> {
@@ -208,6 +229,25 @@ impl Pool {
         Ok(names.filter(|it| it.starts_with(prefix)).collect())
     }
 
+    /// Reads a read-only subvolume through, so that btrfs compares all its checksums.
+    pub(super) fn verify(&self, name: &str) -> Result<()> {
+        run!(
+            "btrfs",
+            "--quiet",
+            "send",
+            "-f",
+            "/dev/null",
+            self.path(name)
+        )
+        .map(drop)
+    }
+
+    /// Whether a read-only subvolume is damaged. It is read only if btrfs has counted an error.
+    pub(super) fn is_damaged(&self, name: &str) -> bool {
+        run!("btrfs", "device", "stats", "--check", &self.root).is_err()
+            && self.verify(name).is_err()
+    }
+
     /// Makes `next` a writable snapshot of a subvolume.
     pub(super) fn prepare_from(&self, name: &str) -> Result<()> {
         self.delete(NEXT)?;
@@ -235,7 +275,11 @@ impl Pool {
 
     /// Makes `next` a copy of a directory. It shares the blocks that the newest snapshot has too.
     pub(super) fn prepare_from_directory(&self, directory: &Path) -> Result<()> {
-        if let Some(snapshot) = self.snapshots()?.last() {
+        if let Some(snapshot) = self
+            .snapshots()?
+            .pop()
+            .filter(|it| !self.is_damaged(&it.path()))
+        {
             self.prepare_from(&snapshot.path())?;
         } else {
             self.delete(NEXT)?;

@@ -11,7 +11,7 @@ use volume_plan::{Pass, Pull};
 use super::command::{Process, command, sync};
 use super::connect::{self, Connection};
 use super::old;
-use super::pool::Pool;
+use super::pool::{NEXT, Pool};
 use super::send::{FULL, INTERVAL, Message, knows_holes};
 use super::snapshots::{self, Note, Snapshot};
 use super::{Report, read_line, report, write_line};
@@ -35,7 +35,10 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     let pool = Pool::create(&place.name, size)?;
     // a holder that has lost its notes still has its directory
     old::keep_live(place, &pool, None)?;
-    let parents = pool.snapshots()?;
+    // a claim that was given up has left it
+    pool.delete(NEXT)?;
+    let mut parents = pool.snapshots()?;
+    parents.retain(|it| !pool.is_damaged(&it.path()));
     let mut receiver = Receiver {
         place,
         pool,

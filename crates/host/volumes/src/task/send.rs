@@ -31,6 +31,9 @@ const SHARED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
 
+const DAMAGED: &str = "the sender cannot read all its data; continue with a replica (\"fleetctl volume adopt \
+                       --machine\") or a backup";
+
 /// Whether this machine's kernel and btrfs-progs know version 2 of the stream. In version 1, a hole
 /// that a program punches into a file arrives as zeros.
 pub(super) fn knows_holes() -> bool {
@@ -261,7 +264,12 @@ fn send_snapshot(
     }: Form,
     output: &mut impl Write,
 ) -> Result<()> {
+    let parent = parent.filter(|it| !pool.note(*it).nested.shares_inodes);
     let is_incremental = parent.is_some();
+    if !is_incremental {
+        // the replica may give up its own state for this one
+        pool.verify(&snapshot.path()).context(DAMAGED)?;
+    }
     write_line(
         output,
         &Message::Begin {

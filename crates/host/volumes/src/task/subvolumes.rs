@@ -9,17 +9,26 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
 
 use super::command::{run, sync};
-use super::pool::{LIVE, Pool};
+use super::pool::{LIVE, PART_PREFIX, Pool};
 use crate::files::visit_all;
 use crate::place::SUBVOLUME_INODE;
 
 /// The inode number of a placeholder.
 const PLACEHOLDER_INODE: u64 = 2;
 
-/// For the ID of each subvolume in `live`, the transaction of btrfs in which it was captured.
-pub(super) type Nested = BTreeMap<u64, u64>;
+/// What a snapshot has of the subvolumes in `live`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Nested {
+    /// For the ID of each, the transaction of btrfs in which it was captured.
+    captured: BTreeMap<u64, u64>,
+    /// Whether `live` has handed out inode numbers while their copies got the same ones. `btrfs send`
+    /// would take such a pair for one file, so no difference to this snapshot may be sent.
+    pub(super) shares_inodes: bool,
+}
 
 /// A line of `btrfs subvolume list`, such as `ID 256 gen 10 cgen 7 top level 5 path live`.
 struct Subvolume {
@@ -72,7 +81,8 @@ impl Pool {
             .filter(|it| it.path == LIVE)
             .map(|it| it.changed)
             .max();
-        let has_changed = |it: &Subvolume| it.is_nested() && Some(&it.changed) > nested.get(&it.id);
+        let has_changed =
+            |it: &Subvolume| it.is_nested() && Some(&it.changed) > nested.captured.get(&it.id);
         Ok(live.is_none_or(|it| it > creation(&list, name)) || list.iter().any(has_changed))
     }
 
@@ -88,10 +98,10 @@ impl Pool {
             &target
         )?;
         if !self.list()?.iter().any(Subvolume::is_nested) {
-            return Ok(Nested::new());
+            return Ok(Nested::default());
         }
         // a backup and a replica may need a snapshot at the same time
-        let part = format!("part-of-{}", name.split('/').next().unwrap_or(name));
+        let part = format!("{PART_PREFIX}{}", name.split('/').next().unwrap_or(name));
         let captured = self.fill_placeholders(&target, &part);
         self.delete(&part)?;
         if captured.is_err() {
@@ -102,7 +112,11 @@ impl Pool {
 
     fn fill_placeholders(&self, target: &Path, part: &str) -> Result<Nested> {
         run!("btrfs", "property", "set", "-ts", target, "ro", "false")?;
-        let (mut open, mut nested) = (directories_with(target, PLACEHOLDER_INODE)?, Nested::new());
+        let (mut open, mut nested) = (
+            directories_with(target, PLACEHOLDER_INODE)?,
+            Nested::default(),
+        );
+        let mut first_copy = u64::MAX;
         while let Some(path) = open.pop() {
             let (source, copy) = (self.path(LIVE).join(&path), target.join(&path));
             let inode = fs::symlink_metadata(&source).map_or(0, |it| it.ino());
@@ -124,15 +138,33 @@ impl Pool {
                 source,
                 self.path(part)
             )?;
-            nested.insert(id.trim().parse()?, creation(&self.list()?, part));
+            nested
+                .captured
+                .insert(id.trim().parse()?, creation(&self.list()?, part));
             fs::remove_dir(&copy)?;
-            run!("cp", "-aT", "--reflink=auto", self.path(part), copy)?;
+            run!("cp", "-aT", "--reflink=auto", self.path(part), &copy)?;
+            first_copy = first_copy.min(fs::metadata(copy)?.ino());
             let inner = directories_with(&self.path(part), PLACEHOLDER_INODE)?;
             open.extend(inner.iter().map(|it| path.join(it)));
         }
         sync(target)?;
         run!("btrfs", "property", "set", "-ts", target, "ro", "true")?;
+        nested.shares_inodes = self.next_inode(part)? > first_copy;
         Ok(nested)
+    }
+
+    /// The number after the highest inode of `live`: a snapshot gives it to its first new file.
+    fn next_inode(&self, part: &str) -> Result<u64> {
+        self.delete(part)?;
+        run!(
+            "btrfs",
+            "subvolume",
+            "snapshot",
+            self.path(LIVE),
+            self.path(part)
+        )?;
+        let probe = fs::File::create_new(self.path(part).join(crate::random_text(16)?))?;
+        Ok(probe.metadata()?.ino())
     }
 
     /// Deletes a subvolume with those in it, if it exists.

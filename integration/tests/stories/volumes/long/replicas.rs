@@ -8,6 +8,9 @@ use super::shell;
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{run_story, wait_until_moved};
 
+/// `btrfs receive` then finds no parent for a difference.
+const BREAK_PARENTS: &str = "for it in /var/lib/fleet-volumes/*/snapshots/*/; do btrfs property set -f -ts $it ro false || true; done";
+
 fn update(cluster: &Cluster, unit: &str) -> Result<String> {
     cluster.write_unit("db.service", unit)?;
     cluster.fleetctl("start --replace db.service 2>&1")
@@ -64,6 +67,12 @@ fn a_replica_keeps_all_that_files_can_have() -> Result<()> {
 #[test]
 fn a_dynamic_user_comes_and_goes() -> Result<()> {
     run_story("volume-user", 3, Backing::EmbeddedStore, |cluster| {
+        // fleetd's sandbox hides these images
+        shell(
+            cluster,
+            "m3",
+            "mkdir -p /home/images; ln -s /home/images /var/lib/fleet-volumes",
+        )?;
         start(cluster, &unit("", ""))?;
         write(cluster, "m2", "first", &[])?;
         for (service, next) in [("DynamicUser=yes", "m3"), ("User=nobody", "m2")] {
@@ -112,8 +121,7 @@ fn a_full_volume_grows_while_its_unit_is_elsewhere() -> Result<()> {
 
 #[test]
 fn replicas_get_a_full_copy_when_a_difference_fails() -> Result<()> {
-    // `btrfs receive` then finds no parent, and the full copy does not fit beside the old one
-    const DAMAGE: &str = "for it in /var/lib/fleet-volumes/*/snapshots/*/; do btrfs property set -f -ts $it ro false || true; done";
+    // the full copy does not fit beside the old one
     run_story("volume-anew", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster, &unit("", ""))?;
         shell(
@@ -123,8 +131,68 @@ fn replicas_get_a_full_copy_when_a_difference_fails() -> Result<()> {
         )?;
         write(cluster, "m2", "first", &["m1", "m3"])?;
         for machine in ["m1", "m3"] {
-            shell(cluster, machine, DAMAGE)?;
+            shell(cluster, machine, BREAK_PARENTS)?;
         }
         write(cluster, "m2", "second", &["m1", "m3"])
+    })
+}
+
+#[test]
+fn a_full_volume_is_restored() -> Result<()> {
+    const FILL: &str = "cd /var/lib/db; mountpoint -q .; rm large; for n in 1 2 3; do cat /dev/urandom >>log || sync -f .; done";
+    run_story("volume-refill", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        shell(cluster, "m2", "head -c 60M /dev/urandom >/var/lib/db/large")?;
+        cluster.fleetctl("volume backup db")?;
+        shell(
+            cluster,
+            "m2",
+            "btrfs subvolume delete /var/lib/fleet-volumes/*/backup-*",
+        )?;
+        shell(cluster, "m2", FILL)?;
+        cluster.fleetctl("volume restore --yes db")?;
+        wait_for_files(cluster, "large")?;
+        shell(cluster, "m2", "test -s /var/lib/.fleet/db/replaced-*/log")?;
+        write(cluster, "m2", "later", &["m1", "m3"])
+    })
+}
+
+#[test]
+fn a_damaged_block_is_neither_restored_nor_copied() -> Result<()> {
+    const DAMAGE: &str = "set /var/lib/fleet-volumes/*.img
+        for at in $(grep -abo precious $1 | cut -d: -f1); do printf X | dd of=$1 bs=1 seek=$at conv=notrunc,fsync; done
+        find /var/lib/fleet-volumes -name large -exec dd if={} iflag=nocache count=0 ';'; ! cat /var/lib/db/large";
+    run_story("volume-rot", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        let sum = shell(
+            cluster,
+            "m2",
+            "cd /var/lib/db; (echo precious; seq 100000) >large; cksum <large",
+        )?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        cluster.fleetctl("volume backup db")?;
+        shell(cluster, "m2", DAMAGE)?;
+        shell(cluster, "m3", BREAK_PARENTS)?;
+        write(cluster, "m2", "second", &["m1"])?;
+        wait_for_output(cluster, "why db", "cannot read all its data")?;
+        cluster.fleetctl("volume restore --yes db")?;
+        ensure!(shell(cluster, "m2", "cksum </var/lib/db/large")? == sum);
+        Ok(())
+    })
+}
+
+#[test]
+fn files_that_appear_beside_a_subvolume_arrive_unchanged() -> Result<()> {
+    const WORK: &str = "cd /var/lib/db; btrfs subvolume create nested; for n in $(seq 60); do echo $n >nested/$n; done
+        for n in $(seq 600); do echo $n >file$n; ln -s file$n link$n; sleep 0.02; done";
+    const DESCRIBE: &str =
+        "cd /var/lib/db; find . ! -type d -printf '%p %y %s %l\\n' | sort | cksum";
+    run_story("volume-busy", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        shell(cluster, "m2", WORK)?;
+        let before = shell(cluster, "m2", DESCRIBE)?;
+        cluster.fleetctl("move db m3")?;
+        ensure!(shell(cluster, "m3", DESCRIBE)? == before);
+        Ok(())
     })
 }

@@ -39,9 +39,16 @@ pub(super) fn restore(
     )?;
     for (place, path) in places.iter().zip(paths) {
         let kept = subvolume_of(&snapshot.original);
-        let source = match Pool::open(&place.name)?.filter(|it| it.path(&kept).exists()) {
-            Some(pool) if place.has_subvolume() => {
-                pool.prepare_from(&kept)?;
+        let source = match Pool::open(&place.name)?
+            .filter(|it| it.path(&kept).exists() && place.has_subvolume())
+        {
+            // it shares its blocks with the data whose damage may be the reason for this restore
+            Some(pool)
+                if pool
+                    .verify(&kept)
+                    .and_then(|()| pool.prepare_from(&kept))
+                    .is_ok() =>
+            {
                 Source::Subvolume { size: pool.size()? }
             }
             _ => prepare(repository, snapshot, path, place)?,

@@ -26,15 +26,12 @@ use crate::task::command::{
 use crate::task::directory::create_work;
 use crate::task::freeze::{Frozen, Writer};
 use crate::task::owners::Owners;
-use crate::task::pool::Pool;
+use crate::task::pool::{Pool, READING};
 use crate::task::restic::snapshots::{COMPLETE, Content, tags};
 use crate::task::restic::{Kind, Repository, Stored};
 use crate::task::rsync::{EXACT, TIME_GRANULARITY, VANISHED, distrust};
 use crate::task::{Report, report};
 use crate::unix_time;
-
-/// The snapshot of btrfs that restic is reading.
-const READING: &str = "reading";
 
 /// How much is worth copying to spare the units one second of a freeze.
 const BYTES_PER_SECOND_SAVED: u64 = 512 << 20;

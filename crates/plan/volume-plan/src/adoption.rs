@@ -100,7 +100,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
             );
         }
     }
-    all.sort_by(|one, other| other.0.cmp(&one.0));
+    all.sort_by(|one, other| (&other.0, other.1.written).cmp(&(&one.0, one.1.written)));
     let mut ordered: Vec<Found> = Vec::new();
     for (_, found) in all {
         let index = ordered.iter().position(|it| has_moved_after(&found, it));

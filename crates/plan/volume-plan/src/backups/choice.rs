@@ -28,11 +28,23 @@ pub fn latest<'a>(
         .iter()
         .max_by_key(|it| it.order())
         .ok_or(NoChoice::None)?;
+    // an upgraded cluster continues the backups of 1.3.0 with a series
+    let numbered = all.iter().filter(|it| !it.position.series.is_empty());
+    let precedes_series = |old: &Backup| {
+        old.position.series.is_empty() && numbered.clone().all(|it| it.time > old.time)
+    };
     if record.backup.time == 0 {
         let is_one_series = all
             .iter()
-            .all(|it| it.position.series == newest.position.series);
+            .all(|it| it.position.series == newest.position.series || precedes_series(it));
         return is_one_series.then_some(newest).ok_or(NoChoice::Ambiguous);
+    }
+    // restored records of 1.3.0 lack its later backups, and nothing tells those from another cluster's
+    if record.history.series.is_empty()
+        && newest.position.series.is_empty()
+        && newest.time >= record.backup.time
+    {
+        return Ok(newest);
     }
     // a new cluster may have saved an empty volume beside the backups of the lost one
     if record.history.settled_target != target && !all.iter().all(|it| it.is_own(record)) {

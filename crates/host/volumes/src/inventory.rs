@@ -133,11 +133,14 @@ impl Volumes {
         let entries = self.ledger.entries.borrow().clone();
         let records = self.records.borrow().clone();
         let published = records.inventories.get(&self.machine).cloned();
-        let sizes = entries
+        let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
+        let sizes = self
+            .ledger
+            .entries
+            .borrow()
             .keys()
             .filter_map(|it| Some((it.clone(), images::size(it)?)))
             .collect();
-        let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
         let is_known = |name: &VolumeName| volumes.contains_key(name) || images::may_exist(name);
         let forget = |all: &mut Entries| {
             all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
@@ -230,6 +233,8 @@ fn scan(
             .ancestors()
             .find(|path| inotify.iter().all(|it| it.add_watch(*path, flags).is_ok()));
     };
+    // a replica creates its image without its keeper
+    watch(images::DIRECTORY.as_ref());
     let mut names = BTreeSet::from_iter(possible_names(&watch).take(MAX_UNUSED));
     names.extend(entries.keys().cloned());
     let volumes = names.into_iter().filter_map(|name| {

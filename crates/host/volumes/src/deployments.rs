@@ -88,7 +88,7 @@ impl Volumes {
                 let is_wanted = async {
                     ensure!(
                         self.registry.is_due(due).await?,
-                        "the deployment has gone on"
+                        "the deployment no longer needs this step"
                     );
                     Ok(())
                 };

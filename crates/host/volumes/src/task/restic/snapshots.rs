@@ -145,7 +145,7 @@ impl Repository {
                 }
                 .list()?
                 .is_some(),
-                "the backup target has lost its content; bring that back, or begin anew with \"fleetctl volume target\""
+                "the backup target has lost its content; bring that back, or start over with \"fleetctl volume target\""
             );
         }
         Ok(())
@@ -159,7 +159,7 @@ impl Repository {
         }
     }
 
-    /// Makes a backup of a snapshot. restic saves it anew, and deletes the original if it may. 0.18
+    /// Makes a backup of a snapshot. restic saves it again, and deletes the original if it may. 0.18
     /// ignores `--no-lock`, and needs the repository for itself.
     pub(in crate::task) fn tag_complete(&self, snapshot: &str) -> Result<()> {
         match self.run(&["tag", "--no-lock", "--add", COMPLETE, snapshot]) {

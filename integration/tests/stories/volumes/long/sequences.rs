@@ -5,7 +5,7 @@ use integration::{Backing, Cluster};
 
 use super::{REPLICATE, shell};
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{SLEEP, run_story, wait_until_moved};
+use crate::support::{SLEEP, ensure_failed_with, run_story, wait_until_moved};
 
 pub(super) fn unit(service: &str, options: &str) -> String {
     format!(
@@ -56,6 +56,10 @@ fn lose_two_holders(cluster: &Cluster) -> Result<()> {
         cluster.fleetctl("move db m3")?;
     }
     write(cluster, "m3", "second", &["m1"])?;
+    ensure_failed_with(
+        &cluster.try_fleetctl("what-if --lose m3")?,
+        "would not be writable",
+    )?;
     cluster.machine("m3")?.kill()?;
     // a replica that has been off cannot know for how long its holder has kept writing
     cluster.machine("m1")?.kill()?;

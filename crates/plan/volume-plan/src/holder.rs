@@ -173,8 +173,10 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         next.replicas.clone_from(replicas);
     }
     let next_machine = record.transfer.as_ref().map(|it| &it.to);
-    next.rebuilding
-        .take_if(|it| !next.replicas.contains(it) && Some(&*it) != next_machine);
+    // a machine keeps its turn until the replicas are chosen again: it may not have heard of a restore
+    next.rebuilding.take_if(|it| {
+        !next.replicas.is_empty() && !next.replicas.contains(it) && Some(&*it) != next_machine
+    });
     next.failures
         .retain(|_, failure| situation.now < failure.until);
     if next != *record {

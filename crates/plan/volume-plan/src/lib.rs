@@ -96,7 +96,7 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
             next.is_copy = claim.reason == Reason::Copy;
             if claim.source == Source::Restored {
                 // no replica has a snapshot of it, and their machines may be gone for good
-                (next.size, next.rebuilding) = (None, None);
+                next.size = None;
                 next.replicas.clear();
             }
             Plan::new(waiting, Step::Write(next))

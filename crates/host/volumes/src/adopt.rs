@@ -40,7 +40,7 @@ impl Volumes {
             let base = found.as_ref().and_then(|it| it.state);
             let upkeep = found.map_or(Upkeep::PrepareEmpty, |it| Upkeep::Prepare(it.location));
             sources
-                .extend(prepared(Task::Upkeep(volume, upkeep).run().await?).map(|it| (it.0, base)));
+                .extend(prepared(Task::Upkeep(volume, upkeep).run().await?).map(|it| (it, base)));
         }
         self.keep_backups(&subject.unit, self.holds(subject))
             .await?;

@@ -278,9 +278,9 @@ impl Volumes {
     }
 }
 
-pub(crate) fn prepared(reports: Vec<Report>) -> impl Iterator<Item = (Source, String)> {
+pub(crate) fn prepared(reports: Vec<Report>) -> impl Iterator<Item = Source> {
     reports.into_iter().filter_map(|report| match report {
-        Report::Prepared(source, text) => Some((source, text)),
+        Report::Prepared(source) => Some(source),
         _ => None,
     })
 }

@@ -131,8 +131,8 @@ pub(crate) enum Report {
     Obstructed,
     /// The replica is as recent as the holder could make it.
     CaughtUp,
-    /// A directory is ready for a claim; what it is, for people.
-    Prepared(Source, String),
+    /// A directory is ready for a claim.
+    Prepared(Source),
     /// The ID of a snapshot of restic.
     Stored(String),
     /// What a repository has.

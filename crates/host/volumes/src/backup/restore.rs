@@ -65,7 +65,7 @@ impl Volumes {
             ))
             .await;
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
-        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it.0, None)));
+        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it, None)));
         let is_holder = self.holds(&subject);
         if !is_holder || unit != from {
             self.keep_backups(unit, is_holder).await?;

@@ -258,15 +258,13 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
         Upkeep::Inspect => {
             Pool::open(&place.name)?.map_or(Ok(()), |it| report(&Report::Found(it.replica()?)))
         }
-        Upkeep::Prepare(location) => {
-            report(&Report::Prepared(prepare(place, &location)?, String::new()))
-        }
+        Upkeep::Prepare(location) => report(&Report::Prepared(prepare(place, &location)?)),
         Upkeep::PrepareEmpty => {
             require_replaceable(place)?;
             let restored = create_work(place)?.join(RESTORED);
             remove(&restored)?;
             create_directory(&restored, 0o755)?;
-            report(&Report::Prepared(offer_restored(place)?, String::new()))
+            report(&Report::Prepared(offer_restored(place)?))
         }
         Upkeep::MakeRoom => Pool::open(&place.name)?.map_or(Ok(()), |pool| {
             old::make_room(place, &pool)?;

@@ -53,7 +53,7 @@ pub(super) fn restore(
             }
             _ => prepare(repository, snapshot, path, place)?,
         };
-        report(&Report::Prepared(source, String::new()))?;
+        report(&Report::Prepared(source))?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ pub(crate) mod values;
 
 use std::path::PathBuf;
 
+use api_types::warning::WarningKind;
 use clap::Args;
 
 use crate::namespace;
@@ -30,6 +31,13 @@ pub(crate) struct GlobalOptions {
     /// Namespace of the units, sets and credentials, such as staging [default: none]
     #[arg(long, global = true, value_name = "NAME", value_parser = namespace::Choice::parse)]
     pub(crate) namespace: Option<namespace::Choice>,
+    /// Refuse the command if it gets a warning
+    #[arg(long, global = true)]
+    pub(crate) strict: bool,
+    /// Warnings to accept; --strict prints their names
+    #[arg(long, global = true, value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(value_parser = values::warning(), hide_possible_values = true)]
+    pub(crate) allow: Vec<WarningKind>,
     /// CA certificates to trust instead of the system's (PEM)
     #[arg(long, global = true, value_name = "FILE", alias = "etcd-cafile")]
     pub(crate) ca_file: Option<PathBuf>,

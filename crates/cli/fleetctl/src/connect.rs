@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use client::{Client, ClientError, ClientOptions, Connector, Direct, TlsError};
+use client::{Client, ClientError, ClientOptions, Connector, Direct, Strict, TlsError};
 use ssh::Ssh;
-use terminal::{format, output};
+use terminal::{format, output, warnings};
 use tokio::time::timeout;
 
 use crate::args::GlobalOptions;
@@ -91,6 +91,10 @@ pub(crate) fn new_client(
         timeout: Duration::from_secs_f64(global.request_timeout),
         connector,
         user_agent: concat!("fleetctl/", env!("CARGO_PKG_VERSION")),
+        strict: global.strict.then(|| Strict {
+            allowed: global.allow.iter().copied().collect(),
+            is_refused: warnings::is_refused,
+        }),
         on_connection_lost: report_connection_lost,
     })
 }

@@ -21,7 +21,7 @@ use model::DesiredState;
 use model::deployment::{CredentialAction, DataTask, Phase};
 use model::text::shell_word;
 use terminal::format::MachineAddresses;
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::Refusal;
 
 use crate::args::Blocking;
@@ -208,7 +208,7 @@ pub(crate) async fn follow(
     });
     let succeeded = data_steps().await? && await_outcome(client, deployment, blocking).await?;
     // the units run, but not with the sizes that their files ask for
-    output::eprint(&plan.shortfalls.join("\n"));
+    plan.shortfalls.iter().for_each(warnings::warn);
     Ok(succeeded)
 }
 
@@ -259,9 +259,7 @@ pub(crate) fn title(deployment: &Deployment) -> String {
 
 pub(crate) async fn print_plan(client: &Client, plan: &Plan) -> anyhow::Result<()> {
     let deployment = &plan.deployment;
-    for warning in &plan.warnings {
-        output::eprint(warning);
-    }
+    plan.warnings.iter().for_each(warnings::warn);
     if !deployment.units.is_empty() {
         let machines = client.machines().await;
         let machines = machines.context("Error retrieving list of machines")?;

@@ -32,10 +32,11 @@ mod wait;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
+use api_types::warning::WarningPolicy;
 use api_types::{v1, v2};
 use cli::{Cli, usage_error};
-use client::ClientError;
-use terminal::output;
+use client::{ClientError, HttpError};
+use terminal::{output, warnings};
 
 /// The exit code of a usage error.
 const USAGE_ERROR: u8 = 2;
@@ -59,6 +60,10 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> ExitCode {
+    warnings::set_policy(WarningPolicy {
+        strict: cli.global.strict,
+        allowed: cli.global.allow.iter().copied().collect(),
+    });
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -77,7 +82,12 @@ fn run(cli: &Cli) -> ExitCode {
     });
     // an orderly shutdown would wait for a pending read of stdin
     runtime.shutdown_background();
-    result.unwrap_or_else(|error| fail(&error))
+    let exit_code = result.unwrap_or_else(|error| fail(&error));
+    if warnings::is_refused() {
+        output::eprint(&warnings::remedy());
+        return ExitCode::FAILURE;
+    }
+    exit_code
 }
 
 /// Prints an error and its causes in one line. If the server cannot be reached, prints only that
@@ -89,6 +99,13 @@ fn fail(error: &anyhow::Error) -> ExitCode {
     });
     let message = match unreachable {
         Some((cause, remedy)) => format!("{}; {remedy}", output::error_chain(cause)),
+        None if matches!(
+            error.downcast_ref(),
+            Some(ClientError::Http(HttpError::Strict))
+        ) =>
+        {
+            "Nothing was changed".to_owned()
+        }
         None => format!("{error:#}"),
     };
     let is_outage = error.chain().any(|cause| {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use api_types::v2::Override;
+use api_types::warning::{Warning, WarningKind};
 use client::Client;
-use terminal::{format, output};
+use terminal::{format, warnings};
 
 /// The number of drop-ins that `apply` names.
 const MAX_NAMED: usize = 20;
@@ -12,7 +13,10 @@ const MAX_NAMED: usize = 20;
 /// Describes the overrides of one unit, a line for each.
 pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
     let found = find(client, &[unit.to_owned()]).await;
-    found.iter().map(|it| warning(it, full) + "\n").collect()
+    found
+        .iter()
+        .map(|it| warnings::line(&warning(it, full)))
+        .collect()
 }
 
 /// Prints the overrides of these units.
@@ -23,13 +27,13 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     let mut found = find(client, &[]).await;
     found.retain(|it| units.contains(it.unit.as_str()));
     for it in found.iter().take(MAX_NAMED) {
-        output::eprint(&warning(it, false));
+        warnings::warn(&warning(it, false));
     }
     if found.len() > MAX_NAMED {
         let more = found.len() - MAX_NAMED;
-        output::eprint(&format!(
-            "WARNING: {more} more drop-ins override unit files"
-        ));
+        warnings::warn(
+            &WarningKind::Override.says(format!("{more} more drop-ins override unit files")),
+        );
     }
 }
 
@@ -38,9 +42,11 @@ async fn find(client: &Client, units: &[String]) -> Vec<Override> {
     client.overrides(units).await.unwrap_or_default().overrides
 }
 
-fn warning(found: &Override, full: bool) -> String {
+fn warning(found: &Override, full: bool) -> Warning {
     let Override { unit, path, .. } = found;
     let machine = format::machine(&found.machine_id, &found.primary_ip, full);
     let options = found.options.join("=, ");
-    format!("WARNING: {path} on {machine} overrides {options}= of {unit}")
+    WarningKind::Override.says(format!(
+        "{path} on {machine} overrides {options}= of {unit}"
+    ))
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use api_types::v2::UnitStatus;
+use api_types::warning::WarningKind;
 use client::{Client, UnitWatch, is_global, unit_file};
 use local_units::credentials::CredentialVersions;
 use local_units::files::LocalTrees;
@@ -17,7 +18,7 @@ use local_units::quadlets::LocalQuadlets;
 use local_units::variables::check_replacement;
 use model::requirements::instance_file;
 use model::{DesiredState, requirements};
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::Scope;
 use unitfile::{UnitFile, UnitName};
 
@@ -227,7 +228,7 @@ impl Resolver<'_> {
                     warn_of_difference(name, kind, &argument.path);
                 }
                 Ok(_) => {}
-                Err(error) => output::eprint(&format!("WARNING: {error:#}")),
+                Err(error) => warnings::warn(&WarningKind::FileDiffers.says(format!("{error:#}"))),
             }
             return Ok(FileAction::Keep);
         };
@@ -245,10 +246,10 @@ impl Resolver<'_> {
         }
         let desired_state: DesiredState = status.desired_state.known().unwrap_or_default();
         if desired_state > replace_up_to {
-            output::eprint(&format!(
+            warnings::warn(&WarningKind::FileDiffers.with_line(format!(
                 "Warning: can not replace Unit({name}) in state '{}', use the appropriate command",
                 status.desired_state
-            ));
+            )));
             return Ok(FileAction::CannotReplace);
         }
         check_replacement(self.client, name, &file).await?;
@@ -343,10 +344,10 @@ fn read_file(path: &Path) -> anyhow::Result<Option<UnitFile>> {
 }
 
 fn warn_of_difference(name: &UnitName, kind: &str, path: &Path) {
-    output::eprint(&format!(
-        "WARNING: Unit {name} in registry differs from local {kind} file {}. Add --replace to override.",
+    warnings::warn(&WarningKind::FileDiffers.says(format!(
+        "Unit {name} in registry differs from local {kind} file {}. Add --replace to override.",
         path.display()
-    ));
+    )));
 }
 
 /// Validates the file that is to be submitted, if any.

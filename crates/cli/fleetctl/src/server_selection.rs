@@ -12,10 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use api_types::warning::WarningKind;
 use client::{Address, Credentials, DEFAULT_ENDPOINT, Endpoint, TlsOptions};
 use identity::{UserFile, tls};
 use nix::unistd::{AccessFlags, access};
-use terminal::output;
+use terminal::warnings;
 
 use crate::args::{GlobalOptions, tilde};
 use crate::known_members::KnownMembers;
@@ -133,9 +134,9 @@ fn first_endpoint(endpoints: &str) -> &str {
     let Some((first, _)) = endpoints.split_once(',') else {
         return endpoints;
     };
-    output::eprint(&format!(
+    warnings::warn(&WarningKind::Deprecated.with_line(format!(
         "WARN: multiple endpoints provided but only the first ({first}) is used"
-    ));
+    )));
     first
 }
 

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
 use model::{DesiredState, Rollout};
-use terminal::output;
+use terminal::{output, warnings};
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
@@ -324,7 +324,7 @@ impl Sent {
             self.refused.insert(name.to_owned());
             return;
         }
-        output::eprint(&result.warnings.join("\n"));
+        result.warnings.iter().for_each(warnings::warn);
         let is_in_rollout = !result.rollout.is_empty();
         // fleet 1.0 would have stopped the unit; scripts may read that
         let is_terminal = std::io::stdout().is_terminal();

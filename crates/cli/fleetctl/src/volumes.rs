@@ -2,8 +2,9 @@
 
 use anyhow::{Context, bail};
 use api_types::v2::{Volume, VolumeAction, VolumeReply, VolumeRequest, VolumeState, Volumes};
+use api_types::warning::WarningKind;
 use client::Client;
-use terminal::{format, output};
+use terminal::{format, output, warnings};
 
 use crate::timestamp;
 
@@ -117,9 +118,9 @@ pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &s
             .find(|unit| leaves(unit, &volume.machine_id))
         {
             let (name, machine) = (&volume.name, &volume.machine_id);
-            output::eprint(&format!(
-                "WARNING: {unit} leaves its data in {name} behind on machine {machine:.8}; VolumeMode=follow takes it along"
-            ));
+            warnings::warn(&WarningKind::DataLeftBehind.says(format!(
+                "{unit} leaves its data in {name} behind on machine {machine:.8}; VolumeMode=follow takes it along"
+            )));
         }
     }
 }
@@ -144,7 +145,7 @@ pub(crate) async fn only_copies(client: &Client) -> Vec<Volume> {
 
 /// Prints a warning about data.
 pub(crate) fn warn(text: &str) {
-    output::eprint(&format!("WARNING: {text}"));
+    warnings::warn(&WarningKind::DataAtRisk.says(text));
 }
 
 /// The lines of `fleetctl why` about the volumes of a unit.
@@ -172,7 +173,11 @@ pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String 
             .filter(|_| it.is_managed())
             .map(|level| format!("Protection: {level}.{limits}\n"))
             .unwrap_or_default();
-        let problems = String::from_iter(it.problems.iter().map(|it| format!("WARNING: {it}\n")));
+        let problems = String::from_iter(
+            it.problems
+                .iter()
+                .map(|it| warnings::line(&WarningKind::DataAtRisk.says(it))),
+        );
         format!(
             "Volume {} on {}: {}.\n{protection}{problems}",
             it.name,

@@ -26,8 +26,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use api_types::v2::{CheckRequest, CheckedFile, FileProblem};
+use api_types::warning::WarningKind;
 use client::{Client, ClientError};
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 
@@ -60,6 +61,18 @@ impl Check {
             }));
     }
 
+    /// Applies `--strict` and `--allow` to the problems that are no errors.
+    pub fn apply_warning_policy(&mut self) {
+        let problems = std::mem::take(&mut self.problems).into_iter();
+        self.problems.extend(problems.filter_map(|mut problem| {
+            if !problem.error {
+                let line = warnings::line(&WarningKind::UnitFile.with_line(problem.message));
+                problem.message = line.strip_suffix('\n')?.to_owned();
+            }
+            Some(problem)
+        }));
+    }
+
     /// The problems, one per line.
     pub fn to_text(&self) -> String {
         let lines = self.problems.iter().map(format_problem);
@@ -69,7 +82,9 @@ impl Check {
     /// Says on stderr why systemd has not checked the files.
     pub fn warn_if_unchecked(&self) {
         if let Some(reason) = &self.unchecked {
-            output::eprint(&format!("Not checked by systemd: {reason}"));
+            warnings::warn(
+                &WarningKind::Unchecked.with_line(format!("Not checked by systemd: {reason}")),
+            );
         }
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
 use model::deployment::VariableNames;
-use terminal::output;
+use terminal::warnings;
 use unit_directory::{
     FileKind, Placeholder, SourceFile, Variables, environment_warnings, placeholders,
 };
@@ -68,9 +69,9 @@ impl UsedVariables {
         let emptied = self.emptied_in_units.iter();
         for it in emptied.filter(|it| known.filled.contains(&it.name)) {
             let (place, name) = (place(directory, it), &it.name);
-            output::eprint(&format!(
-                "WARNING: {place}: {{{{{name}}}}} is empty, but had a value in the last apply"
-            ));
+            warnings::warn(&WarningKind::EmptyVariable.says(format!(
+                "{place}: {{{{{name}}}}} is empty, but had a value in the last apply"
+            )));
         }
     }
 
@@ -232,7 +233,7 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
     let result = variables.set_from_file(&text);
     let warnings = result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
     for (line, warning) in warnings {
-        output::eprint(&format!("WARNING: {name}:{line}: {warning}"));
+        warnings::warn(&WarningKind::VariableSyntax.says(format!("{name}:{line}: {warning}")));
     }
     Ok(())
 }
@@ -294,7 +295,7 @@ impl Substitution {
             }
         }
         for warning in warnings {
-            output::eprint(&format!("WARNING: {warning}"));
+            warnings::warn(&WarningKind::VariableSyntax.says(warning));
         }
     }
 
@@ -318,18 +319,18 @@ impl Substitution {
             .iter()
             .filter(|it| !self.used.names.contains(it))
         {
-            output::eprint(&format!(
-                "WARNING: --var {name} has no effect: no file has {{{{{name}}}}}"
-            ));
+            warnings::warn(&WarningKind::UnusedVariable.says(format!(
+                "--var {name} has no effect: no file has {{{{{name}}}}}"
+            )));
         }
         let Some(first @ Placeholder { name, .. }) = self.missing.first() else {
             return Ok(self.used);
         };
         if self.variables.is_none() {
-            output::eprint(&format!(
-                "WARNING: {}: {{{{{name}}}}} is taken literally; to replace it, add --var {name}=VALUE",
+            warnings::warn(&WarningKind::LiteralPlaceholder.says(format!(
+                "{}: {{{{{name}}}}} is taken literally; to replace it, add --var {name}=VALUE",
                 place(first)
-            ));
+            )));
             return Ok(self.used);
         }
         let line = |it @ Placeholder { name, .. }: &Placeholder| {

@@ -9,3 +9,4 @@ pub mod format;
 pub mod output;
 pub mod table;
 pub mod terminal_table;
+pub mod warnings;

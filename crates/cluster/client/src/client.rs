@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::http::Http;
 use crate::servers::Servers;
 use crate::tls::Tls;
-use crate::{ClientError, Connector, Credentials, Direct, Endpoint, TlsError, TlsOptions};
+use crate::{ClientError, Connector, Credentials, Direct, Endpoint, Strict, TlsError, TlsOptions};
 
 /// All characters except those that RFC 3986 calls unreserved.
 const RESERVED: AsciiSet = NON_ALPHANUMERIC
@@ -44,6 +44,8 @@ pub struct ClientOptions {
     pub connector: Arc<dyn Connector>,
     /// The value of the `User-Agent` header.
     pub user_agent: &'static str,
+    /// Turns warnings into refusals.
+    pub strict: Option<Strict>,
     /// Called when a stream loses the server, with the time for which it tries to reconnect.
     pub on_connection_lost: fn(&ClientError, Duration),
 }
@@ -56,6 +58,7 @@ impl ClientOptions {
             credentials: Credentials::Files(TlsOptions::default()),
             timeout: Duration::from_secs(3),
             connector: Arc::new(Direct),
+            strict: None,
             user_agent: concat!("flotilla/", env!("CARGO_PKG_VERSION")),
             on_connection_lost: |error, _| tracing::warn!(%error, "connection lost; reconnecting"),
         }
@@ -74,7 +77,7 @@ impl Client {
             None
         };
         let servers = Servers::new(options.endpoints, tls, options.timeout, options.connector);
-        let http = Http::new(servers, options.timeout, options.user_agent);
+        let http = Http::new(servers, options.timeout, options.user_agent, options.strict);
         Ok(Client {
             http: Arc::new(http),
             on_connection_lost: options.on_connection_lost,

@@ -10,8 +10,8 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::time::{Instant, timeout};
 
-use crate::Endpoint;
 use crate::servers::{Connection, RequestBody, Servers};
+use crate::{Endpoint, Strict};
 
 /// Connections that were idle for longer are not reused: fleetd closes them after 30 s.
 const MAX_IDLE: Duration = Duration::from_secs(20);
@@ -22,6 +22,7 @@ pub(crate) struct Http {
     /// Limit for the response headers.
     timeout: Duration,
     user_agent: &'static str,
+    strict: Option<Strict>,
     /// Open connections, with the time at which each became idle.
     idle: Mutex<Vec<(Instant, Connection)>>,
 }
@@ -29,6 +30,9 @@ pub(crate) struct Http {
 /// A request without a response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
+    /// The request was not sent, because of a warning.
+    #[error("not carried out after a warning")]
+    Strict,
     /// The connection could not be opened.
     #[error("cannot reach fleetd at {endpoint}")]
     Unreachable {
@@ -79,11 +83,17 @@ impl HttpError {
 }
 
 impl Http {
-    pub(crate) fn new(servers: Servers, timeout: Duration, user_agent: &'static str) -> Self {
+    pub(crate) fn new(
+        servers: Servers,
+        timeout: Duration,
+        user_agent: &'static str,
+        strict: Option<Strict>,
+    ) -> Self {
         Http {
             servers,
             timeout,
             user_agent,
+            strict,
             idle: Mutex::default(),
         }
     }
@@ -197,7 +207,13 @@ impl Http {
         let Unsent { method, path, .. } = request;
         tracing::debug!("HTTP {method} {path}");
         let endpoint = self.servers.endpoint(connection.server);
-        let message = request.build(endpoint, self.user_agent);
+        let mut message = request.build(endpoint, self.user_agent);
+        if let Some(strict) = &self.strict {
+            if strict.withholds(method, path) {
+                return Err(HttpError::Strict);
+            }
+            strict.add_to(message.headers_mut());
+        }
         let message = message.map(|body| stream.unwrap_or_else(|| body.boxed_unsync()));
         let response = timeout(limit, connection.sender.send_request(message))
             .await

@@ -43,6 +43,21 @@ pub fn compare(path: &Path, actual: &str) -> Result<(), String> {
     ))
 }
 
+/// Like [`check`], for the rows of the first table after a heading of a page in `docs`.
+pub fn check_table(page: &str, heading: &str, rows: &str) {
+    let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs")).join(page);
+    let text = fs::read_to_string(&path).unwrap_or_default();
+    let after = |start: usize, part: &str| match text[start..].find(part) {
+        Some(offset) => start + offset + part.len(),
+        None => panic!("{page} has no table under {heading:?}"),
+    };
+    let (before, rest) = text.split_at(after(after(0, &format!("# {heading}\n")), "---|\n"));
+    let rest = rest
+        .split_inclusive('\n')
+        .skip_while(|it| it.starts_with('|'));
+    check(&path, &format!("{before}{rows}{}", String::from_iter(rest)));
+}
+
 /// Like [`compare`], but panics if the text differs.
 pub fn check(path: &Path, actual: &str) {
     if let Err(difference) = compare(path, actual) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::Credential;
+use api_types::warning::{Warning, WarningKind};
 use deployment_plan::Request;
 use model::Cluster;
 use model::credentials::used_credentials;
@@ -47,7 +48,7 @@ impl KnownCredentials {
         request: &mut Request,
         directory: &mut UnitDirectory,
         keep: bool,
-    ) -> Vec<String> {
+    ) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for (name, latest) in &self.latest {
             let (Some(value), Some(path)) = (
@@ -70,26 +71,26 @@ impl KnownCredentials {
             let file = path.display();
             if is_kept || is_optional_credential(path) {
                 warnings.extend((!is_kept).then(|| {
-                    format!(
-                        "WARNING: {file} is ignored: the credential {name} has a value from \
+                    WarningKind::CredentialIgnored.says(format!(
+                        "{file} is ignored: the credential {name} has a value from \
                          elsewhere; --take-over replaces it"
-                    )
+                    ))
                 }));
                 directory.credentials.remove(name);
                 let stays = is_own.then(|| deployed(latest, CredentialAction::Unchanged));
                 request.credentials.extend(stays);
             } else if is_from_command {
-                warnings.push(format!(
-                    "WARNING: {file} replaces the value that \"fleetctl credential set {name}\" has \
+                warnings.push(WarningKind::CredentialReplaced.says(format!(
+                    "{file} replaces the value that \"fleetctl credential set {name}\" has \
                      stored; --keep-credentials keeps it"
-                ));
+                )));
             }
         }
         warnings
     }
 
     /// The warning that an undo returns credentials to earlier values.
-    pub(crate) fn returning_values(&self, request: &Request) -> Option<String> {
+    pub(crate) fn returning_values(&self, request: &Request) -> Option<Warning> {
         let used = request.units.values();
         let used = used.flat_map(|unit| used_credentials(&unit.file));
         let used = used.filter_map(|it| Some((it.name, it.version?)));
@@ -237,13 +238,13 @@ pub fn missing_credential(name: &str) -> String {
 }
 
 /// The warning that an undo returns these credentials to earlier values; none if there are none.
-pub fn returning_credentials(returning: BTreeSet<&str>) -> Option<String> {
+pub fn returning_credentials(returning: BTreeSet<&str>) -> Option<Warning> {
     (!returning.is_empty()).then(|| {
-        format!(
-            "WARNING: credentials return to earlier values: {}; --keep-credentials keeps the present \
+        WarningKind::CredentialReturns.says(format!(
+            "credentials return to earlier values: {}; --keep-credentials keeps the present \
              ones",
             names(&Vec::from_iter(returning))
-        )
+        ))
     })
 }
 

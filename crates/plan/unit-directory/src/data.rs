@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::warning::{Warning, WarningKind};
 use deployment_plan::{Plan, Request};
 use model::deployment::{Action, Content};
 use model::files::{self, words};
@@ -19,13 +20,19 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
 }
 
 /// Names the data that an undo leaves as it is, although its programs return.
-pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<String> {
+pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning> {
     if request.restores.is_empty() {
         let has_backup = request.clone().with_data(cluster).is_ok();
         let note = |number| {
             format!("The data stays as it is; \"--to {number} --with-data\" returns it too")
         };
-        return Vec::from_iter(request.undoes.filter(|_| has_backup).map(note));
+        return Vec::from_iter(
+            request
+                .undoes
+                .filter(|_| has_backup)
+                .map(note)
+                .map(Warning::note),
+        );
     }
     let volumes = |unit: &UnitName| {
         let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
@@ -36,13 +43,15 @@ pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<String>
     let restored = BTreeSet::from_iter(request.restores.iter().flat_map(|it| volumes(&it.unit)));
     let all = BTreeSet::from_iter(request.units.keys().flat_map(volumes));
     let warning = |name| {
-        format!("WARNING: {name} has no backup from before that deployment, and stays as it is")
+        WarningKind::NoBackup.says(format!(
+            "{name} has no backup from before that deployment, and stays as it is"
+        ))
     };
     all.difference(&restored).map(warning).collect()
 }
 
 /// Warns of each `VolumeSize=` that a machine cannot provide.
-pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<String> {
+pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
     let units = plan.content.units.iter().filter(|it| it.is_present());
     let all = units.filter_map(|it| {
         Some(volume::shortfalls_of(
@@ -52,12 +61,12 @@ pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<String> {
         ))
     });
     Vec::from_iter(BTreeSet::from_iter(
-        all.flatten().map(|it| format!("WARNING: {it}")),
+        all.flatten().map(|it| WarningKind::VolumeSize.says(it)),
     ))
 }
 
 /// Warns of data that a move, this deployment or the next one would take from a unit.
-pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) -> Vec<String> {
+pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) -> Vec<Warning> {
     let mut wanted = BTreeSet::new();
     let mut warnings = BTreeSet::new();
     for (name, unit) in desired.iter().filter(|(name, _)| !name.is_template()) {
@@ -75,13 +84,15 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
             } else {
                 String::new()
             };
-            warnings.insert(format!(
-                "WARNING: {service} leaves its data{place} behind when it moves; set VolumeMode=follow or \
+            warnings.insert(WarningKind::LocalData.says(format!(
+                "{service} leaves its data{place} behind when it moves; set VolumeMode=follow or \
                  replicate in [X-Fleet], or scratch if that does not matter"
-            ));
+            )));
         }
         warnings.extend(written_files(&unit.file).map(|path| {
-            format!("WARNING: {service}: later versions delete what it writes to {path}; use a StateDirectory=")
+            WarningKind::TemporaryData.says(format!(
+                "{service}: later versions delete what it writes to {path}; use a StateDirectory="
+            ))
         }));
     }
     let changing = content
@@ -102,7 +113,7 @@ fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
 }
 
 /// The volumes of a unit that no unit of the directory has any more, as after a new name.
-fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<String> {
+fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<Warning> {
     let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
     let volumes =
         volumes.filter(|it| it.mode != volume::VolumeMode::Scratch && !unit.is_template());
@@ -111,10 +122,10 @@ fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -
     let warning = |name: &VolumeName| {
         let holder = cluster.volumes.managed(name).map(|it| &it.machine);
         let machine = holder.or(cluster.targets.get(unit))?.short();
-        Some(format!(
-            "WARNING: the data of {unit} in {} stays on machine {machine}, and no unit of the directory gets it",
+        Some(WarningKind::DataLeftBehind.says(format!(
+            "the data of {unit} in {} stays on machine {machine}, and no unit of the directory gets it",
             directories(name, unit, cluster)
-        ))
+        )))
     };
     unwanted.filter_map(warning).collect()
 }

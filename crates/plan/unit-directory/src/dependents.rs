@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use api_types::warning::{Warning, WarningKind};
 use deployment_plan::Plan;
 use model::requirements::ties;
 use model::{Cluster, DesiredState};
 use unitfile::{Hash, UnitName};
 
 /// Returns a warning for each launched unit of any set that the removal of another one takes down.
-pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<String> {
+pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
     let planned = &plan.content.units;
     let removed = planned.iter().filter(|it| it.action.is_removal());
     let removed = BTreeSet::from_iter(removed.map(|it| it.name.as_str()));
@@ -24,9 +25,9 @@ pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<String> {
         let stored = || cluster.files.get(&hash).map(|record| &record.file);
         let mut needed = ties(name, plan.files.get(&hash).or_else(stored)?).into_iter();
         let lost = needed.find(|it| removed.contains(it.name.as_str()))?.name;
-        Some(format!(
-            "WARNING: {name} needs {lost}, and stops when that is removed"
-        ))
+        Some(WarningKind::LostDependency.says(format!(
+            "{name} needs {lost}, and stops when that is removed"
+        )))
     };
     let launched = units.filter(|(_, _, state)| *state == DesiredState::Launched);
     launched.filter_map(warning).collect()

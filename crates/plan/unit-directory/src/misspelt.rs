@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::warning::{Warning, WarningKind};
 use model::deployment::Content;
 use model::names::{DOMAIN, cluster_name, label_of, mentioned_labels};
 use model::{Cluster, Namespace};
@@ -22,7 +23,7 @@ const MAX_NAMES: usize = 20;
 pub(crate) fn misspelt_order(
     units: &BTreeMap<UnitName, DesiredUnit>,
     cluster: &Cluster,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let mut unknown = BTreeSet::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         let values = ["After", "Before"]
@@ -41,9 +42,9 @@ pub(crate) fn misspelt_order(
                 && (1..=MAX_DISTANCE).contains(&distance)
         };
         let similar = units.keys().find(is_similar)?;
-        Some(format!(
-            "WARNING: After= or Before= names {name}, which orders nothing in this set; did you mean {similar}?"
-        ))
+        Some(WarningKind::UnknownName.says(format!(
+            "After= or Before= names {name}, which orders nothing in this set; did you mean {similar}?"
+        )))
     };
     unknown.iter().take(MAX_NAMES).filter_map(warning).collect()
 }
@@ -53,7 +54,7 @@ pub(crate) fn unknown_names(
     units: &BTreeMap<UnitName, DesiredUnit>,
     content: &Content,
     cluster: &Cluster,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let mut mentioned: BTreeMap<String, &UnitName> = BTreeMap::new();
     for unit in units.values() {
         for label in unit
@@ -81,9 +82,9 @@ pub(crate) fn unknown_names(
         let hint = similar.map_or_else(String::new, |(_, it)| {
             format!("; did you mean {it}.{DOMAIN}?")
         });
-        format!(
-            "WARNING: {unit} uses {label}.{DOMAIN}, but no service or socket has this name{hint}"
-        )
+        WarningKind::UnknownName.says(format!(
+            "{unit} uses {label}.{DOMAIN}, but no service or socket has this name{hint}"
+        ))
     };
     mentioned.iter().take(MAX_NAMES).map(warning).collect()
 }

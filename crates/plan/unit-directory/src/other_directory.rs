@@ -1,5 +1,6 @@
 //! Two applications whose directories have the same name, and thus the same set.
 
+use api_types::warning::{Warning, WarningKind};
 use deployment_plan::{Effect, Plan};
 use model::Cluster;
 use model::deployment::Action;
@@ -8,7 +9,7 @@ use model::text::shell_word;
 /// Returns a warning if a set was applied from another path, and the plan does not look like an update.
 ///
 /// A directory with none of the set's units is refused. Any other one may be a second checkout.
-pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<String> {
+pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<Warning> {
     let latest = cluster.sets.get(&plan.set)?.latest()?;
     let (earlier, present) = (&latest.directory, &plan.deployment.directory);
     let has = |action| plan.content.units.iter().any(|it| it.action == action);
@@ -16,11 +17,11 @@ pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<String> 
     let is_other = !earlier.is_empty() && !present.is_empty() && earlier != present;
     (plan.effect == Effect::Record && is_other && !is_update).then(|| {
         let set = shell_word(&plan.set);
-        format!(
-            "WARNING: the set {set} was applied from {earlier:?}, not from {present:?}. Another \
+        WarningKind::OtherDirectory.says(format!(
+            "the set {set} was applied from {earlier:?}, not from {present:?}. Another \
              application needs its own name with --set; \"fleetctl undo --set {set} --to {}\" brings \
              the earlier one back. \"--set {set}\" confirms that it is the same.",
             latest.number
-        )
+        ))
     })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_types::v2;
+use api_types::warning::{Warning, WarningKind};
 use deployment_plan::{Effect, Origin, Request};
 use model::deployment::{CredentialAction, Phase};
 use model::{Cluster, requirements};
@@ -27,7 +28,7 @@ pub struct Plan {
     pub deployment: deployment_plan::Plan,
     /// The unit that starts each unit which is only loaded.
     pub started_by: BTreeMap<UnitName, UnitName>,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 impl Plan {
@@ -94,11 +95,15 @@ impl Plan {
             lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),
             data::warnings(&desired, &plan.deployment.content, cluster),
-            manual_jobs(&desired).iter().map(not_run).collect(),
+            manual_jobs(&desired)
+                .iter()
+                .map(not_run)
+                .map(Warning::note)
+                .collect(),
             misspelt_order(&desired, cluster),
             unknown_names(&desired, &plan.deployment.content, cluster),
             outdated_instances(&desired, &plan.deployment.content),
-            Vec::from_iter(not_compared(&uncompared)),
+            Vec::from_iter(not_compared(&uncompared).map(Warning::note)),
         ]
         .concat();
         let activated = desired.into_values();
@@ -123,9 +128,10 @@ impl Plan {
         }
         let set = cluster.sets.get(&request.set);
         let target = set.zip(request.undoes).and_then(|(set, it)| set.get(it));
-        let unproved = target
-            .filter(|it| it.phase != Phase::Succeeded)
-            .map(|it| format!("WARNING: deployment {} has not succeeded", it.number));
+        let unproved = target.filter(|it| it.phase != Phase::Succeeded).map(|it| {
+            WarningKind::UnprovedDeployment
+                .says(format!("deployment {} has not succeeded", it.number))
+        });
         let warnings = unproved.into_iter();
         let warnings = warnings.chain(credentials.returning_values(&request));
         let warnings = warnings.chain(data::undo_warnings(&request, cluster));
@@ -253,7 +259,7 @@ mod tests {
     fn without_a_comparison_only_the_size_of_a_value_matters() {
         let of_viewer = |value| plan(&[("credentials/key", value)], None).unwrap();
         assert_eq!(of_viewer("abc"), of_viewer("xyz"));
-        assert!(!of_viewer("abc").changes && of_viewer("abc").warnings[0].ends_with(": key"));
+        assert!(!of_viewer("abc").changes && of_viewer("abc").warnings[0].line.ends_with(": key"));
         assert!(of_viewer("abcd").changes);
         let of_operator = |version| plan(&[("credentials/key", "abc")], Some(version)).unwrap();
         assert!(!of_operator(Some("v1")).changes);

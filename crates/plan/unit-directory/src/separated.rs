@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::warning::{Warning, WarningKind};
 use unitfile::{UnitName, expand_specifiers};
 
 use crate::DesiredUnit;
@@ -19,7 +20,7 @@ const STARTING_OPTIONS: [&str; 6] = [
 ];
 
 /// A warning for each unit that another one names without being tied to it.
-pub(crate) fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<String> {
+pub(crate) fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         for option in STARTING_OPTIONS {
@@ -29,11 +30,11 @@ pub(crate) fn separated_units(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<St
                 (!other.name.is_template() && needs_tie(unit, other)).then_some(&other.name)
             });
             warnings.extend(separated.map(|other| {
-                format!(
-                    "WARNING: {} has {option}={other}, but may run on another machine: add \
+                WarningKind::SeparatedUnits.says(format!(
+                    "{} has {option}={other}, but may run on another machine: add \
                      MachineOf={other} to its [X-Fleet] section",
                     unit.name
-                )
+                ))
             }));
         }
     }

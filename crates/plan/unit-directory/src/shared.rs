@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
+use api_types::warning::{Warning, WarningKind};
 use model::deployment::Content;
 use model::files::words;
 use model::requirements::stop_dependencies;
@@ -55,7 +56,7 @@ enum Resource {
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) refusals: Vec<String>,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// A deployment, and the cluster that it changes.
@@ -75,10 +76,10 @@ impl Comparison<'_> {
         findings.refusals.extend(self.removed_networks());
         self.paths_in_credentials(&mut findings);
         findings.warnings.extend(self.outside_dependencies());
-        for lines in [&mut findings.refusals, &mut findings.warnings] {
-            lines.sort();
-            lines.dedup();
-        }
+        findings.refusals.sort();
+        findings.refusals.dedup();
+        findings.warnings.sort();
+        findings.warnings.dedup();
         findings
     }
 
@@ -125,11 +126,11 @@ impl Comparison<'_> {
                 let refusal = format!("{both}, and would replace each other's container: rename one");
                 findings.refusals.push(refusal);
             }
-            Resource::Container(_) => findings.warnings.push(format!(
-                "WARNING: {both}; on one machine they replace each other's container: rename one"
-            )),
+            Resource::Container(_) => findings.warnings.push(WarningKind::SharedResource.says(format!(
+                "{both}; on one machine they replace each other's container: rename one"
+            ))),
             Resource::Volume(_) => {
-                let warning = format!("WARNING: {both}; on one machine they share its data");
+                let warning = WarningKind::SharedResource.says(format!("{both}; on one machine they share its data"));
                 findings.warnings.push(warning);
             }
             _ => {}
@@ -182,7 +183,7 @@ impl Comparison<'_> {
     }
 
     /// A warning for each unit outside the namespace that one of its units requires.
-    fn outside_dependencies(&self) -> Vec<String> {
+    fn outside_dependencies(&self) -> Vec<Warning> {
         let Some(namespace) = self.directory.scope().map(|it| it.namespace()) else {
             return Vec::new();
         };
@@ -199,10 +200,10 @@ impl Comparison<'_> {
         let warnings = self.units.values().flat_map(|unit| {
             let required = stop_dependencies(&unit.name, &unit.file).into_iter();
             required.filter(is_outside).map(move |other| {
-                format!(
-                    "WARNING: {} requires {other}, which is not in the namespace {namespace}",
+                WarningKind::OutsideNamespace.says(format!(
+                    "{} requires {other}, which is not in the namespace {namespace}",
                     unit.name
-                )
+                ))
             })
         });
         warnings.collect()

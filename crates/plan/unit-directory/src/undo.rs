@@ -6,6 +6,7 @@ mod choice;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Credential, Deployment, Rollout, UnitUndo, UnitUndoRequest, UnitVersion};
+use api_types::warning::Warning;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::deployment::Progress;
 use model::rollout::RolloutPhase;
@@ -134,7 +135,10 @@ impl ServiceHistory {
         let warning = if request.keep_credentials {
             let is_same = undo.files.iter().any(is_present);
             is_same.then(|| {
-                "That version differs only in its credentials; --to names an earlier one".to_owned()
+                Warning::note(
+                    "That version differs only in its credentials; --to names an earlier one"
+                        .to_owned(),
+                )
             })
         } else {
             returning_credentials(returning)

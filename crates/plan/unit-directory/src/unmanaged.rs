@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use api_types::warning::{Warning, WarningKind};
 use model::deployment::Content;
 use unitfile::UnitName;
 
@@ -12,7 +13,7 @@ use crate::DesiredUnit;
 pub(crate) fn outdated_instances(
     units: &BTreeMap<UnitName, DesiredUnit>,
     content: &Content,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let is_replaced = |name: &UnitName| {
         let unit = content.unit(name.as_str());
         unit.is_some_and(|unit| unit.before.is_some() && unit.has_new_version())
@@ -26,11 +27,13 @@ pub(crate) fn outdated_instances(
                 && is_replaced(&template.name)
             {
                 let (template, unit) = (&template.name, &unit.name);
-                warnings.entry(template).or_insert(format!(
-                    "WARNING: systemd has started {instance} for {unit}, and it keeps its version \
+                warnings
+                    .entry(template)
+                    .or_insert(WarningKind::OutdatedInstance.says(format!(
+                        "systemd has started {instance} for {unit}, and it keeps its version \
                      until it is restarted: add PartOf={unit} to {template}, and run \"fleetctl \
                      restart {unit}\""
-                ));
+                    )));
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api_types::warning::{Warning, WarningKind};
 use model::Cluster;
 use model::deployment::{Action, Content, CredentialAction};
 use unitfile::UnitType;
@@ -74,12 +75,15 @@ pub(crate) fn unused_files(
     directory: &UnitDirectory,
     content: &Content,
     cluster: &Cluster,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let unused = directory
         .instances_with_drop_ins()
         .filter(|name| content.unit(name.as_str()).is_none() && !cluster.units.contains_key(name));
-    let mut warnings: Vec<String> = unused
-        .map(|name| format!("WARNING: {name}.d has no effect: there is no such instance"))
+    let mut warnings: Vec<Warning> = unused
+        .map(|name| {
+            WarningKind::UnusedFile
+                .says(format!("{name}.d has no effect: there is no such instance"))
+        })
         .collect();
     let ignored = &directory.ignored;
     let sources: BTreeMap<&str, &Path> = ignored
@@ -91,10 +95,10 @@ pub(crate) fn unused_files(
             .unit(unit)
             .is_some_and(|it| it.action == Action::Remove)
         {
-            warnings.push(format!(
-                "WARNING: {unit} is removed: {} is not a unit file",
+            warnings.push(WarningKind::UnusedFile.says(format!(
+                "{unit} is removed: {} is not a unit file",
                 path.display()
-            ));
+            )));
         }
     }
     let listed = ignored.iter().take(MAX_IGNORED);
@@ -104,7 +108,9 @@ pub(crate) fn unused_files(
     }
     if !names.is_empty() {
         let names = names.join(", ");
-        warnings.push(format!("Ignored files that are not unit files: {names}"));
+        warnings.push(Warning::note(format!(
+            "Ignored files that are not unit files: {names}"
+        )));
     }
     warnings
 }

@@ -28,6 +28,7 @@ mod selection;
 mod server;
 mod snapshot;
 mod store_logins;
+mod strict;
 mod v1;
 mod v2;
 mod web_page;

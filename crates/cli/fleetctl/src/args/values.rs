@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::warning::WarningKind;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use model::{Cordon, format_time_span, parse_time_span};
 
 /// Parses a number of lines, or `all`, as journalctl does.
@@ -48,4 +50,10 @@ pub(crate) fn grace_period(text: &str) -> Result<Duration, String> {
             format_time_span(Cordon::MAX_GRACE.as_secs())
         ))
     }
+}
+
+/// Parses the name of a warning, and offers the names for completion.
+pub(crate) fn warning() -> impl TypedValueParser<Value = WarningKind> {
+    let names = PossibleValuesParser::new(WarningKind::ALL.iter().map(|it| it.name()));
+    names.try_map(|name| WarningKind::named(&name).ok_or("unknown warning"))
 }

@@ -18,7 +18,9 @@ fn variable(option: &str) -> Option<&'static str> {
 }
 
 /// The environment variables of each option. The first one that is set counts.
-const VARIABLES: [(&str, &[&str]); 17] = [
+const VARIABLES: [(&str, &[&str]); 19] = [
+    ("strict", &["FLEETCTL_STRICT"]),
+    ("allow", &["FLEETCTL_ALLOW"]),
     ("namespace", &["FLEETCTL_NAMESPACE", "FLEET_NAMESPACE"]),
     ("endpoint", &["FLEETCTL_ENDPOINT"]),
     ("cluster", &["FLEETCTL_CLUSTER"]),

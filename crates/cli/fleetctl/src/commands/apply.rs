@@ -15,7 +15,7 @@ use local_units::variables::{UsedVariables, VariableOptions, remembered_variable
 use model::deployment::BackupPolicy;
 use model::limits;
 use model::requirements::VOLUME_BACKUP;
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
@@ -118,6 +118,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let set = set_name(options)?;
     if !options.dry_run
+        && !warnings::is_refused()
         && let Err(error) = named.upload(client).await
     {
         let _ = client.note_refusal(&set).await;
@@ -168,6 +169,7 @@ async fn checked_files(
     let named = DirectoryFiles::pin(path, &mut files);
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);
+    check.apply_warning_policy();
     output::eprint(&check.to_text());
     quadlets.print_advice(path);
     named.print_warnings(&options.variables.variable_files);
@@ -213,6 +215,14 @@ async fn send(
     if options.dry_run {
         let plan = deployment::preview(client, set, &request).await?;
         return deployment::report_dry_run(client, &plan).await;
+    }
+    if warnings::policy().strict {
+        // a server before 1.4.0 does not refuse for its warnings
+        let plan = deployment::preview(client, set, &request).await;
+        if let Err(error) = plan.and_then(|plan| Ok(warnings::check(&plan.warnings)?)) {
+            let _ = client.note_refusal(set).await;
+            return Err(error);
+        }
     }
     let mut texts = request.files.iter().flat_map(|it| &it.text);
     if texts.any(|it| it.contains(VOLUME_BACKUP)) {

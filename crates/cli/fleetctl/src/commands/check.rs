@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use api_types::v2::{ApplyRequest, DirectoryFile};
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
 use local_units::check::check;
@@ -14,7 +15,7 @@ use local_units::quadlets::{Quadlets, read_siblings};
 use local_units::source_files::{read_named_files, read_source_files};
 use local_units::variables::VariableOptions;
 use model::text::shell_word;
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::{
     CREDENTIALS, FileKind, Refusal, SourceFile, UnitDirectory, is_quadlet_source,
     missing_credential,
@@ -73,6 +74,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let named = DirectoryFiles::pin(directory, &mut files);
         let mut result = check(client, directory, &files, &named).await;
         result.add(directory, quadlets.problems(client, &files).await);
+        result.apply_warning_policy();
         is_clean &= result.problems.is_empty();
         result.add(directory, quadlets.advice().to_vec());
         output::print(&result.to_text());
@@ -100,10 +102,9 @@ async fn is_accepted(
     let missing = missing_credentials(client, &files).await;
     // a secret is often stored only just before the deployment
     let stand_ins = missing.iter().map(|name| {
-        output::eprint(&format!(
-            "WARNING: {}",
-            missing_credential(&namespace::qualify(name))
-        ));
+        warnings::warn(
+            &WarningKind::MissingCredential.says(missing_credential(&namespace::qualify(name))),
+        );
         DirectoryFile {
             path: format!("{CREDENTIALS}/{name}"),
             text: Some(String::new()),
@@ -119,13 +120,14 @@ async fn is_accepted(
     };
     let plan = deployment::preview(client, set.unwrap_or(ANY_SET), &request).await;
     match plan.map_err(anyhow::Error::downcast::<Refusal>) {
-        Ok(plan) => plan.warnings.iter().for_each(|line| output::eprint(line)),
+        Ok(plan) => plan.warnings.iter().for_each(warnings::warn),
         Err(Ok(Refusal(reasons))) => {
             if let Some(set) = set_to_prune(client, request, set, &reasons).await {
                 let (set, reasons) = (shell_word(&set), reasons.join("; "));
-                output::eprint(&format!(
-                    "WARNING: apply needs --prune --set {set}: {reasons}"
-                ));
+                warnings::warn(
+                    &WarningKind::NeedsPrune
+                        .says(format!("apply needs --prune --set {set}: {reasons}")),
+                );
                 return true;
             }
             for reason in reasons {
@@ -133,7 +135,9 @@ async fn is_accepted(
             }
             return false;
         }
-        Err(Err(error)) => output::eprint(&format!("Not compared with the cluster: {error:#}")),
+        Err(Err(error)) => warnings::warn(
+            &WarningKind::Unchecked.with_line(format!("Not compared with the cluster: {error:#}")),
+        ),
     }
     true
 }

@@ -53,8 +53,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     // find all machines before forgetting the first one
     let selected = options.machines.iter().map(|text| find(&candidates, text));
-    for id in selected.collect::<anyhow::Result<Vec<_>>>()? {
-        crate::volumes::warn_of_data_on(client, &[id]).await;
+    let selected = selected.collect::<anyhow::Result<Vec<_>>>()?;
+    crate::volumes::warn_of_data_on(client, &selected).await;
+    for id in selected {
         let mut results = vec![format!(
             "Machine {} forgotten",
             format::machine_id(id, options.full)

@@ -5,11 +5,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use api_types::v1;
+use api_types::warning::WarningKind;
 use clap::{Args, ValueEnum};
 use client::{Client, put_error};
 use local_units::files::LocalTrees;
 use model::DesiredState;
-use terminal::{output, table};
+use terminal::{output, table, warnings};
 use transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 
 use super::exit_code;
@@ -185,7 +186,7 @@ async fn units_of_other_cluster(
 fn warn_of_misread_options(candidates: &[ImportCandidate]) {
     for unit in candidates.iter().filter_map(|it| it.unit.as_ref().ok()) {
         if let Err(error) = unit.file.check_read_options() {
-            output::eprint(&format!("WARNING: {}: {error}", unit.name));
+            warnings::warn(&WarningKind::UnitFile.says(format!("{}: {error}", unit.name)));
         }
     }
 }

@@ -4,10 +4,11 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use api_types::v1;
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::{Client, is_global, unit_file};
 use terminal::format::{MachineAddresses, or_dash};
-use terminal::output;
+use terminal::{output, warnings};
 use unitfile::UnitFile;
 
 use crate::args::{OutputFormat, TableOptions};
@@ -52,7 +53,10 @@ const COLUMNS: [Column<Row>; 8] = [
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
     if columns::is_selected(&columns, "tmachine") {
-        output::eprint("WARNING: The \"tmachine\" field is deprecated. Use \"target\" instead");
+        warnings::warn(
+            &WarningKind::Deprecated
+                .says("The \"tmachine\" field is deprecated. Use \"target\" instead"),
+        );
     }
     let failed = "Error retrieving list of units from repository";
     let mut units = client.units().await.context(failed)?;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use api_types::v2::StickyUnit;
+use api_types::warning::{Warning, WarningKind};
 use clap::Args;
 use client::Client;
-use terminal::{format, output};
+use terminal::{format, output, warnings};
 use tokio::time::sleep;
 
 use crate::machines;
@@ -55,7 +56,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .context("Unable to move")?;
     crate::volumes::warn_of_local_data(client, |it, id| it == unit && id != machine.id).await;
     let is_attended = !options.sticky && std::io::stderr().is_terminal();
-    if warn_about_data(client, &unit, &machine.id).await? && is_attended {
+    if warn_about_data(client, &unit, &machine.id, options).await? && is_attended {
+        warnings::check(&[])?;
         output::eprint(&format!(
             "Moving in {}s; press Ctrl-C to cancel, or use --sticky to move at once",
             STICKY_PAUSE.as_secs()
@@ -77,7 +79,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 /// Names the data that a move leaves behind. Returns whether there is any.
-async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyhow::Result<bool> {
+async fn warn_about_data(
+    client: &Client,
+    unit: &str,
+    machine_id: &str,
+    options: &Options,
+) -> anyhow::Result<bool> {
     let explanation = client.explain(unit).await;
     let explanation = explanation.with_context(|| format!("Unable to move {unit}"))?;
     let leaving = explanation
@@ -86,9 +93,10 @@ async fn warn_about_data(client: &Client, unit: &str, machine_id: &str) -> anyho
     let data = StickyUnit::describe_data(&leaving.sticky_units);
     if let Some(data) = &data {
         let machine = format::machine_id(&leaving.status.machine_id, false);
-        output::eprint(&format!(
-            "This leaves {data} behind on {machine} (Sticky=yes)"
-        ));
+        warnings::warn(&Warning {
+            line: format!("This leaves {data} behind on {machine} (Sticky=yes)"),
+            kind: (!options.sticky).then_some(WarningKind::DataLeftBehind),
+        });
     }
     Ok(data.is_some())
 }

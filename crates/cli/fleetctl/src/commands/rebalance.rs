@@ -8,7 +8,7 @@ use clap::Args;
 use client::Client;
 use model::operation::REBALANCE;
 use terminal::format::MachineAddresses;
-use terminal::{output, table};
+use terminal::{output, table, warnings};
 
 use super::exit_code;
 use crate::args::OutputFormat;
@@ -56,6 +56,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
     if options.apply {
+        if warnings::policy().strict {
+            let plan = client.rebalance(options.max_moves).await;
+            warn_of_data(client, &plan.context("Unable to plan a rebalance")?).await;
+        }
+
         // a signal that arrives during the request must cancel it, too
         let mut interruption = Interruption::catch()?;
         let begun = client.begin_rebalance(options.max_moves).await;
@@ -131,9 +136,13 @@ async fn print_plan(client: &Client, plan: &Rebalance, options: &Options) -> any
         OutputFormat::Json => output::print_json(plan)?,
         OutputFormat::Text => output::print(&format_plan(plan, &addresses, options)),
     }
+    warn_of_data(client, plan).await;
+    Ok(())
+}
+
+async fn warn_of_data(client: &Client, plan: &Rebalance) {
     let moves = |unit: &str, id: &str| plan.moves.iter().any(|it| it.unit == unit && it.from == id);
     crate::volumes::warn_of_local_data(client, moves).await;
-    Ok(())
 }
 
 fn format_plan(plan: &Rebalance, addresses: &MachineAddresses, options: &Options) -> String {

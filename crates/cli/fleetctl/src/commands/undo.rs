@@ -7,7 +7,7 @@ use api_types::v2::{UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
 use client::{Client, ClientError};
 use model::text::shell_word;
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::UndoError;
 use unitfile::UnitName;
 
@@ -86,6 +86,16 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         dry_run: options.dry_run,
         with_data: options.with_data,
     };
+    if warnings::policy().strict && !options.dry_run {
+        // a server before 1.4.0 does not refuse for its warnings
+        let dry_run = UndoRequest {
+            dry_run: true,
+            ..request.clone()
+        };
+        if let Ok(plan) = client.undo_set(set, &dry_run).await {
+            warnings::check(&plan.warnings)?;
+        }
+    }
     let plan = client.undo_set(set, &request).await;
     if plan
         .as_ref()
@@ -117,6 +127,17 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
         keep_credentials: options.keep_credentials,
         ..UnitUndoRequest::default()
     };
+    if warnings::policy().strict {
+        let dry_run = UnitUndoRequest {
+            dry_run: true,
+            ..request.clone()
+        };
+        if let Ok(Some(undo)) = client.undo_unit(name.as_str(), &dry_run).await
+            && !undo.withdrawn
+        {
+            warnings::check(&undo.warnings)?;
+        }
+    }
     let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
         Ok(Some(undo)) => (undo, None),
         Ok(None) => match earlier_release::undo::plan(client, &name, &request).await? {
@@ -161,5 +182,5 @@ fn announce(name: &UnitName, undo: &UnitUndo) {
         previous.hash,
         submitted(previous)
     ));
-    output::eprint(&undo.warnings.join("\n"));
+    undo.warnings.iter().for_each(warnings::warn);
 }

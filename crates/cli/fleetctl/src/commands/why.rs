@@ -7,10 +7,11 @@ use anyhow::Context;
 use api_types::v2::{
     Explanation, FenceClaim, MachineFit, MachineUnitState, UnitAddress, UnitStatus,
 };
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
 use model::{DesiredState, HealthStatus, format_time_span};
-use terminal::{format, output, table};
+use terminal::{format, output, table, warnings};
 
 use crate::args::OutputFormat;
 use crate::handover::{how_to_keep, previous_machine};
@@ -96,7 +97,7 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
         }
     }
     if !explanation.fence_problem.is_empty() {
-        text += &format!("WARNING: {}\n", explanation.fence_problem);
+        text += &warnings::line(&WarningKind::ClusterProblem.says(&explanation.fence_problem));
     }
     if explanation.machines.is_empty() {
         return text;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use api_types::v2::{Deployment, UnitStatus};
+use api_types::warning::WarningKind;
 use client::Client;
 use model::deployment::Action;
 use model::failed_checks::FailedChecks;
-use terminal::output;
+use terminal::warnings;
 
 use crate::unit_argument::service_of;
 
@@ -26,7 +27,9 @@ pub(super) async fn warn(client: &Client, deployment: &Deployment) {
         }
     }
     for (service, failed) in by_service(&statuses, &versions) {
-        output::eprint(&format!("WARNING: failed checks of {service}: {failed}"));
+        warnings::warn(
+            &WarningKind::FailedChecks.says(format!("failed checks of {service}: {failed}")),
+        );
     }
 }
 

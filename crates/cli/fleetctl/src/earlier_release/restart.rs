@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use api_types::v2::{MachineUnitState, UnitStatus};
+use api_types::warning::WarningKind;
 use client::{Client, ClientError, UnitWatch};
 use model::DesiredState;
-use terminal::output;
+use terminal::{output, warnings};
 use tokio::time::timeout;
 
 use crate::activated::is_activated;
@@ -30,10 +31,10 @@ pub(crate) async fn restart_all(
     units: &[ResolvedUnit],
 ) -> anyhow::Result<bool> {
     if units.len() > 1 {
-        output::eprint(
-            "WARNING: until all machines run fleetd 1.2.0, a restart does not wait for \
+        warnings::warn(&WarningKind::EarlierRelease.says(
+            "until all machines run fleetd 1.2.0, a restart does not wait for \
              UpdateSettleSec=, and an interruption leaves a unit stopped",
-        );
+        ));
     }
     for unit in units {
         if !restart(client, blocking, unit).await? {

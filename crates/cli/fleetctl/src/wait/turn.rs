@@ -6,9 +6,10 @@ use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 
 use api_types::v2::Deployment;
+use api_types::warning::WarningKind;
 use client::{Client, ClientError, Watch};
 use model::deployment::{Action, Progress};
-use terminal::output;
+use terminal::{output, warnings};
 use tokio::time::timeout;
 
 use crate::args::Blocking;
@@ -64,9 +65,9 @@ pub(crate) async fn after_deployments_of_credential(
                     return Ok(());
                 }
             }
-            output::eprint(&format!(
-                "WARNING: deployment {number} of set {set} continues, and may replace the value of {name}"
-            ));
+            warnings::warn(&WarningKind::CredentialReplaced.says(format!(
+                "deployment {number} of set {set} continues, and may replace the value of {name}"
+            )));
         }
         Ok::<_, ClientError>(())
     };

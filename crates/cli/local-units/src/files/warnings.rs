@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use api_types::warning::WarningKind;
 use model::content::Digest;
 use model::files::DIRECTORY;
 use quadlet::QuadletName;
 use terminal::format::names;
-use terminal::output;
+use terminal::warnings;
 
 use super::{DirectoryFiles, FileType, LocalTree, mounts};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
@@ -38,9 +39,11 @@ impl DirectoryFiles {
             let of_service = [about_interpreters(tree), about_modules(tree), hidden_mounts]
                 .into_iter()
                 .flatten();
-            let warnings = about_secrets(tree, &variables).into_iter();
-            for warning in warnings.chain(of_service.filter(|_| runs_on_machine)) {
-                output::eprint(&format!("WARNING: {name}: {warning}"));
+            if let Some(warning) = about_secrets(tree, &variables) {
+                warnings::warn(&WarningKind::FilesSecret.says(format!("{name}: {warning}")));
+            }
+            for warning in of_service.filter(|_| runs_on_machine) {
+                warnings::warn(&WarningKind::FilesUnusable.says(format!("{name}: {warning}")));
             }
         }
     }

@@ -1,9 +1,10 @@
 //! Warns of the data that podman deletes with a container.
 
 use api_types::v2::ImageRequest;
+use api_types::warning::WarningKind;
 use client::Client;
 use quadlet::{Quadlet, QuadletKind};
-use terminal::output;
+use terminal::warnings;
 use unitfile::UnitName;
 
 /// Names each `VOLUME` of a container's image that has no mount. An image that no machine has is skipped.
@@ -19,9 +20,9 @@ pub(super) async fn warn(client: &Client, unit: &UnitName, quadlet: &Quadlet) {
     };
     let declared = client.image_volumes(&request).await.unwrap_or_default();
     for path in declared.iter().filter(|path| !quadlet.provides(path)) {
-        output::eprint(&format!(
-            "WARNING: {}: its image keeps data in {path}, which each restart deletes; add a Volume= for it, or Tmpfs=",
+        warnings::warn(&WarningKind::TemporaryData.says(format!(
+            "{}: its image keeps data in {path}, which each restart deletes; add a Volume= for it, or Tmpfs=",
             quadlet.name
-        ));
+        )));
     }
 }

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use api_types::v2::{ImageRequest, PullState};
+use api_types::warning::WarningKind;
 use client::{Client, ClientError};
 use model::Namespace;
 use model::requirements::{NAMESPACE, SECTION};
 use quadlet::{Quadlet, with_pinned_image};
 use terminal::format::short_id;
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::PresentUnit;
 use unitfile::UnitName;
 
@@ -115,7 +116,9 @@ async fn pull(
                 code: NO_PODMAN,
                 message,
             }) => {
-                output::eprint(&format!("WARNING: {image} gets no digest: {message}"));
+                warnings::warn(
+                    &WarningKind::UnpinnedImage.says(format!("{image} gets no digest: {message}")),
+                );
                 return Ok(None);
             }
             status => status.with_context(|| format!("cannot pull {image}"))?,

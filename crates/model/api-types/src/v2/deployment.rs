@@ -5,6 +5,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
+use crate::warning::{Warning, WarningKind};
 use model::DesiredState;
 use model::deployment::{
     self, Action, BackupPolicy, CredentialAction, DataStep, Phase, Progress, VariableNames,
@@ -119,10 +120,10 @@ pub struct Plan {
     pub joined: bool,
     /// What the author should know, one line each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// Those of the warnings that name a `VolumeSize=` which a machine cannot provide.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub shortfalls: Vec<String>,
+    pub shortfalls: Vec<Warning>,
     /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
@@ -290,10 +291,10 @@ pub struct Difference {
 impl Plan {
     /// Says that the changes are made without a deployment, and why.
     pub fn without_deployment(&mut self, cause: &str) {
-        self.warnings.push(format!(
-            "WARNING: {cause}; fleetctl makes the changes itself: it must not be interrupted, keeps \
+        self.warnings.push(WarningKind::EarlierRelease.says(format!(
+            "{cause}; fleetctl makes the changes itself: it must not be interrupted, keeps \
              no order and no history, and ignores --atomic"
-        ));
+        )));
         for unit in &mut self.deployment.units {
             unit.stage = 0;
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PutResult, UnitStatus, UnitVersion};
 use crate::v1;
+use crate::warning::Warning;
 
 /// Asks for an earlier version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,7 +39,7 @@ pub struct UnitUndo {
     pub withdrawn: bool,
     /// What the operator should know, one line each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// The units that get another file.
     pub units: Vec<UndoneUnit>,
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::v1;
+use crate::warning::Warning;
 use model::activity::{ActiveState, Activity, Observation};
 use model::failed_checks::FailedChecks;
 use model::{DesiredState, HealthStatus};
@@ -97,7 +98,7 @@ pub struct PutResult {
     pub rollout: String,
     /// What the author should know, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// The units to watch.

@@ -123,6 +123,6 @@ impl Player {
             record.set = Some(plan.set.clone());
             cluster.apply(RecordChange::Unit(unit.name.clone(), Some(record)));
         }
-        Ok(warnings)
+        Ok(warnings.into_iter().map(|it| it.line).collect())
     }
 }

@@ -21,6 +21,7 @@ use crate::error::ApiError;
 use crate::request::read_json;
 use crate::rules::{UnitRequest, WriteMode};
 use crate::snapshot::Snapshot;
+use crate::strict::Strictness;
 use crate::v1::convert;
 use crate::{Api, json, worker};
 
@@ -28,6 +29,7 @@ pub(crate) async fn post(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     author: Author,
+    strictness: Strictness,
     body: Body,
 ) -> Result<Response, ApiError> {
     let request: UnitUndoRequest = read_json(body).await?;
@@ -51,6 +53,7 @@ pub(crate) async fn post(
     })?;
     let mut units = api.query(|snapshot| changing(snapshot, files)).await?;
     if !described.withdrawn && !request.dry_run {
+        strictness.check(&described.warnings)?;
         // a client that leaves must not end the request between two instances
         let written =
             tokio::spawn(async move { write(&api, &mut units, author).await.map(|()| units) });

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_types::v1;
 use api_types::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
+use api_types::warning::{Warning, WarningKind};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -25,6 +26,7 @@ use crate::request::{read_body, read_json};
 use crate::rules::{RequestError, UnitRequest, WriteMode};
 use crate::selection::is_in;
 use crate::snapshot::Snapshot;
+use crate::strict::Strictness;
 use crate::worker;
 use crate::write_units::Accepted;
 
@@ -92,6 +94,7 @@ pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
 /// the others.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
+    strictness: Strictness,
     author: Author,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -127,14 +130,14 @@ pub(crate) async fn put(
     } else {
         None
     };
+    let warnings = Vec::from_iter(requests.iter().map(|request| match (&disks, request) {
+        (Some(disks), Ok(request)) => size_warnings(disks, request),
+        _ => Vec::new(),
+    }));
+    strictness.check(&warnings.concat())?;
     let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
     let mut results = Vec::new();
-    for (name, request) in names.into_iter().zip(requests) {
-        let warnings = disks
-            .iter()
-            .zip(&request)
-            .flat_map(|(disks, it)| size_warnings(disks, it))
-            .collect();
+    for ((name, request), warnings) in names.into_iter().zip(requests).zip(warnings) {
         let result = match request {
             Ok(_) => written
                 .next()
@@ -150,11 +153,13 @@ pub(crate) async fn put(
 }
 
 /// Warns of a `VolumeSize=` that a machine cannot provide.
-fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<String> {
+fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<Warning> {
     let change = request.to_change(None).ok();
     let file = change.iter().filter_map(|it| it.file());
     let shortfalls = file.flat_map(|it| shortfalls_of(cluster, &request.name, it));
-    shortfalls.map(|it| format!("WARNING: {it}")).collect()
+    shortfalls
+        .map(|it| WarningKind::VolumeSize.says(it))
+        .collect()
 }
 
 /// Parses the name of a set. Empty: the units keep their sets.

@@ -51,7 +51,7 @@ pub(crate) async fn propose(
         p { "Unit files, credentials and numbers of instances return to this deployment:" }
         (sets::summary(&earlier, visit.now))
         (diff::of_set(&visit.client, &changes).await)
-        @for warning in &plan.warnings { p { (warning) } }
+        @for warning in &plan.warnings { p { (warning.line) } }
         @if !changes.credentials.is_empty() || !plan.warnings.is_empty() {
             label.check { input type="checkbox" name="keep_credentials" value="true"; "Keep the present credentials" }
         }

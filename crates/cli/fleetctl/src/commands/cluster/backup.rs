@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use api_types::v2::ManifestCopies;
+use api_types::warning::WarningKind;
 use backup::{Output, Recipient, Writer};
 use clap::Args;
 use client::{Client, ClientError};
@@ -17,7 +18,7 @@ use model::content::{Content, Part};
 use model::files::Manifest;
 use model::resources::format_size;
 use tempfile::NamedTempFile;
-use terminal::output;
+use terminal::{output, warnings};
 
 use super::key_file::read_keys;
 
@@ -80,6 +81,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let file = file.with_context(cannot_write)?;
     write(client, options, &recipients, file.as_file()).await?;
     file.as_file().sync_all().with_context(cannot_write)?;
+    if recipients.is_empty() && options.file.extension().is_some_and(|it| it == "age") {
+        warnings::warn(&WarningKind::BackupUnencrypted.says(format!(
+            "{path} is not encrypted: give a public key with --recipient."
+        )));
+    }
+    warnings::check(&[])?;
     let persisted = if options.force {
         file.persist(&options.file)
     } else {
@@ -91,11 +98,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if !recipients.is_empty() {
         output::print(&format!("Encrypted backup written to {path}"));
         return Ok(());
-    }
-    if options.file.extension().is_some_and(|it| it == "age") {
-        output::eprint(&format!(
-            "WARNING: {path} is not encrypted: give a public key with --recipient."
-        ));
     }
     output::print(&format!("Backup written to {path}"));
     Ok(())
@@ -163,9 +165,9 @@ async fn read_records(
         Ok(manifests) => manifests,
         // without a leader, the records are all that can be saved
         Err(ClientError::Api { code: 503, message }) => {
-            output::eprint(&format!(
-                "WARNING: the backup may lack files of units (Files=): {message}."
-            ));
+            warnings::warn(&WarningKind::BackupIncomplete.says(format!(
+                "the backup may lack files of units (Files=): {message}."
+            )));
             Vec::new()
         }
         Err(error) => return Err(error).context("Unable to list the files of units"),
@@ -173,10 +175,10 @@ async fn read_records(
     let all = BTreeMap::from_iter(all.map(|it| (it.manifest, it))).into_values();
     let (lost, available): (Vec<_>, _) = all.partition(|it| it.machines.is_empty());
     for manifest in lost {
-        output::eprint(&format!(
-            "WARNING: the backup lacks the {}: no machine that is online has them.",
+        warnings::warn(&WarningKind::BackupIncomplete.says(format!(
+            "the backup lacks the {}: no machine that is online has them.",
             manifest.subject()
-        ));
+        )));
     }
     Ok((records.into(), available))
 }

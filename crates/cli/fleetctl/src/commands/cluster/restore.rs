@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use api_types::v2::BackupSummary;
+use api_types::warning::WarningKind;
 use backup::Backup;
 use clap::Args;
 use client::{Client, ContentSource, UploadProgress};
 use model::content::Digest;
 use model::resources::format_size;
-use terminal::{confirm, format, output};
+use terminal::{confirm, format, output, warnings};
 
 use super::key_file::read_keys;
 use super::new_records;
@@ -87,11 +88,11 @@ async fn show(client: &Client, summary: &BackupSummary) {
     let others = new.into_iter().filter(|id| **id != present.machine_id);
     let others = Vec::from_iter(others.map(|id| format::short_id(id).to_owned()));
     if !others.is_empty() {
-        output::eprint(&format!(
-            "WARNING: the backup lacks the members {}. They lose their access: afterwards, run \"fleetctl \
+        warnings::warn(&WarningKind::BackupIncomplete.says(format!(
+            "the backup lacks the members {}. They lose their access: afterwards, run \"fleetctl \
              cluster token\" here, and the command that it prints there.",
             list(&others)
-        ));
+        )));
     }
     if kept.is_empty() && !summary.members.is_empty() {
         output::eprint(
@@ -100,11 +101,11 @@ async fn show(client: &Client, summary: &BackupSummary) {
         );
     }
     if kept.len() < summary.members.len() && !summary.sticky_units.is_empty() {
-        output::eprint(&format!(
-            "WARNING: the backup does not contain the data of {}. If a machine with such data is lost, use \
+        warnings::warn(&WarningKind::BackupIncomplete.says(format!(
+            "the backup does not contain the data of {}. If a machine with such data is lost, use \
              \"fleetctl volume restore\", or load the data from a backup of your own.",
             list(&summary.sticky_units)
-        ));
+        )));
     }
 }
 

@@ -2,9 +2,10 @@
 
 use anyhow::Context;
 use api_types::v2::{ClusterStatus, Member, StoreRole};
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
-use terminal::{format, output, table};
+use terminal::{format, output, table, warnings};
 
 use super::releases;
 use crate::args::OutputFormat;
@@ -46,7 +47,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         OutputFormat::Text => describe(&status, options.full),
     });
     if let Some(warning) = releases::warn_of_later(&status.members) {
-        output::eprint(&warning);
+        warnings::warn(&WarningKind::EarlierRelease.with_line(warning.trim_end().to_owned()));
     }
     Ok(())
 }
@@ -67,7 +68,7 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
     let diagnosis = status.diagnose(|id| format::short_id(id).to_owned());
     let problems = status.etcd_problems.iter().chain(&diagnosis);
     let problems: String = problems
-        .map(|problem| format!("WARNING: {problem}\n"))
+        .map(|problem| warnings::line(&WarningKind::ClusterProblem.says(problem)))
         .collect();
     let mut members = status.members.iter();
     if members.all(|member| member.version.is_empty()) {
@@ -98,10 +99,10 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
 fn describe_copies(member: &Member) -> impl Iterator<Item = String> {
     let (id, original) = (format::short_id(&member.machine_id), &member.address);
     member.copies.iter().map(move |copy| {
-        format!(
-            "WARNING: {copy} is a copy of member {id} at {original}, and is kept out. Switch it off, or run \
-             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token on it.\n"
-        )
+        warnings::line(&WarningKind::ClusterProblem.says(format!(
+            "{copy} is a copy of member {id} at {original}, and is kept out. Switch it off, or run \
+             \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token on it."
+        )))
     })
 }
 
@@ -109,7 +110,9 @@ fn describe_instability(member: &Member) -> Option<String> {
     let text = member
         .unstable?
         .describe(format::short_id(&member.machine_id));
-    Some(format!("WARNING: {text}.\n"))
+    Some(warnings::line(
+        &WarningKind::ClusterProblem.says(format!("{text}.")),
+    ))
 }
 
 fn role(member: &Member) -> &'static str {

@@ -1,8 +1,9 @@
 //! Selects rows of the list of units.
 
+use api_types::warning::WarningKind;
 use client::Client;
 use model::Activity;
-use terminal::output;
+use terminal::warnings;
 
 use super::Options;
 use super::row::{PENDING, Row};
@@ -96,9 +97,9 @@ fn warn_if_unknown(state: &str) {
     if state != PENDING && !is_systemd_state(state) {
         let activities = Activity::ALL.map(Activity::as_str).into_iter();
         let activities: Vec<&str> = activities.filter(|it| !is_systemd_state(it)).collect();
-        output::eprint(&format!(
-            "WARNING: unknown state {state:?}; use {PENDING}, {}, or a state of systemd",
+        warnings::warn(&WarningKind::UnknownName.says(format!(
+            "unknown state {state:?}; use {PENDING}, {}, or a state of systemd",
             activities.join(", ")
-        ));
+        )));
     }
 }

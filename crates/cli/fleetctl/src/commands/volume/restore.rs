@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use api_types::v2::{VolumeAction, VolumeReply};
+use api_types::warning::WarningKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
 use model::requirements::UpdatePolicy;
 use outcome::{Reason, RestoredUnit};
-use terminal::{confirm, output};
+use terminal::{confirm, output, warnings};
 use tokio::time::{Instant, sleep};
 
 use super::backups;
@@ -120,7 +121,7 @@ async fn show_candidates(client: &Client, unit: &str, machine: &str) -> Option<(
     // the unit's machine may reach backups that this server does not
     let listed = backups::fetch(client, unit, machine).await;
     let all = listed
-        .inspect_err(|it| output::eprint(&format!("WARNING: {it:#}")))
+        .inspect_err(|it| warnings::warn(&WarningKind::NoBackup.says(format!("{it:#}"))))
         .ok()?;
     let recent = all.iter().enumerate().filter(|(index, backup)| {
         backup.latest

@@ -24,6 +24,7 @@ use crate::author::Author;
 use crate::error::ApiError;
 use crate::request::{read_json, read_up_to};
 use crate::rules::{ChangedUnit, UnitChange, check_addresses};
+use crate::strict::Strictness;
 use crate::v2::credentials::failed;
 use crate::v2::units::parse_set;
 use crate::{Api, clock, json, worker};
@@ -73,12 +74,13 @@ pub(crate) async fn plan(
 /// `POST /fleet/v2/sets/NAME/deployments`
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
+    strictness: Strictness,
     Path(set): Path<String>,
     Extension(caller): Extension<Caller>,
     body: Body,
 ) -> Result<Response, ApiError> {
     let submission = Submission::new(&set, read_directory(body).await?, caller)?;
-    let recorded = submission.record(&api).await;
+    let recorded = submission.record(&api, &strictness).await;
     if let Err(error) = &recorded
         && error.status == StatusCode::CONFLICT
     {
@@ -90,6 +92,7 @@ pub(crate) async fn post(
 /// `POST /fleet/v2/sets/NAME/undo`
 pub(crate) async fn undo(
     State(api): State<Arc<Api>>,
+    strictness: Strictness,
     Path(set): Path<String>,
     Extension(caller): Extension<Caller>,
     body: Body,
@@ -101,7 +104,7 @@ pub(crate) async fn undo(
         let cluster = api.deployment_records().await?;
         submission.plan(&api, cluster).await?.described
     } else {
-        submission.record(&api).await?
+        submission.record(&api, &strictness).await?
     };
     Ok(json::response(&described))
 }
@@ -148,12 +151,13 @@ impl Submission {
     }
 
     /// Plans the request and records its deployment.
-    async fn record(&self, api: &Api) -> Result<v2::Plan, ApiError> {
+    async fn record(&self, api: &Api, strictness: &Strictness) -> Result<v2::Plan, ApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let cluster = api.deployment_records().await?;
             check_releases(&cluster)?;
             let planned = self.plan(api, cluster).await?;
             let plan = &planned.plan.deployment;
+            strictness.check(&planned.described.warnings)?;
             check_files(api, &planned).await?;
             let recorded = api
                 .registry

@@ -1,0 +1,41 @@
+//! Keeps a client from changing anything after a warning (`--strict`).
+
+use std::collections::BTreeSet;
+
+use api_types::warning::{ALLOW_HEADER, STRICT_HEADER, WarningKind, names};
+use hyper::header::HeaderValue;
+use hyper::{HeaderMap, Method};
+
+/// The endings of the `POST` routes with which a refused command finds its other warnings, and
+/// reports its refusal.
+const HARMLESS: [&str; 7] = [
+    "/check",
+    "/image",
+    "/image-volumes",
+    "/plan",
+    "/refusal",
+    "/simulate",
+    "/watch",
+];
+
+/// How a client treats warnings as refusals.
+pub struct Strict {
+    /// The warnings for which the server refuses no request.
+    pub allowed: BTreeSet<WarningKind>,
+    /// Whether the caller has had a warning that refuses all changes.
+    pub is_refused: fn() -> bool,
+}
+
+impl Strict {
+    pub(crate) fn withholds(&self, method: &Method, path: &str) -> bool {
+        let is_harmless = method == Method::POST && HARMLESS.iter().any(|it| path.ends_with(it));
+        !method.is_safe() && !is_harmless && (self.is_refused)()
+    }
+
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
+        headers.insert(STRICT_HEADER, HeaderValue::from(1));
+        if let Ok(allowed) = HeaderValue::try_from(names(&self.allowed)) {
+            headers.insert(ALLOW_HEADER, allowed);
+        }
+    }
+}

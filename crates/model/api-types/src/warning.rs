@@ -1,0 +1,136 @@
+//! Warnings: doubts about a request that is carried out anyway, unless its author is strict.
+
+mod kind;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use kind::WarningKind;
+
+/// The request header that turns warnings into refusals, with the value `1`.
+pub const STRICT_HEADER: &str = "fleet-strict";
+
+/// The request header with the names of the warnings that refuse nothing, separated by commas.
+pub const ALLOW_HEADER: &str = "fleet-allow";
+
+const PREFIX: &str = "WARNING: ";
+
+impl WarningKind {
+    /// The kind with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|it| it.name() == name)
+    }
+
+    /// A warning of this kind: `WARNING: TEXT`.
+    pub fn says(self, text: impl fmt::Display) -> Warning {
+        self.with_line(format!("{PREFIX}{text}"))
+    }
+
+    /// A warning of this kind whose line has a form of its own.
+    pub fn with_line(self, line: String) -> Warning {
+        Warning {
+            line,
+            kind: Some(self),
+        }
+    }
+}
+
+/// A line for the author of a request. In the API it is a string, as clients of all releases expect:
+/// `WARNING: TEXT [NAME]`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct Warning {
+    /// The line, without the name.
+    pub line: String,
+    /// `None` for a [note](Self::note).
+    pub kind: Option<WarningKind>,
+}
+
+impl Warning {
+    /// A line that only informs, and refuses nothing.
+    pub fn note(line: String) -> Self {
+        Warning { line, kind: None }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Some(kind) => write!(f, "{} [{}]", self.line, kind.name()),
+            None => f.write_str(&self.line),
+        }
+    }
+}
+
+impl From<Warning> for String {
+    fn from(warning: Warning) -> Self {
+        warning.to_string()
+    }
+}
+
+impl From<String> for Warning {
+    fn from(line: String) -> Self {
+        if !line.starts_with(PREFIX) {
+            return Warning::note(line);
+        }
+        let parts = line.strip_suffix(']').and_then(|it| it.rsplit_once(" ["));
+        let named = parts
+            .and_then(|(line, name)| Some(WarningKind::named(name)?.with_line(line.to_owned())));
+        named.unwrap_or_else(|| WarningKind::Other.with_line(line))
+    }
+}
+
+/// What the author of a request wants done about warnings.
+#[derive(Debug, Clone, Default)]
+pub struct WarningPolicy {
+    /// Whether a warning refuses the request.
+    pub strict: bool,
+    /// The warnings that the author has accepted.
+    pub allowed: BTreeSet<WarningKind>,
+}
+
+impl WarningPolicy {
+    /// Whether the author has accepted this warning.
+    pub fn allows(&self, warning: &Warning) -> bool {
+        warning.kind.is_some_and(|it| self.allowed.contains(&it))
+    }
+
+    /// Whether this warning refuses the request.
+    pub fn refuses(&self, warning: &Warning) -> bool {
+        self.strict && warning.kind.is_some() && !self.allows(warning)
+    }
+}
+
+/// The names of warnings as `--allow` and [`ALLOW_HEADER`] take them.
+pub fn names(kinds: &BTreeSet<WarningKind>) -> String {
+    Vec::from_iter(kinds.iter().map(|it| it.name())).join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_all_releases_are_understood() {
+        for (line, kind) in [
+            ("WARNING: a [b] [override]", Some(WarningKind::Override)),
+            ("WARNING: add it to [X-Fleet]", Some(WarningKind::Other)),
+            ("WARNING: a [of-a-later-release]", Some(WarningKind::Other)),
+            ("Ignored files: a [override]", None),
+        ] {
+            let warning = Warning::from(line.to_owned());
+            assert_eq!(warning.kind, kind, "{line}");
+            assert_eq!(Warning::from(warning.to_string()), warning);
+        }
+    }
+
+    #[test]
+    fn the_reference_lists_every_warning() {
+        let rows = WarningKind::ALL
+            .iter()
+            .map(|it| format!("| `{}` | {} |\n", it.name(), it.help()));
+        testkit::scenario::check_table("reference/warnings.md", "Names", &String::from_iter(rows));
+    }
+}

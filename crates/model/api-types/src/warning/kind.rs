@@ -1,0 +1,109 @@
+//! The table of warnings. `UPDATE=1 cargo test -p api-types` copies it to the reference.
+
+macro_rules! kinds {
+    ($(#[doc = $help:literal] $kind:ident = $name:literal,)*) => {
+        /// What a warning is about. Scripts depend on the names, so a released name stays.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum WarningKind {
+            $(#[doc = $help] $kind,)*
+        }
+
+        impl WarningKind {
+            /// All kinds, by name.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// The name for `--allow`.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+
+            /// When the warning is given.
+            pub fn help(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $help.trim_start(),)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// a backup of the cluster lacks files, members or data
+    BackupIncomplete = "backup-incomplete",
+    /// a backup whose name ends in `.age` is not encrypted
+    BackupUnencrypted = "backup-unencrypted",
+    /// `cluster status` or `why` has found a problem of the machines
+    ClusterProblem = "cluster-problem",
+    /// a file is ignored, because its credential has a value from elsewhere
+    CredentialIgnored = "credential-ignored",
+    /// a deployment replaces a value from `fleetctl credential set`
+    CredentialReplaced = "credential-replaced",
+    /// `undo` returns a credential to an earlier value
+    CredentialReturns = "credential-returns",
+    /// a volume has a problem, or its only copy is on a machine that leaves
+    DataAtRisk = "data-at-risk",
+    /// this command separates a unit from its data
+    DataLeftBehind = "data-left-behind",
+    /// an option or a field of fleet 1.0 has no effect, or has a successor
+    Deprecated = "deprecated",
+    /// a machine of an earlier release keeps the command from giving all its guarantees
+    EarlierRelease = "earlier-release",
+    /// a variable that had a value is empty
+    EmptyVariable = "empty-variable",
+    /// a deployed service has failed some of its health checks
+    FailedChecks = "failed-checks",
+    /// a local unit file differs from the cluster's, and is not submitted
+    FileDiffers = "file-differs",
+    /// the files of a unit (`Files=`) seem to contain a secret
+    FilesSecret = "files-secret",
+    /// a script among the files of a unit may not work on the machines
+    FilesUnusable = "files-unusable",
+    /// `{{NAME}}` stays in a file, because no variable is given
+    LiteralPlaceholder = "literal-placeholder",
+    /// a unit would leave its data behind in a move: it has no `VolumeMode=`
+    LocalData = "local-data",
+    /// a unit needs one that is removed
+    LostDependency = "lost-dependency",
+    /// a unit names a credential that does not exist yet
+    MissingCredential = "missing-credential",
+    /// `apply` accepts the directory only with `--prune`
+    NeedsPrune = "needs-prune",
+    /// a volume has no backup to return to, or its backups cannot be listed
+    NoBackup = "no-backup",
+    /// a warning from a fleetd of another release, without a name that this release knows
+    Other = "other",
+    /// the set was applied from another directory with the same name
+    OtherDirectory = "other-directory",
+    /// an instance that systemd has started keeps its version
+    OutdatedInstance = "outdated-instance",
+    /// a unit refers to something outside of its namespace
+    OutsideNamespace = "outside-namespace",
+    /// a machine's own drop-in overrides a unit file
+    Override = "override",
+    /// a unit depends on one that may run on another machine
+    SeparatedUnits = "separated-units",
+    /// two sets have the same container name or volume
+    SharedResource = "shared-resource",
+    /// a unit writes to a place that a restart or a later version deletes
+    TemporaryData = "temporary-data",
+    /// systemd has not checked the unit files
+    Unchecked = "unchecked",
+    /// a line of a unit file has no effect, or not the one that it suggests
+    UnitFile = "unit-file",
+    /// a unit, a DNS name or a state is named that does not exist
+    UnknownName = "unknown-name",
+    /// an image gets no digest, so machines may run different versions
+    UnpinnedImage = "unpinned-image",
+    /// `undo` returns to a deployment that has not succeeded
+    UnprovedDeployment = "unproved-deployment",
+    /// a file of the directory has no effect
+    UnusedFile = "unused-file",
+    /// no file uses a variable of `--var`
+    UnusedVariable = "unused-variable",
+    /// a value does not reach the program as it was typed
+    VariableSyntax = "variable-syntax",
+    /// a machine cannot provide a `VolumeSize=`
+    VolumeSize = "volume-size",
+}

@@ -1,5 +1,6 @@
 //! The global options, and the options and values that several commands share.
 
+pub(crate) mod help;
 mod point_in_time;
 mod shared;
 pub(crate) mod tilde;

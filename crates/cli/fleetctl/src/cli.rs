@@ -5,13 +5,15 @@ mod legacy_syntax;
 pub(crate) mod usage_error;
 
 use std::ffi::OsString;
+use std::process::ExitCode;
 
 use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
+use terminal::output;
 
-use crate::args::GlobalOptions;
-use crate::commands::Command;
+use crate::args::{GlobalOptions, help};
+use crate::commands::{self, Command};
 use crate::namespace;
 use environment::with_environment;
 
@@ -28,15 +30,6 @@ Examples:
 
 Every global option has an environment variable, such as FLEETCTL_ENDPOINT for --endpoint.
 Commands can be abbreviated if they remain unique: `fleetctl list-m`.";
-
-/// The layout of the help of a command.
-const COMMAND_HELP: &str = "\
-{about-with-newline}
-{usage-heading} {usage}
-
-{all-args}
-
-Every command also accepts the global options; see fleetctl --help.{after-help}";
 
 /// The command line.
 #[derive(Debug, Parser)]
@@ -83,10 +76,28 @@ impl Cli {
 
     /// The definition of the command line. The help of a command leaves out the global options.
     pub(crate) fn definition() -> clap::Command {
-        let mut definition = Cli::plain_definition();
-        // adds the global options to the commands, where they can then be hidden
-        definition.build();
-        definition.mut_subcommands(with_short_help)
+        help::shortened(Cli::plain_definition())
+    }
+
+    /// Does what the command line says.
+    ///
+    /// # Errors
+    /// If the command fails. The error has not been printed.
+    pub(crate) async fn run(&self) -> anyhow::Result<ExitCode> {
+        if self.global.debug {
+            tracing_subscriber::fmt()
+                .with_writer(std::io::stderr)
+                .with_max_level(tracing::Level::DEBUG)
+                .init();
+        }
+        match &self.command {
+            _ if self.global.version => Ok(commands::version::run()),
+            Some(command) => commands::run(command, &self.global, Cli::plain_definition).await,
+            None => {
+                output::print(&Cli::definition().render_long_help().to_string());
+                Ok(ExitCode::SUCCESS)
+            }
+        }
     }
 
     /// The definition for manual pages and completions.
@@ -95,17 +106,6 @@ impl Cli {
             .mut_args(|arg| with_environment(with_bool_value(arg)))
             .mut_subcommands(with_bool_values)
     }
-}
-
-/// Leaves the global options out of the help of a command.
-fn with_short_help(command: clap::Command) -> clap::Command {
-    command
-        .help_template(COMMAND_HELP)
-        .mut_args(|arg| {
-            let is_hidden = arg.is_hide_set() || arg.is_global_set();
-            arg.hide(is_hidden)
-        })
-        .mut_subcommands(with_short_help)
 }
 
 /// Applies [`with_bool_value`] to the options of a command.

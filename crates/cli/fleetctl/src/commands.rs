@@ -46,19 +46,20 @@ mod ui;
 mod uncordon;
 mod undo;
 mod verify;
-mod version;
+pub(crate) mod version;
 mod volume;
 mod what_if;
 mod why;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use api_types::v1;
 use clap::Subcommand;
+use client::Wording;
 use terminal::output;
 
-use crate::args::Ignored;
-use crate::cli::Cli;
+use crate::args::{GlobalOptions, Ignored};
 use crate::connect::connect;
 use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
 use crate::wait::Goal;
@@ -155,29 +156,26 @@ impl Command {
     }
 }
 
-/// Runs the command that the command line selects.
+/// Runs a command. `definition` returns the syntax of the whole command line.
 ///
 /// # Errors
 /// If the command fails. The error has not been printed.
-pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    if cli.global.debug {
-        tracing_subscriber::fmt()
-            .with_writer(std::io::stderr)
-            .with_max_level(tracing::Level::DEBUG)
-            .init();
-    }
-    if cli.global.version {
-        return Ok(version::run());
-    }
-    let Some(command) = &cli.command else {
-        output::print(&Cli::definition().render_long_help().to_string());
-        return Ok(ExitCode::SUCCESS);
+pub(crate) async fn run(
+    command: &Command,
+    global: &GlobalOptions,
+    definition: fn() -> clap::Command,
+) -> anyhow::Result<ExitCode> {
+    let wording = match (
+        command.exists_in_fleet_1_0(),
+        std::io::stderr().is_terminal(),
+    ) {
+        (false, _) => Wording::Plain,
+        (true, false) => Wording::Fleet,
+        (true, true) => Wording::FleetOnTerminal,
     };
     let cluster = async || {
-        let mut connection = connect(&cli.global).await?;
-        connection
-            .client
-            .keep_fleet_messages(command.exists_in_fleet_1_0());
+        let mut connection = connect(global).await?;
+        connection.client = connection.client.with_wording(wording);
         anyhow::Ok(connection)
     };
     let client = async || anyhow::Ok(cluster().await?.client);
@@ -234,12 +232,12 @@ pub(crate) async fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Forget(options) => forget::run(&client().await?, options).await,
         Command::Fence(command) => fence::run(&client().await?, command).await,
         Command::Export(options) => export::run(&client().await?, options).await,
-        Command::Import(options) => import::run(&cli.global, options).await,
-        Command::Cluster(options) => cluster::run(&cli.global, options).await,
+        Command::Import(options) => import::run(global, options).await,
+        Command::Cluster(options) => cluster::run(global, options, definition).await,
         Command::Version(_) => Ok(version::run()),
         Command::FdForward(options) => fd_forward::run(options).await,
-        Command::Completion(options) => Ok(completion::run(options.shell)),
-        Command::Man(options) => man::run(&options.directory),
+        Command::Completion(options) => Ok(completion::run(options.shell, definition())),
+        Command::Man(options) => man::run(&options.directory, definition()),
         Command::Verify(_) => Ok(verify::run()),
     }
 }

@@ -1,4 +1,4 @@
-//! Sends the next deployment of a set, prints its plan, and waits for its outcome.
+//! Prints the plan of a deployment, and waits for its outcome.
 //!
 //! | file | content |
 //! |---|---|
@@ -15,127 +15,20 @@ mod table;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use api_types::v2::{ApplyRequest, Deployment, Plan};
-use client::{Client, ClientError};
-use model::DesiredState;
+use api_types::v2::{Deployment, Plan};
+use client::Client;
 use model::deployment::{CredentialAction, DataTask, Phase};
 use model::text::shell_word;
 use terminal::format::MachineAddresses;
 use terminal::{output, warnings};
-use unit_directory::Refusal;
 
 use crate::args::Blocking;
-use crate::earlier_release::apply as earlier_release;
-use crate::unit_changes::{UnitChange, send_changes};
-use crate::wait::{Goal, Wait};
 use crate::{overrides, wait};
 
 pub(crate) use git::commit;
 
 /// The exit code of a dry run that found changes.
 const WOULD_CHANGE: u8 = 2;
-
-/// Returns what a directory would change. Prints nothing.
-///
-/// # Errors
-/// A [`Refusal`] of the directory, or a failed request.
-pub(crate) async fn preview(
-    client: &Client,
-    set: &str,
-    request: &ApplyRequest,
-) -> anyhow::Result<Plan> {
-    match client.plan_set(set, request).await {
-        Err(error) if request.canary => Err(refusal_of_canary(error)),
-        Err(error) if needs_separate_requests(request, &error) => {
-            earlier_release::preview(client, set, request, &error).await
-        }
-        result => result.map_err(refusal),
-    }
-}
-
-/// Deploys a directory. Returns whether that has succeeded; failures of units have been reported.
-///
-/// # Errors
-/// A [`Refusal`] of the directory, or a failed request.
-pub(crate) async fn apply(
-    client: &Client,
-    set: &str,
-    request: &ApplyRequest,
-    blocking: &Blocking,
-) -> anyhow::Result<bool> {
-    match client.apply_set(set, request).await {
-        Err(error) if request.canary => Err(refusal_of_canary(error)),
-        Err(error) if needs_separate_requests(request, &error) => {
-            earlier_release::apply(client, set, request, blocking, &error).await
-        }
-        result => {
-            let plan = result.map_err(refusal)?;
-            Ok(follow(client, &plan, blocking).await?
-                && start_skipped(client, &plan.skipped, blocking).await?)
-        }
-    }
-}
-
-/// Starts units again that systemd has skipped. That is no change of the set, and prints nothing while
-/// their conditions are not met. Returns whether none has failed.
-async fn start_skipped(
-    client: &Client,
-    units: &[String],
-    blocking: &Blocking,
-) -> anyhow::Result<bool> {
-    if units.is_empty() {
-        return Ok(true);
-    }
-    let (statuses, mut watch) = client.watch_units(units.to_vec()).await?;
-    let launched = statuses
-        .into_iter()
-        .filter(|it| it.desired_state == DesiredState::Launched);
-    let changes = Vec::from_iter(launched.map(|status| {
-        let is_global = status.global;
-        UnitChange::start_again(status, is_global)
-    }));
-    let refused = send_changes(client, Goal::Started, &changes).await?.refused;
-    if blocking.no_block || !refused.is_empty() {
-        return Ok(refused.is_empty());
-    }
-    let mut wait = Wait::new(Goal::Started, blocking.block_attempts, &[]);
-    wait.omits_skipped = true;
-    for change in &changes {
-        wait.add(&change.before, None, change.settle_time, true);
-    }
-    Ok(wait.run(client, &mut watch).await?.is_empty())
-}
-
-fn needs_separate_requests(request: &ApplyRequest, error: &ClientError) -> bool {
-    request.namespace.is_none()
-        && (error.lacks_deployments() || matches!(error, ClientError::Api { code: 413, .. }))
-}
-
-/// Only the cluster can pause a deployment, so separate requests are no substitute.
-fn refusal_of_canary(error: ClientError) -> anyhow::Error {
-    if error.lacks_deployments() || error.to_string().contains("unknown field `canary`") {
-        return Refusal(vec![
-            "--canary needs fleetd 1.3.0 on all machines".to_owned(),
-        ])
-        .into();
-    }
-    refusal(error)
-}
-
-fn refusal(error: ClientError) -> anyhow::Error {
-    match error {
-        ClientError::Api { code: 400, message }
-            if message.contains("unknown field `namespace`") =>
-        {
-            Refusal::new("--namespace needs fleetd 1.3.0 or later on all machines").into()
-        }
-        ClientError::Api {
-            code: 400 | 409,
-            message,
-        } => Refusal(message.lines().map(str::to_owned).collect()).into(),
-        error => anyhow::Error::new(error).context("Error sending the directory"),
-    }
-}
 
 /// Prints the plan of a dry run, and returns its exit code.
 ///

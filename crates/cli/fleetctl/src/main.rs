@@ -19,10 +19,12 @@ mod namespace;
 mod orders;
 mod orphans;
 mod overrides;
+mod piecemeal;
 mod remote;
 mod resolve;
 mod server_selection;
 mod similar_units;
+mod submission;
 mod timestamp;
 mod unit_argument;
 mod unit_changes;
@@ -33,7 +35,6 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use api_types::warning::WarningPolicy;
-use api_types::{v1, v2};
 use cli::{Cli, usage_error};
 use client::{ClientError, HttpError};
 use terminal::{output, warnings};
@@ -74,7 +75,7 @@ fn run(cli: &Cli) -> ExitCode {
         }
     };
     let result = runtime.block_on(async {
-        let result = commands::run(cli).await;
+        let result = cli.run().await;
         if result.is_ok() {
             known_members::update().await;
         }
@@ -108,16 +109,11 @@ fn fail(error: &anyhow::Error) -> ExitCode {
         }
         None => format!("{error:#}"),
     };
-    let is_outage = error.chain().any(|cause| {
-        matches!(
-            cause.downcast_ref(),
-            Some(ClientError::Api { code: 503, .. } | ClientError::ApiV1 { code: 503, .. })
-        )
-    });
+    let mut causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<ClientError>());
+    let is_outage = causes.any(|it| it.code() == Some(503));
     if is_outage && std::io::stderr().is_terminal() {
-        // only scripts need the message of fleet 1.0, which names etcd whatever the store is
-        let message = message.replace("googleapi: Error 503: ", "");
-        let message = message.replace(v1::ETCD_UNAVAILABLE, v2::STORE_UNAVAILABLE);
         output::eprint(&format!("{message}; \"fleetctl cluster status\" says why"));
     } else {
         output::eprint(&message);

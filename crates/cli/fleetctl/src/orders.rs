@@ -4,12 +4,13 @@ use std::collections::HashSet;
 
 use anyhow::Context;
 use api_types::v2::UnitStatus;
-use client::{Client, OrdersUnsupported, put_error};
+use client::Client;
 use model::{DesiredState, Order, Verb};
 use terminal::output;
 
 use crate::activated::is_activated;
 use crate::args::Blocking;
+use crate::earlier_release;
 use crate::wait::{Goal, Wait};
 
 /// Has the cluster restart, reload or stop units, and waits for them. Returns the names of the units
@@ -22,18 +23,20 @@ pub(crate) async fn give_order(
     verb: Verb,
     names: Vec<String>,
     blocking: &Blocking,
-) -> anyhow::Result<Result<HashSet<String>, OrdersUnsupported>> {
+) -> anyhow::Result<HashSet<String>> {
     let mut failed = HashSet::new();
     if names.is_empty() {
-        return Ok(Ok(failed));
+        return Ok(failed);
     }
     let context = || format!("Unable to {verb} units");
     let opened = client.watch_units(names).await;
     let (statuses, mut watch) = opened.with_context(context)?;
     let names = statuses.iter().map(|it| it.name.clone()).collect();
-    let response = match client.order(verb, names).await.with_context(context)? {
-        Ok(response) => response,
-        Err(unsupported) => return Ok(Err(unsupported)),
+    let response = match client.order(verb, names).await {
+        Err(error) if error.is_unsupported() && verb != Verb::Reload => {
+            return earlier_release::orders::carry_out(client, verb, &statuses, blocking).await;
+        }
+        response => response.with_context(context)?,
     };
     let goal = match verb {
         Verb::Restart => Goal::Started,
@@ -45,7 +48,7 @@ pub(crate) async fn give_order(
     for (before, result) in statuses.iter().zip(&response.results) {
         let name = &before.name;
         let kind = if before.global { "global unit" } else { "unit" };
-        if put_error(result).is_some() {
+        if client.put_error(result).is_some() {
             output::eprint(&format!("Unable to {verb} unit {name}: {}", result.message));
             failed.insert(name.clone());
         } else if blocking.no_block || (before.global && verb == Verb::Stop) {
@@ -61,7 +64,7 @@ pub(crate) async fn give_order(
         let not_reached = wait.run(client, &mut watch).await;
         failed.extend(not_reached.context("Error waiting for units")?);
     }
-    Ok(Ok(failed))
+    Ok(failed)
 }
 
 fn is_stopped(status: &UnitStatus) -> bool {

@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use api_types::v2::UnitStatus;
 use api_types::warning::WarningKind;
-use client::{Client, UnitWatch, is_global, unit_file};
+use client::{Client, UnitWatch, unit_file};
 use local_units::credentials::CredentialVersions;
 use local_units::files::LocalTrees;
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
@@ -31,8 +31,6 @@ pub(crate) struct ResolvedUnit {
     pub(crate) name: UnitName,
     /// Its current status.
     pub(crate) status: UnitStatus,
-    /// Whether it runs on every eligible machine.
-    pub(crate) global: bool,
     /// What to do about its unit file.
     pub(crate) file: FileAction,
 }
@@ -352,22 +350,13 @@ fn warn_of_difference(name: &UnitName, kind: &str, path: &Path) {
 
 /// Validates the file that is to be submitted, if any.
 fn validate(name: UnitName, status: UnitStatus, file: FileAction) -> anyhow::Result<ResolvedUnit> {
-    let global = match &file {
-        FileAction::Submit(new_file) => {
-            ensure!(
-                !new_file.options().is_empty(),
-                "failed creating unit {name}: unit does not exist and options field empty"
-            );
-            requirements::validate(&name, new_file)
-                .with_context(|| format!("failed creating unit {name}"))?;
-            is_global(name.as_str(), new_file)
-        }
-        FileAction::Keep | FileAction::CannotReplace => status.global,
-    };
-    Ok(ResolvedUnit {
-        name,
-        status,
-        global,
-        file,
-    })
+    if let FileAction::Submit(new_file) = &file {
+        ensure!(
+            !new_file.options().is_empty(),
+            "failed creating unit {name}: unit does not exist and options field empty"
+        );
+        requirements::validate(&name, new_file)
+            .with_context(|| format!("failed creating unit {name}"))?;
+    }
+    Ok(ResolvedUnit { name, status, file })
 }

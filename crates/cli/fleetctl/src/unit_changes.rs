@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use api_types::v1;
 use api_types::v2::{PutResult, PutUnits, UndoneUnit, UnitStatus};
-use client::{BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, unit_options};
+use client::{
+    BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, is_global, unit_options,
+};
 use futures_util::{StreamExt, stream};
+use model::protocol::LARGE_ROLLOUTS;
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
 use model::{DesiredState, Rollout};
@@ -17,7 +20,6 @@ use terminal::{output, warnings};
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
-use crate::earlier_release;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
 use crate::wait::{Goal, Wait, request_refused, success_message};
@@ -45,18 +47,19 @@ impl UnitChange {
     pub(crate) fn submit(unit: ResolvedUnit) -> Option<Self> {
         match unit.file {
             FileAction::Submit(file) => Some(UnitChange {
+                global: is_global(unit.name.as_str(), &file),
                 file: Some(file),
-                ..UnitChange::set_state(unit.status, unit.global)
+                ..UnitChange::set_state(unit.status)
             }),
             FileAction::Keep | FileAction::CannotReplace => None,
         }
     }
 
     /// The change that only sets the desired state of a unit.
-    pub(crate) fn set_state(before: UnitStatus, global: bool) -> Self {
+    pub(crate) fn set_state(before: UnitStatus) -> Self {
         UnitChange {
+            global: before.global,
             before,
-            global,
             file: None,
             set: String::new(),
             settle_time: None,
@@ -65,18 +68,19 @@ impl UnitChange {
     }
 
     /// The change that starts a launched unit on the machines where it is down.
-    pub(crate) fn start_again(before: UnitStatus, global: bool) -> Self {
+    pub(crate) fn start_again(before: UnitStatus) -> Self {
         UnitChange {
             start_again: true,
-            ..UnitChange::awaited(before, global)
+            ..UnitChange::awaited(before)
         }
     }
 
     /// As [`set_state`](Self::set_state), but the start of a global unit is waited for, too.
-    pub(crate) fn awaited(before: UnitStatus, global: bool) -> Self {
+    pub(crate) fn awaited(before: UnitStatus) -> Self {
         UnitChange {
-            settle_time: (global && before.pending_reason.is_empty()).then_some(Duration::ZERO),
-            ..UnitChange::set_state(before, global)
+            settle_time: (before.global && before.pending_reason.is_empty())
+                .then_some(Duration::ZERO),
+            ..UnitChange::set_state(before)
         }
     }
 
@@ -375,7 +379,7 @@ pub(crate) async fn send_changes(
             start: changes.iter().any(|change| change.start_again),
         };
         let results = client
-            .put_units_with(&request)
+            .put_units(&request)
             .await
             .context(goal.error_prefix())?;
         for (change, result) in changes.into_iter().zip(results) {
@@ -396,15 +400,13 @@ async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow:
     let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
         return Ok(());
     };
-    match earlier_release::machine_before(client, (1, 2)).await? {
-        Some(machine) => bail!(
-            "{service} has {size} instances to update, and a rollout takes fewer than \
-             {MAX_LISTED_TARGETS} before all machines are upgraded: machine {:.8} runs fleetd {}",
-            machine.machine_id,
-            machine.version
-        ),
-        None => Ok(()),
+    let feature = format!("a rollout of {size} instances of {service}");
+    let capabilities = client.capabilities().await?;
+    // fleet 1.0 has no rollouts
+    if capabilities.protocol > 0 {
+        capabilities.require(LARGE_ROLLOUTS, &feature)?;
     }
+    Ok(())
 }
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {

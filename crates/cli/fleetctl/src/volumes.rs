@@ -13,11 +13,8 @@ use crate::timestamp;
 /// # Errors
 /// If the request fails, or the server has an earlier release.
 pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Volumes> {
-    let listed = client
-        .volumes(with_sizes)
-        .await
-        .context("Unable to list the volumes")?;
-    let mut listed = listed.context("Unable to list the volumes: that needs fleetd 1.3.0")?;
+    let listed = client.volumes(with_sizes).await;
+    let mut listed = listed.context("Unable to list the volumes")?;
     if let Some(namespace) = crate::namespace::current() {
         // a volume outlasts its units
         let prefix = namespace.prefixed("");
@@ -35,8 +32,7 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
 
 /// All volumes, or none if the request fails: a remark must not end its command.
 async fn for_remark(client: &Client) -> Vec<Volume> {
-    let listed = client.volumes(false).await.ok().flatten();
-    listed.unwrap_or_default().volumes
+    client.volumes(false).await.unwrap_or_default().volumes
 }
 
 async fn in_use(client: &Client) -> Vec<Volume> {
@@ -73,7 +69,7 @@ pub(crate) async fn request_with(
     };
     let mut replies = client.request_volumes(&request).await?;
     loop {
-        match replies.next().await {
+        match replies.next_item().await? {
             Some(VolumeReply::Progress(text)) => output::eprint(&text),
             Some(VolumeReply::Done(result)) => return Ok(result),
             Some(VolumeReply::Error(problem)) => bail!(problem),

@@ -51,9 +51,6 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 /// The unit of `--block-attempts`.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
-/// How many statuses one request reads.
-const MAX_STATUSES: usize = 10_000;
-
 /// The time limit of `--block-attempts`; none if it is not positive.
 pub(crate) fn wait_limit(attempts: i64) -> Option<Duration> {
     let attempts = u32::try_from(attempts).unwrap_or(0);
@@ -66,13 +63,8 @@ async fn statuses(
     units: impl Iterator<Item = &str>,
 ) -> BTreeMap<String, UnitStatus> {
     let units: Vec<String> = units.map(str::to_owned).collect();
-    let mut found = BTreeMap::new();
-    for batch in units.chunks(MAX_STATUSES) {
-        if let Ok((statuses, _)) = client.watch_units(batch.to_vec()).await {
-            found.extend(statuses.into_iter().map(|it| (it.name.clone(), it)));
-        }
-    }
-    found
+    let found = client.statuses_of(&units).await.unwrap_or_default();
+    found.into_iter().map(|it| (it.name.clone(), it)).collect()
 }
 
 /// The time for the rules of `outcome`.

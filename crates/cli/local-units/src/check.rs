@@ -27,7 +27,7 @@ use std::path::Path;
 
 use api_types::v2::{CheckRequest, CheckedFile, FileProblem};
 use api_types::warning::WarningKind;
-use client::{Client, ClientError};
+use client::Client;
 use terminal::{output, warnings};
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
@@ -113,7 +113,7 @@ pub async fn check(
         match client.check(&request).await {
             Ok(result) => add_problems(&mut problems, result.problems, &paths),
             Err(error) => {
-                unchecked = Some(reason(&error));
+                unchecked = Some(output::error_chain(&error));
                 break;
             }
         }
@@ -171,13 +171,6 @@ fn add_problems(
         if !is_known || problem.error {
             problems.insert(problem);
         }
-    }
-}
-
-fn reason(error: &ClientError) -> String {
-    match error {
-        ClientError::NoApiV2 => "the server is too old for this request".to_owned(),
-        error => output::error_chain(error),
     }
 }
 

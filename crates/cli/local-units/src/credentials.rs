@@ -36,7 +36,7 @@ impl<'a> CredentialVersions<'a> {
             self.credentials = match self.client.credentials().await {
                 Ok(credentials) => Some(credentials),
                 // fleet 1.0 leaves credentials to its machines
-                Err(ClientError::NoApiV2) => return Ok(file),
+                Err(ClientError::Unsupported(_)) => return Ok(file),
                 Err(error) => return Err(error).context("error retrieving the credentials"),
             };
         }

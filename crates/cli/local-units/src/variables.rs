@@ -116,10 +116,8 @@ pub async fn remembered_variables(
     client: &Client,
     is_selected: impl Fn(&str) -> bool,
 ) -> anyhow::Result<VariableNames> {
-    let sets = match client.brief_sets().await {
-        Err(error) if error.lacks_deployments() => Vec::new(),
-        sets => sets.context("Error retrieving the variables of the set")?,
-    };
+    let sets = client.brief_sets().await;
+    let sets = sets.context("Error retrieving the variables of the set")?;
     let selected = sets.iter().filter(|set| is_selected(&set.name));
     Ok(selected.fold(VariableNames::default(), |all, set| {
         all.over(&set.variables)

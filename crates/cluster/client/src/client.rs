@@ -1,17 +1,17 @@
 //! [`Client`], and what all requests share.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use hyper::body::Bytes;
-use hyper::{Method, StatusCode};
+use api_types::v2::Capabilities;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::http::Http;
 use crate::servers::Servers;
 use crate::tls::Tls;
-use crate::{ClientError, Connector, Credentials, Direct, Endpoint, Strict, TlsError, TlsOptions};
+use crate::{
+    ClientError, Connector, Credentials, Direct, Endpoint, Strict, TlsError, TlsOptions, Wording,
+};
 
 /// All characters except those that RFC 3986 calls unreserved.
 const RESERVED: AsciiSet = NON_ALPHANUMERIC
@@ -26,9 +26,9 @@ pub struct Client {
     pub(crate) http: Arc<Http>,
     /// Called when a stream loses the server, with the time for which it tries to reconnect.
     pub(crate) on_connection_lost: fn(&ClientError, Duration),
-    /// Whether the server is known not to have API v2.
-    v1_only: Arc<AtomicBool>,
-    keeps_fleet_messages: bool,
+    /// What the server can do, once that is known.
+    pub(crate) capabilities: Arc<OnceLock<Capabilities>>,
+    pub(crate) wording: Wording,
 }
 
 /// How to reach an API server.
@@ -81,62 +81,25 @@ impl Client {
         Ok(Client {
             http: Arc::new(http),
             on_connection_lost: options.on_connection_lost,
-            v1_only: Arc::default(),
-            keeps_fleet_messages: false,
+            capabilities: Arc::default(),
+            wording: Wording::Plain,
         })
     }
 
-    /// Chooses the words of fleet 1.0 for errors. Scripts may match them in the commands that it had.
-    pub fn keep_fleet_messages(&mut self, keep: bool) {
-        self.keeps_fleet_messages = keep;
+    /// Chooses the words of errors.
+    pub fn with_wording(self, wording: Wording) -> Self {
+        Client { wording, ..self }
     }
 
     /// Whether errors have the words of fleet 1.0.
     pub fn keeps_fleet_messages(&self) -> bool {
-        self.keeps_fleet_messages
-    }
-
-    /// Gives an error of the server the format that was chosen for this client.
-    pub(crate) fn format_error(&self, error: ClientError) -> ClientError {
-        if self.keeps_fleet_messages {
-            error
-        } else {
-            error.in_plain_format()
-        }
-    }
-
-    pub(crate) async fn request(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-    ) -> Result<(StatusCode, Bytes), ClientError> {
-        let response = self.http.request(method, path, body, Duration::ZERO).await;
-        Ok(response?)
-    }
-
-    pub(crate) fn is_v1_only(&self) -> bool {
-        self.v1_only.load(Ordering::Relaxed)
-    }
-
-    /// Remembers that the server does not have API v2.
-    pub(crate) fn set_v1_only(&self) {
-        self.v1_only.store(true, Ordering::Relaxed);
+        self.wording != Wording::Plain
     }
 }
 
 /// Percent-encodes a path segment or the value of a query parameter.
 pub(crate) fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, &RESERVED).to_string()
-}
-
-/// Encodes parameters as `name=value&name=value`.
-pub(crate) fn encode_query(query: &[(&str, impl AsRef<str>)]) -> String {
-    let parameters: Vec<String> = query
-        .iter()
-        .map(|(name, value)| format!("{name}={}", percent_encode(value.as_ref())))
-        .collect();
-    parameters.join("&")
 }
 
 #[cfg(test)]

@@ -12,10 +12,7 @@ use model::content::Digest;
 use tokio::time::{Instant, sleep};
 
 pub use self::upload::{ContentSource, UploadProgress};
-use crate::{Client, ClientError, HttpError};
-
-/// How much longer than other requests a step of a transfer may take.
-const EXTRA_TIME: Duration = Duration::from_secs(60);
+use crate::{Client, ClientError};
 
 /// How long a transfer continues after a failure that may pass, such as a restart of fleetd.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -26,10 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub enum TransferError {
     /// A request has failed.
     #[error(transparent)]
-    Client(ClientError),
-    /// The server is older than `Files=`.
-    #[error("this server does not support Files=: upgrade all machines to 1.2.0 or later")]
-    Unsupported,
+    Client(#[from] ClientError),
     /// A local file cannot be read.
     #[error("cannot read {}", .path.display())]
     Read {
@@ -58,21 +52,6 @@ pub enum TransferError {
     Write(io::Error),
 }
 
-impl From<ClientError> for TransferError {
-    fn from(error: ClientError) -> Self {
-        match error {
-            ClientError::NoApiV2 => TransferError::Unsupported,
-            error => TransferError::Client(error),
-        }
-    }
-}
-
-impl From<HttpError> for TransferError {
-    fn from(error: HttpError) -> Self {
-        TransferError::Client(error.into())
-    }
-}
-
 impl Client {
     /// Lists the manifests that unit files name, with their copies. Empty if the server is older
     /// than `Files=`.
@@ -80,10 +59,8 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn manifests(&self) -> Result<Vec<ManifestCopies>, ClientError> {
-        match self.get_slowly("/fleet/v2/contents").await {
-            Err(ClientError::NoApiV2) => Ok(Vec::new()),
-            result => result,
-        }
+        let manifests = self.get("/contents").slow().if_supported().await?;
+        Ok(manifests.unwrap_or_default())
     }
 }
 

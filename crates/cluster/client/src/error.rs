@@ -1,6 +1,6 @@
 //! Errors of API requests.
 
-use api_types::{v1, v2};
+use api_types::v2::{STORE_UNAVAILABLE, Unsupported};
 
 use crate::HttpError;
 
@@ -10,30 +10,13 @@ pub enum ClientError {
     /// The server did not respond.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// API v2 returned an error.
+    /// The server returned an error.
     #[error("{message}")]
     Api {
         /// HTTP status code.
         code: u16,
-        /// The server's message.
+        /// The server's message, in the [`Wording`] of the client.
         message: String,
-    },
-    /// API v1 returned an error with a message, or API v2 in place of it. The format is that of fleet
-    /// 1.0.
-    #[error("googleapi: Error {code}: {message}")]
-    ApiV1 {
-        /// HTTP status code.
-        code: u16,
-        /// The server's message.
-        message: String,
-    },
-    /// The server returned an error without a message. The format is that of fleet 1.0.
-    #[error("googleapi: got HTTP response code {code} with body: {body}")]
-    UnexpectedStatus {
-        /// HTTP status code.
-        code: u16,
-        /// The response body.
-        body: String,
     },
     /// The response body is not what the API defines.
     #[error("malformed response to {path}")]
@@ -46,9 +29,9 @@ pub enum ClientError {
     /// The server has sent options that do not form a unit file.
     #[error(transparent)]
     MalformedUnit(#[from] unitfile::ParseError),
-    /// The request needs API v2, and the server is older.
-    #[error("this command needs API v2, which this server does not support")]
-    NoApiV2,
+    /// The server or another machine runs an earlier release.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
     /// A watch ended and could not be reopened.
     #[error("the server keeps closing the watch")]
     WatchClosed,
@@ -63,45 +46,44 @@ impl ClientError {
         }
     }
 
-    /// The error in the format of fleet 1.0, for commands whose messages scripts may depend on.
-    pub fn in_v1_format(self) -> Self {
+    /// The status code of the server's error.
+    pub fn code(&self) -> Option<u16> {
         match self {
-            ClientError::Api { code, message } => {
-                let message = message.replace(v2::STORE_UNAVAILABLE, v1::ETCD_UNAVAILABLE);
-                ClientError::ApiV1 { code, message }
-            }
-            error => error,
+            ClientError::Api { code, .. } => Some(*code),
+            _ => None,
         }
     }
 
-    /// The error without the words of fleet 1.0.
-    pub(crate) fn in_plain_format(self) -> Self {
-        let (code, message) = match self {
-            ClientError::Api { code, message } | ClientError::ApiV1 { code, message } => {
-                (code, message)
-            }
-            ClientError::UnexpectedStatus { code, body } => {
-                (code, format!("HTTP response code {code} with body: {body}"))
-            }
-            error => return error,
-        };
-        let message = match message.as_str() {
-            v1::ETCD_UNAVAILABLE => v2::STORE_UNAVAILABLE.to_owned(),
-            _ => message,
+    /// Whether the server or its cluster cannot carry out requests of this kind.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(
+            self,
+            ClientError::Unsupported(_) | ClientError::Api { code: 501, .. }
+        )
+    }
+}
+
+/// The words in which a client reports the errors of its server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wording {
+    /// The message alone.
+    Plain,
+    /// Those of fleet 1.0, which scripts may match in the commands that it had.
+    Fleet,
+    /// The same, except for an outage: fleet 1.0 names etcd, whatever the store is.
+    FleetOnTerminal,
+}
+
+impl Wording {
+    /// The error for an unsuccessful status code. `message` is that in the `body`, if any.
+    pub fn error(self, code: u16, message: &str, body: &str) -> ClientError {
+        let message = match (self, code, message) {
+            (Wording::Plain, _, "") => format!("HTTP response code {code} with body: {body}"),
+            (_, _, "") => format!("googleapi: got HTTP response code {code} with body: {body}"),
+            (Wording::Plain | Wording::FleetOnTerminal, 503, _) => STORE_UNAVAILABLE.to_owned(),
+            (Wording::Plain, ..) => message.to_owned(),
+            _ => format!("googleapi: Error {code}: {message}"),
         };
         ClientError::Api { code, message }
-    }
-
-    /// The error of API v1 for an unsuccessful status code. `message` is that in the response body, if
-    /// any.
-    pub(crate) fn from_v1_status(code: u16, message: String, body: &str) -> Self {
-        if message.is_empty() {
-            ClientError::UnexpectedStatus {
-                code,
-                body: body.to_owned(),
-            }
-        } else {
-            ClientError::ApiV1 { code, message }
-        }
     }
 }

@@ -1,20 +1,17 @@
 //! Events: those that the cluster has stored, and new ones as they happen.
 
 use api_types::v2::Event;
-use hyper::Method;
 
-use crate::client::encode_query;
 use crate::json_lines::{Lines, decode_lines};
-use crate::reconnect::reopen;
-use crate::{Client, ClientError};
+use crate::watch::Cursor;
+use crate::{Client, ClientError, Request, Watch};
 
-const EVENTS: &str = "/fleet/v2/events";
+/// A query parameter of `GET /fleet/v2/events`.
+type Parameter = (&'static str, String);
 
-/// A stream of events that survives a restart of the server.
-pub struct EventStream {
+struct EventCursor {
     client: Client,
-    query: String,
-    lines: Lines,
+    query: Vec<Parameter>,
     /// The revision of the last event, and how many events with that revision have been returned.
     position: Option<(i64, usize)>,
     /// How many events the reopened stream repeats.
@@ -22,90 +19,58 @@ pub struct EventStream {
 }
 
 impl Client {
-    /// Returns the stored events that match a query. `query` has the parameters of
-    /// `GET /fleet/v2/events`.
+    /// Returns the stored events that match a query.
     ///
     /// # Errors
     /// If the request fails.
     pub async fn events(&self, query: &[(&str, String)]) -> Result<Vec<Event>, ClientError> {
-        let path = format!("{EVENTS}?{}", encode_query(query));
-        Ok(decode_lines(&self.send(Method::GET, &path, None).await?))
+        Ok(decode_lines(&self.event_request(query).bytes().await?))
     }
 
     /// Returns the stored events that match a query, and then new ones as they happen.
     ///
     /// # Errors
     /// If the request fails.
-    pub async fn follow_events(
-        &self,
-        query: &[(&str, String)],
-    ) -> Result<EventStream, ClientError> {
-        let query = encode_query(query);
-        Ok(EventStream {
+    pub async fn follow_events(&self, query: Vec<Parameter>) -> Result<Watch<Event>, ClientError> {
+        let cursor = EventCursor {
             client: self.clone(),
-            lines: self.open_event_stream(&query).await?,
             query,
             position: None,
             repeated: 0,
-        })
+        };
+        Watch::open(self, cursor).await
     }
 
-    async fn open_event_stream(&self, query: &str) -> Result<Lines, ClientError> {
-        let path = format!("{EVENTS}?follow=1&{query}");
-        self.open_lines(Method::GET, &path, None).await
+    fn event_request(&self, query: &[(&str, String)]) -> Request<Event> {
+        let all = self.get("/events");
+        query
+            .iter()
+            .fold(all, |it, (name, value)| it.query(name, [value]))
     }
 }
 
-impl EventStream {
-    /// Waits for the next events; returns at least one.
-    ///
-    /// # Errors
-    /// If the connection is lost and cannot be restored.
-    pub async fn next(&mut self) -> Result<Vec<Event>, ClientError> {
-        loop {
-            let Ok(text) = self.lines.receive().await else {
-                self.reopen().await?;
-                continue;
-            };
-            let events = self.skip_repeated(decode_lines(&text));
-            if !events.is_empty() {
-                return Ok(events);
-            }
-        }
+impl Cursor for EventCursor {
+    type Item = Event;
+
+    /// Continues at the revision of the last event: more events may share that revision.
+    async fn open(&self) -> Result<Lines, ClientError> {
+        let after = self.position.map(|(revision, _)| revision - 1);
+        let request = self.client.event_request(&self.query).flag("follow", true);
+        request.query("after", after).lines().await
     }
 
-    /// Drops the events that a reopened stream repeats, and updates the position.
-    fn skip_repeated(&mut self, mut events: Vec<Event>) -> Vec<Event> {
-        let repeated = self.repeated.min(events.len());
-        self.repeated -= repeated;
-        events.drain(..repeated);
+    fn reopened(&mut self) {
+        self.repeated = self.position.map_or(0, |(_, count)| count);
+    }
+
+    fn read(&mut self, lines: &[u8]) -> Vec<Event> {
+        let mut events: Vec<Event> = decode_lines(lines);
+        self.repeated -= events.drain(..self.repeated.min(events.len())).count();
         for event in &events {
-            let with_same_revision = match self.position {
-                Some((revision, count)) if revision == event.revision => count,
-                _ => 0,
-            };
-            self.position = Some((event.revision, with_same_revision + 1));
+            let same = self.position.filter(|(it, _)| *it == event.revision);
+            self.position = Some((event.revision, same.map_or(1, |(_, count)| count + 1)));
+            self.query.retain(|(name, _)| *name != "lines");
         }
         events
-    }
-
-    /// Reopens the stream at the revision of the last event: more events may share that revision.
-    async fn reopen(&mut self) -> Result<(), ClientError> {
-        let query = match self.position {
-            Some((revision, _)) => format!("after={}&{}", revision - 1, self.query_without_lines()),
-            None => self.query.clone(),
-        };
-        let open = || self.client.open_event_stream(&query);
-        self.lines = reopen(&self.client, open).await?;
-        self.repeated = self.position.map_or(0, |(_, count)| count);
-        Ok(())
-    }
-
-    fn query_without_lines(&self) -> String {
-        let parameters = self.query.split('&');
-        let others: Vec<&str> = parameters
-            .filter(|parameter| !parameter.starts_with("lines="))
-            .collect();
-        others.join("&")
     }
 }

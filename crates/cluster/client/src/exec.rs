@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api_types::v2::exec::{
     Decoder, Frame, INPUT_WINDOW, MAX_FRAME_BYTES, MAX_SILENCE, PING_INTERVAL, Start, WindowSize,
@@ -10,15 +9,12 @@ use api_types::v2::exec::{
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{self, Incoming};
+use model::protocol::OPERATIONS;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use crate::client::percent_encode;
-use crate::response::{check_v2_status, error_body};
 use crate::{Client, ClientError};
-
-/// How much longer than other requests the start may take: it passes through another machine.
-const START_TIME: Duration = Duration::from_secs(35);
 
 /// A command on a machine. Dropping it ends the command.
 pub struct RunningCommand {
@@ -51,8 +47,11 @@ impl Client {
         machine_id: &str,
         start: Start,
     ) -> Result<RunningCommand, ClientError> {
-        let (unit, machine) = (percent_encode(unit), percent_encode(machine_id));
-        let path = format!("/fleet/v2/units/{unit}/exec?machine={machine}");
+        let route = self.post::<()>(&format!("/units/{}/exec", percent_encode(unit)));
+        let request = route
+            .since(OPERATIONS)
+            .query("machine", [machine_id])
+            .slow();
         let (frames, queued) = mpsc::unbounded_channel();
         let window = Arc::new(Semaphore::new(INPUT_WINDOW));
         let input = CommandInput { frames, window };
@@ -65,20 +64,8 @@ impl Client {
             Some((Ok(body::Frame::data(frame.encode().into())), queued))
         });
         let body = StreamBody::new(body).boxed_unsync();
-        let response = self.http.open_duplex(&path, body, START_TIME).await?;
-        let status = response.status();
-        if !status.is_success() {
-            let error = check_v2_status(status, error_body(response).await).err();
-            return Err(match error {
-                None | Some(ClientError::NoApiV2) => ClientError::Api {
-                    code: status.as_u16(),
-                    message: "the server runs no commands; upgrade it to fleetd 1.3.0".to_owned(),
-                },
-                Some(error) => error,
-            });
-        }
         Ok(RunningCommand {
-            frames: FrameReader::new(response.into_body()),
+            frames: FrameReader::new(request.open(Some(body)).await?),
             input,
         })
     }

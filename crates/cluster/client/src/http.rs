@@ -7,7 +7,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response};
 use tokio::time::{Instant, timeout};
 
 use crate::servers::{Connection, RequestBody, Servers};
@@ -98,42 +98,11 @@ impl Http {
         }
     }
 
-    /// Sends a request and reads the whole response. `extra_time` extends the limit for the
-    /// response headers.
-    pub(crate) async fn request(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-        extra_time: Duration,
-    ) -> Result<(StatusCode, Bytes), HttpError> {
-        self.exchange(Unsent::json(method, path, body), extra_time)
-            .await
-    }
-
-    /// As [`request`](Self::request), for a `POST` whose body is not JSON.
-    pub(crate) async fn post_bytes(
-        &self,
-        path: &str,
-        body: Vec<u8>,
-        extra_time: Duration,
-    ) -> Result<(StatusCode, Bytes), HttpError> {
-        let request = Unsent {
-            content_type: "application/octet-stream",
-            ..Unsent::json(Method::POST, path, Some(body))
-        };
-        self.exchange(request, extra_time).await
-    }
-
-    async fn exchange(
-        &self,
-        request: Unsent<'_>,
-        extra_time: Duration,
-    ) -> Result<(StatusCode, Bytes), HttpError> {
-        let (connection, response) = self.send(request, self.timeout + extra_time).await?;
-        let status = response.status();
-        let body = response
-            .into_body()
+    /// Sends a request and reads the whole response.
+    pub(crate) async fn exchange(&self, request: &Message) -> Result<Response<Bytes>, HttpError> {
+        let (connection, response) = self.send(request).await?;
+        let (head, body) = response.into_parts();
+        let body = body
             .collect()
             .await
             .map_err(|error| self.broken(connection.server, error))?
@@ -141,49 +110,31 @@ impl Http {
         if let Ok(mut idle) = self.idle.lock() {
             idle.push((Instant::now(), connection));
         }
-        Ok((status, body))
+        Ok(Response::from_parts(head, body))
     }
 
-    /// Sends a request and returns the response as soon as its headers have arrived.
-    pub(crate) async fn open_stream(
+    /// Sends a request and returns the response as soon as its headers have arrived. A `stream` is a
+    /// body that continues during the response.
+    pub(crate) async fn open(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-        extra_time: Duration,
+        request: &Message,
+        stream: Option<RequestBody>,
     ) -> Result<Response<Incoming>, HttpError> {
-        let request = Unsent::json(method, path, body);
-        let (_, response) = self.send(request, self.timeout + extra_time).await?;
-        Ok(response)
-    }
-
-    /// Sends a `POST` whose body continues during the response.
-    pub(crate) async fn open_duplex(
-        &self,
-        path: &str,
-        body: RequestBody,
-        extra_time: Duration,
-    ) -> Result<Response<Incoming>, HttpError> {
-        let (request, limit) = (
-            Unsent::json(Method::POST, path, None),
-            self.timeout + extra_time,
-        );
-        let connection = self.connection().await?;
-        let (_, response) = self
-            .send_on(connection, &request, Some(body), limit)
-            .await?;
+        let (_, response) = match stream {
+            None => self.send(request).await?,
+            Some(_) => {
+                self.send_on(self.connection().await?, request, stream)
+                    .await?
+            }
+        };
         Ok(response)
     }
 
     /// Sends a request. If the server does not respond to a `GET`, sends it to another one.
-    async fn send(
-        &self,
-        request: Unsent<'_>,
-        limit: Duration,
-    ) -> Result<(Connection, Response<Incoming>), HttpError> {
+    async fn send(&self, request: &Message) -> Result<(Connection, Response<Incoming>), HttpError> {
         let connection = self.connection().await?;
         let server = connection.server;
-        let error = match self.send_on(connection, &request, None, limit).await {
+        let error = match self.send_on(connection, request, None).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
@@ -194,17 +145,17 @@ impl Http {
         }
         tracing::debug!(%error, "sending the request to another server");
         let other = self.connection().await?;
-        self.send_on(other, &request, None, limit).await
+        self.send_on(other, request, None).await
     }
 
     async fn send_on(
         &self,
         mut connection: Connection,
-        request: &Unsent<'_>,
+        request: &Message,
         stream: Option<RequestBody>,
-        limit: Duration,
     ) -> Result<(Connection, Response<Incoming>), HttpError> {
-        let Unsent { method, path, .. } = request;
+        let Message { method, path, .. } = request;
+        let limit = self.timeout + request.extra_time;
         tracing::debug!("HTTP {method} {path}");
         let endpoint = self.servers.endpoint(connection.server);
         let mut message = request.build(endpoint, self.user_agent);
@@ -258,23 +209,17 @@ impl Http {
 }
 
 /// A request that can be sent to any server.
-struct Unsent<'a> {
-    method: Method,
-    path: &'a str,
-    body: Option<Bytes>,
-    content_type: &'static str,
+#[derive(Clone)]
+pub(crate) struct Message {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    /// The content type and the content.
+    pub(crate) body: Option<(&'static str, Bytes)>,
+    /// Extends the limit for the response headers.
+    pub(crate) extra_time: Duration,
 }
 
-impl<'a> Unsent<'a> {
-    fn json(method: Method, path: &'a str, body: Option<Vec<u8>>) -> Self {
-        Unsent {
-            method,
-            path,
-            body: body.map(Bytes::from),
-            content_type: "application/json",
-        }
-    }
-
+impl Message {
     fn build(&self, endpoint: &Endpoint, user_agent: &'static str) -> Request<Full<Bytes>> {
         let mut request = Request::new(Full::default());
         *request.method_mut() = self.method.clone();
@@ -286,8 +231,8 @@ impl<'a> Unsent<'a> {
         let headers = request.headers_mut();
         headers.insert(HOST, host.unwrap_or(HeaderValue::from_static("fleetd")));
         headers.insert(USER_AGENT, HeaderValue::from_static(user_agent));
-        if let Some(body) = &self.body {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.content_type));
+        if let Some((content_type, body)) = &self.body {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             *request.body_mut() = Full::from(body.clone());
         }
         request

@@ -1,16 +1,10 @@
-//! The journals and the systemd status of units, from all machines.
+//! The journals of units, from all machines.
 
-use std::collections::VecDeque;
+use api_types::v2::{JournalLine, JournalRequest};
 
-use api_types::v2::{JournalLine, JournalRequest, UnitReport};
-use hyper::Method;
-
-use crate::client::percent_encode;
-use crate::json_lines::{Lines, StreamEnd};
-use crate::reconnect::reopen;
-use crate::{Client, ClientError};
-
-const JOURNAL: &str = "/fleet/v2/journal";
+use crate::json_lines::Lines;
+use crate::watch::Cursor;
+use crate::{Client, ClientError, Watch};
 
 /// How much later than entries of other machines an entry may arrive, in milliseconds.
 const MAX_DELAY: u64 = 10_000;
@@ -32,92 +26,60 @@ pub enum JournalItem {
     Idle,
 }
 
-/// Journal entries in the order of their times. If the connection is lost, the stream continues
-/// after the last entry of each machine.
-pub struct JournalStream {
+struct JournalCursor {
     client: Client,
     /// Selects the entries after those that were received.
     request: JournalRequest,
-    lines: Lines,
-    items: VecDeque<JournalItem>,
 }
 
 impl Client {
-    /// Opens a stream of journal entries.
+    /// Streams journal entries in the order of their times. If the connection is lost, the stream
+    /// continues after the last entry of each machine.
     ///
     /// # Errors
     /// If the request fails.
-    pub async fn journal(&self, request: JournalRequest) -> Result<JournalStream, ClientError> {
-        Ok(JournalStream {
-            client: self.clone(),
-            lines: self.open_journal(&request).await?,
-            request,
-            items: VecDeque::new(),
-        })
-    }
-
-    async fn open_journal(&self, request: &JournalRequest) -> Result<Lines, ClientError> {
-        let body = serde_json::to_vec(request).ok();
-        self.open_lines(Method::POST, JOURNAL, body).await
-    }
-
-    /// Returns what `systemctl status` prints about a unit on a machine.
-    ///
-    /// # Errors
-    /// If the request fails, or the machine does not answer.
-    pub async fn unit_report(
+    pub async fn journal(
         &self,
-        unit: &str,
-        machine_id: &str,
-        color: bool,
-    ) -> Result<UnitReport, ClientError> {
-        let (unit, machine) = (percent_encode(unit), percent_encode(machine_id));
-        let color = if color { "&color=1" } else { "" };
-        let path = format!("/fleet/v2/units/{unit}/status?machine={machine}{color}");
-        self.get_slowly(&path).await
+        request: JournalRequest,
+    ) -> Result<Watch<JournalItem>, ClientError> {
+        let client = self.clone();
+        Watch::open(self, JournalCursor { client, request }).await
     }
 }
 
-impl JournalStream {
-    /// Waits for the next item. Returns `None` at the end, which a followed journal does not have.
-    ///
-    /// # Errors
-    /// If the connection is lost and cannot be restored.
-    pub async fn next(&mut self) -> Result<Option<JournalItem>, ClientError> {
-        loop {
-            if let Some(item) = self.items.pop_front() {
-                return Ok(Some(item));
-            }
-            match self.lines.receive().await {
-                Ok(text) => {
-                    for line in text.split(|byte| *byte == b'\n') {
-                        self.process(line);
-                    }
-                }
-                Err(StreamEnd::Complete) if !self.request.follow => return Ok(None),
-                Err(_) => self.reopen().await?,
-            }
-        }
+impl Cursor for JournalCursor {
+    type Item = JournalItem;
+
+    async fn open(&self) -> Result<Lines, ClientError> {
+        let route = self.client.post::<JournalLine>("/journal");
+        route.json(&self.request).lines().await
     }
 
-    fn process(&mut self, line: &[u8]) {
-        let (Ok(fields), Ok(text)) = (
-            serde_json::from_slice::<JournalLine>(line),
-            std::str::from_utf8(line),
-        ) else {
-            // an empty line, or one that a later version may add
-            return;
-        };
-        if fields.error.is_empty() {
-            self.continue_after(&fields);
+    fn read(&mut self, lines: &[u8]) -> Vec<JournalItem> {
+        let lines = lines.split(|byte| *byte == b'\n');
+        lines.filter_map(|line| self.item(line)).collect()
+    }
+
+    fn has_end(&self) -> bool {
+        !self.request.follow
+    }
+}
+
+impl JournalCursor {
+    /// `None` for an empty line, or one that a later version may add.
+    fn item(&mut self, line: &[u8]) -> Option<JournalItem> {
+        let text = str::from_utf8(line).ok()?;
+        let fields: JournalLine = serde_json::from_str(text).ok()?;
+        if !fields.error.is_empty() {
+            let (machine_id, error) = (fields.machine_id, fields.error);
+            return Some(JournalItem::Missing { machine_id, error });
         }
-        self.items.push_back(match fields {
-            JournalLine { idle: true, .. } => JournalItem::Idle,
-            JournalLine { error, .. } if error.is_empty() => JournalItem::Entry(text.to_owned()),
-            JournalLine {
-                machine_id, error, ..
-            } => JournalItem::Missing { machine_id, error },
-        });
+        self.continue_after(&fields);
+        Some(if fields.idle {
+            JournalItem::Idle
+        } else {
+            JournalItem::Entry(text.to_owned())
+        })
     }
 
     /// Selects what comes after a line, for the next connection. A machine that has sent no entry
@@ -132,11 +94,5 @@ impl JournalStream {
         let since = micros.map(|micros| (micros / 1000).saturating_sub(MAX_DELAY));
         request.since = request.since.max(since);
         request.lines = None;
-    }
-
-    async fn reopen(&mut self) -> Result<(), ClientError> {
-        let open = || self.client.open_journal(&self.request);
-        self.lines = reopen(&self.client, open).await?;
-        Ok(())
     }
 }

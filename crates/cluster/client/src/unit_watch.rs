@@ -1,23 +1,20 @@
 //! Watches the status of units: pushed by API v2, or polled with API v1.
 
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
 
 use api_types::v2::{UnitStatus, WatchUnits};
-use hyper::{Method, StatusCode};
-use tokio::sync::mpsc::{self, Receiver, Sender};
+use futures_util::{StreamExt, stream};
 
-use crate::json_lines::{Lines, decode_lines};
-use crate::reconnect::reopen;
-use crate::response::error_body;
-use crate::v1_status::unit_statuses;
-use crate::{Client, ClientError};
+use crate::watch::retry;
+use crate::{Client, ClientError, Watch};
+
+/// How many statuses one request reads.
+const MAX_STATUSES: usize = 10_000;
 
 /// The status of some units: first the current one of each, then every change. A status may be
 /// repeated.
 pub struct UnitWatch {
-    units: Vec<String>,
-    statuses: Receiver<Result<UnitStatus, ClientError>>,
+    statuses: Watch<UnitStatus>,
     is_polled: bool,
 }
 
@@ -27,19 +24,17 @@ impl UnitWatch {
     /// # Errors
     /// If the first request fails.
     pub async fn open(client: Client, units: Vec<String>) -> Result<Self, ClientError> {
-        let source = Source::open(&client, &units).await?;
-        let is_polled = matches!(source, Source::Polled(_));
-        let (sender, statuses) = mpsc::channel(64);
-        let reader = Reader {
-            client,
-            units: units.clone(),
-            sender,
-        };
-        tokio::spawn(reader.run(source));
+        let body = WatchUnits { units };
+        let request = client.post("/watch").worded(client.wording).json(&body);
+        let pushed = client
+            .unless_fleet_1_0(Watch::open(&client, request))
+            .await?;
         Ok(UnitWatch {
-            units,
-            statuses,
-            is_polled,
+            is_polled: pushed.is_none(),
+            statuses: match pushed {
+                Some(statuses) => statuses,
+                None => poll(client, body.units).await?,
+            },
         })
     }
 
@@ -48,47 +43,23 @@ impl UnitWatch {
         self.is_polled
     }
 
-    /// Waits for the first status of every unit. Returns them in the order of the units.
-    ///
-    /// # Errors
-    /// If the connection is lost and cannot be restored.
-    async fn initial(&mut self) -> Result<Vec<UnitStatus>, ClientError> {
-        let distinct: HashSet<&String> = self.units.iter().collect();
-        let expected = distinct.len();
-        let mut latest = HashMap::new();
-        while latest.len() < expected {
-            let status = self.next().await?;
-            latest.insert(status.name.clone(), status);
-        }
-        let in_order = self.units.iter().filter_map(|unit| latest.get(unit));
-        Ok(in_order.cloned().collect())
-    }
-
     /// Waits for the next status. Cancel-safe: dropping the future loses no status.
     ///
     /// # Errors
     /// If the connection is lost and cannot be restored.
     pub async fn next(&mut self) -> Result<UnitStatus, ClientError> {
-        let received = self.statuses.recv().await;
-        received.unwrap_or(Err(ClientError::WatchClosed))
+        let status = self.statuses.next_item().await?;
+        status.ok_or(ClientError::WatchClosed)
     }
 }
 
-/// Where the reader gets statuses from.
-enum Source {
-    /// A stream of API v2.
-    Stream(Lines),
-    /// The result of one poll of API v1.
-    Polled(Vec<UnitStatus>),
-}
-
-impl Source {
-    async fn open(client: &Client, units: &[String]) -> Result<Source, ClientError> {
-        match client.open_unit_stream(units).await? {
-            Some(lines) => Ok(Source::Stream(lines)),
-            None => Ok(Source::Polled(unit_statuses(client, units).await?)),
-        }
-    }
+async fn poll(client: Client, units: Vec<String>) -> Result<Watch<UnitStatus>, ClientError> {
+    let first = client.statuses_with_v1(&units).await?;
+    let later = stream::unfold((client, units), |(client, units)| async move {
+        let statuses = retry(&client, || client.statuses_with_v1(&units)).await;
+        Some((statuses, (client, units)))
+    });
+    Ok(Watch::new(stream::iter([Ok(first)]).chain(later)))
 }
 
 impl Client {
@@ -100,78 +71,25 @@ impl Client {
         &self,
         units: Vec<String>,
     ) -> Result<(Vec<UnitStatus>, UnitWatch), ClientError> {
-        let mut watch = UnitWatch::open(self.clone(), units).await?;
-        Ok((watch.initial().await?, watch))
+        let mut watch = UnitWatch::open(self.clone(), units.clone()).await?;
+        let (expected, mut latest) = (units.iter().collect::<HashSet<_>>().len(), HashMap::new());
+        while latest.len() < expected {
+            let status = watch.next().await?;
+            latest.insert(status.name.clone(), status);
+        }
+        let in_order = units.iter().filter_map(|unit| latest.get(unit));
+        Ok((in_order.cloned().collect(), watch))
     }
 
-    /// Opens a stream with the status of units. `None` if the server does not have API v2.
-    async fn open_unit_stream(&self, units: &[String]) -> Result<Option<Lines>, ClientError> {
-        if self.is_v1_only() {
-            return Ok(None);
+    /// Returns the present status of any number of units, in their order.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn statuses_of(&self, units: &[String]) -> Result<Vec<UnitStatus>, ClientError> {
+        let mut statuses = Vec::with_capacity(units.len());
+        for batch in units.chunks(MAX_STATUSES) {
+            statuses.extend(self.watch_units(batch.to_vec()).await?.0);
         }
-        let request = WatchUnits {
-            units: units.to_vec(),
-        };
-        let body = serde_json::to_vec(&request).ok();
-        let response = self
-            .http
-            .open_stream(Method::POST, "/fleet/v2/watch", body, Duration::ZERO)
-            .await?;
-        match response.status() {
-            StatusCode::OK => Ok(Some(Lines::new(response.into_body()))),
-            StatusCode::NOT_FOUND => {
-                self.set_v1_only();
-                Ok(None)
-            }
-            status => Err(self.response_error(status, &error_body(response).await)),
-        }
-    }
-}
-
-/// The task that feeds a [`UnitWatch`]. It ends when the watch is dropped.
-struct Reader {
-    client: Client,
-    units: Vec<String>,
-    sender: Sender<Result<UnitStatus, ClientError>>,
-}
-
-impl Reader {
-    async fn run(self, mut source: Source) {
-        loop {
-            match source {
-                Source::Stream(lines) => self.forward_stream(lines).await,
-                Source::Polled(statuses) => self.forward(statuses).await,
-            }
-            let reopened = tokio::select! {
-                reopened = self.reopen() => reopened,
-                () = self.sender.closed() => return,
-            };
-            source = match reopened {
-                Ok(source) => source,
-                Err(error) => return drop(self.sender.send(Err(error)).await),
-            };
-        }
-    }
-
-    /// Forwards a stream until it ends or breaks, or the watch is dropped.
-    async fn forward_stream(&self, mut lines: Lines) {
-        while !self.sender.is_closed()
-            && let Ok(text) = lines.receive().await
-        {
-            self.forward(decode_lines(&text)).await;
-        }
-    }
-
-    async fn forward(&self, statuses: Vec<UnitStatus>) {
-        for status in statuses {
-            if self.sender.send(Ok(status)).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Opens the source again; with API v1 this is the next poll.
-    async fn reopen(&self) -> Result<Source, ClientError> {
-        reopen(&self.client, || Source::open(&self.client, &self.units)).await
+        Ok(statuses)
     }
 }

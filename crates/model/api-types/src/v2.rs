@@ -3,6 +3,7 @@
 //! `docs/reference/api.md` describes the requests.
 
 mod ca_replacement;
+mod capabilities;
 mod check;
 mod cluster;
 mod content;
@@ -38,6 +39,7 @@ mod volume_candidates;
 pub use ca_replacement::{
     CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
 };
+pub use capabilities::{Capabilities, Unsupported};
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     BackupSummary, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound,

@@ -23,12 +23,18 @@ const OUT_OF_SPACE: &str = "the cluster's store is full and takes no changes. If
 pub(super) struct ApiError {
     pub(super) status: StatusCode,
     pub(super) message: String,
+    /// Whether this is [`ApiError::not_connected`].
+    is_not_connected: bool,
 }
 
 impl ApiError {
     pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
         let message = message.to_string();
-        ApiError { status, message }
+        ApiError {
+            status,
+            message,
+            is_not_connected: false,
+        }
     }
 
     pub(super) fn bad_request(message: impl Display) -> Self {
@@ -83,7 +89,10 @@ impl ApiError {
 
     /// The registry does not answer, or this machine is not a member of the cluster yet.
     pub(super) fn not_connected() -> Self {
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, STORE_UNAVAILABLE)
+        ApiError {
+            is_not_connected: true,
+            ..ApiError::new(StatusCode::SERVICE_UNAVAILABLE, STORE_UNAVAILABLE)
+        }
     }
 
     /// A 500 without a message, as in fleet 1.0. The cause must be logged.
@@ -134,14 +143,13 @@ pub(super) fn naming_etcd(response: Response) -> Response {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let is_not_connected = self.message == STORE_UNAVAILABLE;
         let error = ErrorDetail {
             code: self.status.as_u16(),
             message: self.message,
         };
         let mut response = json::response(&ErrorBody { error });
         *response.status_mut() = self.status;
-        if is_not_connected {
+        if self.is_not_connected {
             response.extensions_mut().insert(NotConnected);
         }
         response

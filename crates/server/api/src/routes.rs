@@ -198,6 +198,8 @@ fn v2() -> Vec<Route> {
         /// cancels an operation; a step that has begun continues
         DELETE "/operations/{name}" Operator => v2::operations::cancel;
 
+        /// the latest `protocol` of this daemon, the `clusterProtocol` that all machines support, and the machine to upgrade first
+        GET "/capabilities" Viewer => crate::releases::get;
         /// all machines with their hostnames, versions, architectures, cordons and instability, also members that are off
         GET "/machines" Viewer => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there

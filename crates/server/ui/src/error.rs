@@ -39,7 +39,7 @@ impl Error {
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         match error {
-            ClientError::Api { code, message } | ClientError::ApiV1 { code, message } => {
+            ClientError::Api { code, message } => {
                 let status = StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_GATEWAY);
                 Error::new(status, message)
             }

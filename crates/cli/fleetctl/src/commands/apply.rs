@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use api_types::v2::{ApplyRequest, Plan};
+use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::Client;
 use local_units::check::check;
@@ -14,13 +14,13 @@ use local_units::source_files::read_source_files;
 use local_units::variables::{UsedVariables, VariableOptions, remembered_variables};
 use model::deployment::BackupPolicy;
 use model::limits;
-use model::requirements::VOLUME_BACKUP;
 use terminal::{output, warnings};
 use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
 use crate::args::Blocking;
-use crate::{deployment, namespace, volumes};
+use crate::submission::Submission;
+use crate::{deployment, namespace};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
@@ -134,7 +134,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         keep_credentials: options.keep_credentials,
         atomic: options.atomic,
         canary: options.canary,
-        backups: None,
+        backups: Some(if options.no_backup {
+            BackupPolicy::Skip
+        } else {
+            BackupPolicy::Require
+        }),
         default_name: options.set.is_none(),
         message: options.message.clone().unwrap_or_default(),
         commit: deployment::commit(path),
@@ -209,50 +213,24 @@ async fn check_variables(
 async fn send(
     client: &Client,
     set: &str,
-    mut request: ApplyRequest,
+    request: ApplyRequest,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
+    let submission = Submission::new(client, request).await?;
     if options.dry_run {
-        let plan = deployment::preview(client, set, &request).await?;
+        let plan = submission.preview(set).await?;
         return deployment::report_dry_run(client, &plan).await;
     }
     if warnings::policy().strict {
         // a server before 1.4.0 does not refuse for its warnings
-        let plan = deployment::preview(client, set, &request).await;
+        let plan = submission.preview(set).await;
         if let Err(error) = plan.and_then(|plan| Ok(warnings::check(&plan.warnings)?)) {
             let _ = client.note_refusal(set).await;
             return Err(error);
         }
     }
-    let mut texts = request.files.iter().flat_map(|it| &it.text);
-    if texts.any(|it| it.contains(VOLUME_BACKUP)) {
-        let plan = deployment::preview(client, set, &request).await?;
-        request.backups = arrange_backups(client, &plan, options).await?;
-    }
-    let succeeded = deployment::apply(client, set, &request, &options.blocking).await?;
+    let succeeded = submission.apply(set, &options.blocking).await?;
     Ok(exit_code(succeeded))
-}
-
-/// Returns what to ask of a cluster that makes the backups itself. Makes them for an earlier release.
-async fn arrange_backups(
-    client: &Client,
-    plan: &Plan,
-    options: &Options,
-) -> anyhow::Result<Option<BackupPolicy>> {
-    if !plan.deployment.steps.is_empty() {
-        return Ok(Some(if options.no_backup {
-            BackupPolicy::Skip
-        } else {
-            BackupPolicy::Require
-        }));
-    }
-    for unit in plan.backups.iter().filter(|_| !options.no_backup) {
-        let saved = volumes::back_up(client, unit).await;
-        output::eprint(
-            &saved.context("Nothing was changed; --no-backup deploys without a backup")?,
-        );
-    }
-    Ok(None)
 }
 
 fn not_applied(directory: &Path) -> anyhow::Error {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
-use api_types::v2::{ApplyRequest, DirectoryFile};
+use api_types::v2::{ApplyRequest, DirectoryFile, Plan};
 use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
@@ -22,7 +22,8 @@ use unit_directory::{
 };
 
 use super::exit_code;
-use crate::{deployment, namespace};
+use crate::namespace;
+use crate::submission::Submission;
 
 /// Find mistakes in unit files, and change nothing
 #[derive(Debug, Args)]
@@ -118,7 +119,7 @@ async fn is_accepted(
         take_over: set.is_none(),
         ..ApplyRequest::default()
     };
-    let plan = deployment::preview(client, set.unwrap_or(ANY_SET), &request).await;
+    let plan = preview(client, set.unwrap_or(ANY_SET), &request).await;
     match plan.map_err(anyhow::Error::downcast::<Refusal>) {
         Ok(plan) => plan.warnings.iter().for_each(warnings::warn),
         Err(Ok(Refusal(reasons))) => {
@@ -140,6 +141,11 @@ async fn is_accepted(
         ),
     }
     true
+}
+
+async fn preview(client: &Client, set: &str, request: &ApplyRequest) -> anyhow::Result<Plan> {
+    let submission = Submission::new(client, request.clone()).await?;
+    submission.preview(set).await
 }
 
 /// The credentials that units name, and that neither their directory nor the cluster has.
@@ -170,7 +176,7 @@ async fn set_to_prune(
         .map(|unit| unit.set)
         .filter(|it| given.is_none_or(|given| given == it));
     for set in BTreeSet::from_iter(sets) {
-        if deployment::preview(client, &set, &request).await.is_ok() {
+        if preview(client, &set, &request).await.is_ok() {
             return Some(set);
         }
     }

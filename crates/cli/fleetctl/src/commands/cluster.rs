@@ -20,8 +20,7 @@ use clap::{Args, Subcommand};
 use terminal::output;
 
 use crate::USAGE_ERROR;
-use crate::args::GlobalOptions;
-use crate::cli::Cli;
+use crate::args::{GlobalOptions, help};
 use crate::connect::{connect, connect_to_this_machine};
 
 /// Create a cluster; manage its members, users and backups
@@ -57,9 +56,15 @@ Examples:
   fleetctl cluster join 10.0.0.1 TOKEN         on every further machine
   fleetctl cluster status";
 
-pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    global: &GlobalOptions,
+    options: &Options,
+    definition: fn() -> clap::Command,
+) -> anyhow::Result<ExitCode> {
     let Some(command) = &options.command else {
-        print_help();
+        if let Some(cluster) = help::shortened(definition()).find_subcommand_mut("cluster") {
+            output::print(&cluster.render_help().to_string());
+        }
         return Ok(ExitCode::SUCCESS);
     };
     if let ClusterCommand::Join(options) = command
@@ -94,12 +99,5 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Recover(options) => {
             recover::run(&connect_to_this_machine(global)?, options).await
         }
-    }
-}
-
-fn print_help() {
-    let mut definition = Cli::definition();
-    if let Some(cluster) = definition.find_subcommand_mut("cluster") {
-        output::print(&cluster.render_help().to_string());
     }
 }

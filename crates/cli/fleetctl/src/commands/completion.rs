@@ -6,8 +6,6 @@ use clap::Args;
 use clap_complete::Shell;
 use terminal::output;
 
-use crate::cli::Cli;
-
 /// Print shell completions
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -57,9 +55,9 @@ _fleetctl_units() {
 complete -F _fleetctl_units -o nosort -o bashdefault -o default fleetctl
 "#;
 
-pub(crate) fn run(shell: Shell) -> ExitCode {
+pub(crate) fn run(shell: Shell, mut definition: clap::Command) -> ExitCode {
     let mut script = Vec::new();
-    let mut definition = Cli::plain_definition();
+
     clap_complete::generate(shell, &mut definition, "fleetctl", &mut script);
     if shell == Shell::Bash {
         script.extend_from_slice(UNITS_IN_BASH.as_bytes());

@@ -106,7 +106,7 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
         }
     );
     let change = client
-        .set_credential(name, value, "", false)
+        .set_credential(name, &value, false)
         .await
         .with_context(|| format!("Unable to set {name}"))?;
     output::print(&if change.changed {
@@ -130,7 +130,7 @@ async fn erases_value(client: &Client, name: &str, value: &[u8]) -> anyhow::Resu
     if !existing.iter().any(|it| it.name == name && it.size > 0) {
         return Ok(false);
     }
-    let compared = client.set_credential(name, value.to_vec(), "", true).await;
+    let compared = client.set_credential(name, value, true).await;
     Ok(compared.with_context(failed)?.changed)
 }
 

@@ -15,7 +15,7 @@ use unitfile::UnitName;
 use super::stop_unload::Options;
 use super::{exit_code, unit_arguments};
 use crate::args::Blocking;
-use crate::deployment;
+use crate::submission::Submission;
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
 use crate::unit_changes::destroy_units;
 
@@ -82,7 +82,8 @@ async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow:
         message: "destroy".to_owned(),
         ..ApplyRequest::default()
     };
-    let succeeded = deployment::apply(client, set, &nothing, blocking).await?;
+    let submission = Submission::new(client, nothing).await?;
+    let succeeded = submission.apply(set, blocking).await?;
     if succeeded && !blocking.no_block {
         client.delete_set(set).await.with_context(failed)?;
         output::print(&format!("Set {set} destroyed"));

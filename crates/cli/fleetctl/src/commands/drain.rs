@@ -16,7 +16,6 @@ use super::cordon::Reason;
 use super::exit_code;
 use crate::USAGE_ERROR;
 use crate::args::values;
-use crate::earlier_release::machine_before;
 use crate::earlier_release::operations::cordon_for_deadline;
 use crate::handover::still_running_note;
 use crate::machine_selection::{MachineArguments, report_failure, select};
@@ -69,8 +68,8 @@ const NOTABLE_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     if options.no_block && options.deadline.is_some() {
-        let earlier = machine_before(client, (1, 3)).await;
-        if earlier.context("Unable to drain")?.is_some() {
+        let capabilities = client.capabilities().await.context("Unable to drain")?;
+        if !capabilities.has(model::protocol::OPERATIONS) {
             output::eprint(
                 "Error: --deadline needs the command to keep running until all machines run fleetd \
                  1.3.0; drop --no-block",

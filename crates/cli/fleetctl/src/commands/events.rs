@@ -98,7 +98,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let query = query(options, &machines);
     if options.follow {
-        let mut stream = client.follow_events(&query).await.context(failed)?;
+        let mut stream = client.follow_events(query).await.context(failed)?;
         while printer.print(&stream.next().await.context(failed)?) {}
         return Ok(ExitCode::SUCCESS);
     }

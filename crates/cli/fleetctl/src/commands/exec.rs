@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow};
 use api_types::v2::exec::{Frame, MAX_FRAME_BYTES, Start};
 use clap::Args;
-use client::{Client, ClientError, CommandInput, RunningCommand};
+use client::{Client, CommandInput, RunningCommand};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::machines;
@@ -57,15 +57,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let has_terminal = terminal.is_some();
     let command = options.command.clone();
     let context = || format!("Error running a command in {unit}");
-    let mut command = match client
+    let started = client
         .exec(&unit, &machine, Start { command, terminal })
-        .await
+        .await;
+    if started.as_ref().is_err_and(|it| it.code() == Some(404))
+        && client.unit(&unit).await?.is_none()
     {
-        Err(ClientError::Api { code: 404, message }) if message == "unit does not exist" => {
-            return Err(unit_not_found(client, &unit).await);
-        }
-        started => started.with_context(context)?,
-    };
+        return Err(unit_not_found(client, &unit).await);
+    }
+    let mut command = started.with_context(context)?;
     let input = command.input();
     let terminal = has_terminal.then(|| RawTerminal::new(input.clone()));
     let _terminal = terminal

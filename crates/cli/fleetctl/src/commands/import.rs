@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use api_types::v1;
+use api_types::v2::PutUnits;
 use api_types::warning::WarningKind;
 use clap::{Args, ValueEnum};
-use client::{Client, put_error};
+use client::Client;
 use local_units::files::LocalTrees;
 use model::DesiredState;
 use terminal::{output, table, warnings};
@@ -198,11 +198,14 @@ fn format_plan(planned: &[PlannedImport]) -> String {
 
 /// Sends the changes and reports refused ones. Returns their number.
 async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<usize> {
-    let requests: Vec<v1::Unit> = planned.iter().filter_map(PlannedImport::request).collect();
-    let response = client.put_units(&requests).await;
+    let request = PutUnits {
+        units: planned.iter().filter_map(PlannedImport::request).collect(),
+        ..PutUnits::default()
+    };
+    let response = client.put_units(&request).await;
     let mut refused = 0;
     for result in response.context("Error importing units")? {
-        if let Some(error) = put_error(&result) {
+        if let Some(error) = client.put_error(&result) {
             output::eprint(&format!("Error importing unit {}: {error}", result.name));
             refused += 1;
         }

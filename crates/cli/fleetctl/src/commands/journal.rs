@@ -8,13 +8,13 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use api_types::v2::JournalRequest;
 use clap::Args;
-use client::{Client, ClientError, JournalItem, JournalStream};
+use client::{Client, JournalItem, Watch};
+use model::protocol::JOURNAL_FILTERS;
 use terminal::{format, output};
 use unitfile::UnitName;
 
 use crate::args::{PointInTime, SshPort, values};
 use crate::connect::Connection;
-use crate::earlier_release::machine_before;
 use crate::journal_format::JournalMode;
 use crate::machines;
 use crate::similar_units::unit_not_found;
@@ -94,18 +94,15 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
     let (machine_ids, has_filter) = (request.machines.clone(), request.has_filter());
     let mut stream = match client.journal(request).await {
         Ok(stream) => stream,
-        Err(ClientError::NoApiV2 | ClientError::Api { code: 501, .. }) => {
+        Err(error) if error.is_unsupported() => {
             return over_ssh::run(cluster, options, &names, &machine_ids).await;
         }
         Err(error) => return Err(error).context("Unable to read the journal"),
     };
     // a server of an earlier release has ignored the filter
-    if has_filter && let Some(machine) = machine_before(client, (1, 3)).await? {
-        bail!(
-            "Unable to read the journal: --grep and --priority need fleetd 1.3.0, and machine {} runs {}",
-            format::machine_id(&machine.machine_id, false),
-            machine.version
-        );
+    if has_filter {
+        let capabilities = client.capabilities().await?;
+        capabilities.require(JOURNAL_FILTERS, "--grep or --priority")?;
     }
     let stopped_unit = stopped_unit.filter(|_| !has_filter);
     let mut printer = Printer::new(options, last_lines(options), several_units);
@@ -172,13 +169,13 @@ fn last_lines(options: &Options) -> Option<u64> {
 
 /// Prints a journal until it ends or stdout is closed. Returns whether every machine answered.
 async fn print(
-    stream: &mut JournalStream,
+    stream: &mut Watch<JournalItem>,
     printer: &mut Printer,
     stopped_unit: Option<&str>,
 ) -> anyhow::Result<bool> {
     let mut is_complete = true;
     let failed = "Unable to read the journal";
-    while let Some(item) = stream.next().await.context(failed)? {
+    while let Some(item) = stream.next_item().await.context(failed)? {
         let is_open = match item {
             JournalItem::Entry(line) => printer.add(line),
             JournalItem::Missing { machine_id, error } => {

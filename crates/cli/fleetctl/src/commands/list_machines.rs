@@ -10,10 +10,10 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use api_types::v1::Machine;
+use api_types::v1::{ETCD_UNAVAILABLE, Machine};
 use api_types::v2::{Cordon, Instability, LostMachine};
 use clap::Args;
-use client::{Client, ClientError};
+use client::{Client, ClientError, Wording};
 use model::escape;
 use model::format_time_span;
 use terminal::format::{machine_id, or_dash, short_id, unit_count};
@@ -238,19 +238,12 @@ fn metadata(pairs: &BTreeMap<String, String>) -> String {
 
 /// The error message of fleet 1.0, unless the server cannot be reached.
 fn explain_failure(error: ClientError) -> anyhow::Error {
-    // with these, etcd is not the cause
-    if error.remedy().is_some()
-        || matches!(
-            error,
-            ClientError::Api {
-                code: 401 | 403,
-                ..
-            }
-        )
-    {
-        return error.into();
-    }
-    let causes = output::error_chain(&error.in_v1_format());
+    let causes = match error.code() {
+        Some(503) => Wording::Fleet.error(503, ETCD_UNAVAILABLE, "").to_string(),
+        // with these, etcd is not the cause
+        code if error.remedy().is_some() || matches!(code, Some(401 | 403)) => return error.into(),
+        _ => output::error_chain(&error),
+    };
     anyhow::anyhow!(
         "Error retrieving list of active machines from fleet API ({causes})\n\
          Possible issues:\n  \

@@ -103,19 +103,19 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
     }
     // machines that have skipped the unit, or on which it has failed, get another attempt
     if goal == Goal::Started && (unit.status.skipped || unit.status.waits_for_machine()) {
-        return Some(UnitChange::start_again(unit.status, unit.global));
+        return Some(UnitChange::start_again(unit.status));
     }
     if goal.is_state_of(&unit.status) {
         if goal == Goal::Started && is_down(&unit.status) {
-            return Some(UnitChange::start_again(unit.status, unit.global));
+            return Some(UnitChange::start_again(unit.status));
         }
         if goal == Goal::Started && unit.status.states.iter().any(awaits_result) {
-            return Some(UnitChange::awaited(unit.status, unit.global));
+            return Some(UnitChange::awaited(unit.status));
         }
         mention_finished(&unit.status);
         return None;
     }
-    Some(UnitChange::set_state(unit.status, unit.global))
+    Some(UnitChange::set_state(unit.status))
 }
 
 /// Whether a machine does not run the launched unit, which has not finished either.

@@ -6,8 +6,6 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 
-use crate::cli::Cli;
-
 /// Write manual pages to a directory
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -16,10 +14,10 @@ pub(crate) struct Options {
     pub(super) directory: PathBuf,
 }
 
-pub(crate) fn run(directory: &Path) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(directory: &Path, definition: clap::Command) -> anyhow::Result<ExitCode> {
     let failed = || format!("cannot write manual pages to {}", directory.display());
     std::fs::create_dir_all(directory).with_context(failed)?;
-    let definition = Cli::plain_definition().disable_help_subcommand(true);
+    let definition = definition.disable_help_subcommand(true);
     clap_mangen::generate_to(definition, directory).with_context(failed)?;
     Ok(ExitCode::SUCCESS)
 }

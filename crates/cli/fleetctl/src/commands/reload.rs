@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use client::Client;
 use model::Verb;
@@ -41,7 +41,5 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         bail!("Unable to reload unit {template}: a template does not run");
     }
     let failed = give_order(client, Verb::Reload, names, &options.blocking).await?;
-    Ok(exit_code(
-        failed.context("Unable to reload units")?.is_empty(),
-    ))
+    Ok(exit_code(failed.is_empty()))
 }

@@ -10,7 +10,6 @@ use terminal::output;
 
 use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
 use crate::args::Blocking;
-use crate::earlier_release::restart::restart_all;
 use crate::orders::give_order;
 use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
 use crate::similar_units::{unit_not_found, with_similar_units};
@@ -57,11 +56,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let sent = send_changes(client, Goal::Submitted, &submissions).await?;
     existing.retain(may_restart);
     let names = existing.iter().map(|unit| unit.name.to_string()).collect();
-    let restarted = match give_order(client, Verb::Restart, names, &options.blocking).await? {
-        Ok(failed) => failed.is_empty(),
-        Err(_) => restart_all(client, &options.blocking, &existing).await?,
-    };
-    Ok(exit_code(restarted && sent.refused.is_empty()))
+    let failed = give_order(client, Verb::Restart, names, &options.blocking).await?;
+    Ok(exit_code(failed.is_empty() && sent.refused.is_empty()))
 }
 
 /// Scripts get the message of fleet 1.0, which would have submitted an unknown unit.

@@ -146,12 +146,12 @@ async fn show_on(
 ) -> anyhow::Result<u8> {
     let Connection { client, ssh } = cluster;
     // colors of systemctl could not be told from those in the texts of users
-    match client.unit_report(unit, &machine.id, false).await {
+    match client.unit_report(unit, &machine.id).await {
         Ok(report) => {
             print(&report);
             Ok(report.exit_code)
         }
-        Err(ClientError::NoApiV2 | ClientError::Api { code: 501, .. }) => {
+        Err(error) if error.is_unsupported() => {
             let command_line = ["systemctl", "status", "-l", "--", unit];
             let (port, terminal) = (options.port.ssh_port, remote::has_terminal());
             remote::run(ssh, machine, port, &command_line, terminal).await

@@ -1,7 +1,6 @@
 //! `fleetctl stop UNIT...` and `fleetctl unload UNIT...`: stop units, and take them off their
 //! machines.
 
-use std::collections::HashSet;
 use std::process::ExitCode;
 
 use api_types::v2::UnitStatus;
@@ -81,7 +80,8 @@ pub(crate) async fn run(
     let changes = Vec::from_iter(others.into_iter().filter_map(|unit| change(goal, unit)));
     // a socket that is stopped, too, must not start its service again
     let mut failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
-    failed.extend(stop_activated(client, &activated, &options.blocking).await?);
+    let names = activated.iter().map(|unit| unit.name.clone()).collect();
+    failed.extend(give_order(client, Verb::Stop, names, &options.blocking).await?);
     let done: Vec<&str> = changes
         .iter()
         .map(|change| &change.before)
@@ -98,24 +98,6 @@ fn runs_while_loaded(unit: &UnitStatus) -> bool {
     let is_loaded = unit.desired_state == DesiredState::Loaded;
     let mut states = unit.states.iter();
     is_activated(unit) || unit.global && is_loaded && states.any(|it| it.active_state().is_up())
-}
-
-/// Stops units that a socket, timer or path unit has started. Returns those that failed.
-async fn stop_activated(
-    client: &Client,
-    units: &[UnitStatus],
-    blocking: &Blocking,
-) -> anyhow::Result<HashSet<String>> {
-    let names = Vec::from_iter(units.iter().map(|unit| unit.name.clone()));
-    if let Ok(failed) = give_order(client, Verb::Stop, names.clone(), blocking).await? {
-        return Ok(failed);
-    }
-    for unit in units.iter().filter(|unit| is_activated(unit)) {
-        crate::earlier_release::restart::launch(client, unit).await?;
-    }
-    let (units, watch) = client.watch_units(names).await?;
-    let changes = Vec::from_iter(units.into_iter().filter_map(|it| change(Goal::Stopped, it)));
-    apply_changes(client, Goal::Stopped, &changes, blocking, watch).await
 }
 
 /// The status of the units that the cluster has, and a watch on them. `None` if it has none.
@@ -187,8 +169,8 @@ fn change(goal: Goal, status: UnitStatus) -> Option<UnitChange> {
     if goal == Goal::Stopped && status.desired_state == DesiredState::Inactive {
         return None;
     }
-    let is_global = status.global;
-    (!goal.is_state_of(&status)).then(|| UnitChange::set_state(status, is_global))
+
+    (!goal.is_state_of(&status)).then(|| UnitChange::set_state(status))
 }
 
 fn print_success(goal: Goal, units: &[&str], all: bool) {

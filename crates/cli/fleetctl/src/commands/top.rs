@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use api_types::v2::{Disk, Figures, Load, MachineLoad, UnitLoad};
 use clap::{Args, ValueEnum};
-use client::{Client, ClientError, MachineNames};
+use client::{Client, MachineNames};
 use model::escape;
 use terminal::color::Color;
 use terminal::format::short_id;
@@ -68,9 +68,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(text) => Some(machines::find_live(client, text).await?.id),
         None => None,
     };
-    let measure = async || match client.load(&units, machine.as_deref()).await {
-        Err(ClientError::NoApiV2) => bail!("top needs fleetd 1.3.0; upgrade this server"),
-        load => load.context("Error retrieving the load"),
+    let measure = async || {
+        let load = client.load(&units, machine.as_deref()).await;
+        load.context("Error retrieving the load")
     };
     // a machine answers with its load since the previous request
     measure().await?;

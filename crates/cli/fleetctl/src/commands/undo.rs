@@ -6,6 +6,7 @@ use anyhow::Context;
 use api_types::v2::{UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
 use client::{Client, ClientError};
+use model::protocol::DATA_STEPS;
 use model::text::shell_word;
 use terminal::{output, warnings};
 use unit_directory::UndoError;
@@ -86,6 +87,11 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         dry_run: options.dry_run,
         with_data: options.with_data,
     };
+    let failed = || format!("Unable to undo {set}");
+    let cluster = client.capabilities().await.with_context(failed)?;
+    if !cluster.has(DATA_STEPS) {
+        earlier_release::sets::check_undo(&request, cluster).with_context(failed)?;
+    }
     if warnings::policy().strict && !options.dry_run {
         // a server before 1.4.0 does not refuse for its warnings
         let dry_run = UndoRequest {
@@ -96,14 +102,7 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
             warnings::check(&plan.warnings)?;
         }
     }
-    let plan = client.undo_set(set, &request).await;
-    if plan
-        .as_ref()
-        .is_err_and(|it| it.to_string().contains("unknown field `withData`"))
-    {
-        anyhow::bail!("Unable to undo {set}: --with-data needs fleetd 1.4.0 on all machines");
-    }
-    let plan = plan.with_context(|| format!("Unable to undo {set}"))?;
+    let plan = client.undo_set(set, &request).await.with_context(failed)?;
     if let Some(number) = plan
         .deployment
         .returns_to
@@ -132,20 +131,22 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
             dry_run: true,
             ..request.clone()
         };
-        if let Ok(Some(undo)) = client.undo_unit(name.as_str(), &dry_run).await
+        if let Ok(undo) = client.undo_unit(name.as_str(), &dry_run).await
             && !undo.withdrawn
         {
             warnings::check(&undo.warnings)?;
         }
     }
     let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
-        Ok(Some(undo)) => (undo, None),
-        Ok(None) => match earlier_release::undo::plan(client, &name, &request).await? {
-            Err(UndoError::NoSuchUnit) => {
-                return Err(unit_or_set_not_found(client, &argument).await);
+        Ok(undo) => (undo, None),
+        Err(error) if error.is_unsupported() => {
+            match earlier_release::undo::plan(client, &name, &request).await? {
+                Err(UndoError::NoSuchUnit) => {
+                    return Err(unit_or_set_not_found(client, &argument).await);
+                }
+                planned => planned.map(|it| (it.described, Some(it.files)))?,
             }
-            planned => planned.map(|it| (it.described, Some(it.files)))?,
-        },
+        }
         Err(ClientError::Api { code: 404, .. }) => {
             return Err(unit_or_set_not_found(client, &argument).await);
         }

@@ -11,21 +11,13 @@ use terminal::warnings;
 
 use crate::unit_argument::service_of;
 
-/// How many statuses one request reads.
-const MAX_STATUSES: usize = 10_000;
-
 /// Prints a line for each such service. The outcome of the deployment does not depend on it.
 pub(super) async fn warn(client: &Client, deployment: &Deployment) {
     let changed = deployment.units.iter();
     let changed = changed.filter(|unit| unit.action != Action::Keep);
     let versions = BTreeMap::from_iter(changed.map(|unit| (&*unit.name, &*unit.hash)));
     let names = Vec::from_iter(versions.keys().map(ToString::to_string));
-    let mut statuses = Vec::new();
-    for batch in names.chunks(MAX_STATUSES) {
-        if let Ok((read, _)) = client.watch_units(batch.to_vec()).await {
-            statuses.extend(read);
-        }
-    }
+    let statuses = client.statuses_of(&names).await.unwrap_or_default();
     for (service, failed) in by_service(&statuses, &versions) {
         warnings::warn(
             &WarningKind::FailedChecks.says(format!("failed checks of {service}: {failed}")),

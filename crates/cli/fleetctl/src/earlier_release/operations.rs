@@ -7,9 +7,9 @@ use model::{DesiredState, requirements};
 use terminal::output;
 use unitfile::UnitName;
 
-use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
 use crate::args::Blocking;
 use crate::moves::move_and_wait;
+use crate::piecemeal::{Put, make_changes};
 
 /// Starts and removes instances. Returns whether that has succeeded, and `Instances=` of the template.
 pub(crate) async fn scale(
@@ -25,25 +25,18 @@ pub(crate) async fn scale(
     let file = unit
         .and_then(|unit| unit_file(&unit).ok())
         .with_context(|| format!("the cluster has no unit file for {template}"))?;
-    let starts = scaling.start.into_iter().map(|(name, is_new)| PlannedUnit {
+    let starts = Vec::from_iter(scaling.start.into_iter().map(|(name, is_new)| Put {
         name,
-        change: Change::Put(PutChange {
-            file: is_new.then(|| requirements::instance_file(&file)),
-            state: DesiredState::Launched,
-            is_retry: false,
-            in_set: !scaling.set.is_empty(),
-            started_by: None,
-        }),
-    });
-    let removals = scaling.remove.into_iter().map(|name| PlannedUnit {
-        name,
-        change: Change::Remove,
-    });
-    let changes = Vec::from_iter(starts.chain(removals));
-    if changes.is_empty() {
+        file: is_new.then(|| requirements::instance_file(&file)),
+        state: DesiredState::Launched,
+        is_retry: false,
+        set: scaling.set.clone(),
+        started_by: None,
+    }));
+    if starts.is_empty() && scaling.remove.is_empty() {
         output::eprint(&format!("{template} has {count} instances already"));
     }
-    let succeeded = make_changes(client, &scaling.set, &changes, blocking).await?;
+    let succeeded = make_changes(client, &starts, &scaling.remove, blocking).await?;
     Ok((succeeded, requirements::instances(&file)))
 }
 

@@ -42,10 +42,7 @@ async fn history(
         credentials: client.credentials().await?,
         ..ServiceHistory::default()
     };
-    let sets = match client.brief_sets().await {
-        Err(error) if error.lacks_deployments() => Vec::new(),
-        sets => sets?,
-    };
+    let sets = client.brief_sets().await?;
     let own = units.iter().find(|unit| unit.name == name.as_str());
     if let Some(set) = own.and_then(|unit| sets.iter().find(|set| set.name == unit.set)) {
         history.refused = set.refused;

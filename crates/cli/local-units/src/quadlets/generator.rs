@@ -1,7 +1,7 @@
 //! What podman's generator and systemd say about Quadlets.
 
 use api_types::v2::{CheckedFile, FileProblem, QuadletCheckRequest};
-use client::{Client, ClientError};
+use client::Client;
 use quadlet::Quadlet;
 use terminal::output;
 use unit_directory::SourceFile;
@@ -32,7 +32,10 @@ pub(super) async fn problems(client: &Client, files: &[&SourceFile]) -> Vec<File
         let result = match client.check_quadlets(&request).await {
             Ok(result) => result,
             Err(error) => {
-                output::eprint(&format!("Not checked by podman: {}", reason(&error)));
+                output::eprint(&format!(
+                    "Not checked by podman: {}",
+                    output::error_chain(&error)
+                ));
                 break;
             }
         };
@@ -48,14 +51,6 @@ pub(super) async fn problems(client: &Client, files: &[&SourceFile]) -> Vec<File
         }
     }
     problems
-}
-
-pub(super) fn reason(error: &ClientError) -> String {
-    match error {
-        ClientError::NoApiV2 => "the server is too old for Quadlets".to_owned(),
-        ClientError::Api { message, .. } => message.clone(),
-        error => output::error_chain(error),
-    }
 }
 
 /// The generator quotes the name of an option that it does not know.

@@ -4,14 +4,13 @@ use std::io;
 
 use api_types::v2::{CONTENTS_PER_REQUEST, MissingContent};
 use http_body_util::BodyExt;
-use hyper::{Method, StatusCode};
 use model::content::{Content, Digest, Hasher, Part};
 use model::limits::MANIFEST;
 use tokio::time::timeout;
 
-use super::{EXTRA_TIME, Retry, TransferError};
-use crate::Client;
-use crate::response::{check_v2_status, error_body};
+use super::{Retry, TransferError};
+use crate::request::SLOW;
+use crate::{Client, Request};
 
 impl Client {
     /// Returns the bytes of a manifest.
@@ -19,7 +18,10 @@ impl Client {
     /// # Errors
     /// No machine has the manifest, or the request fails.
     pub async fn manifest(&self, digest: Digest) -> Result<Vec<u8>, TransferError> {
-        let (path, mut retry) = (format!("/fleet/v2/contents/{digest}"), Retry::default());
+        let (request, mut retry) = (
+            self.get(&format!("/contents/{digest}")).slow(),
+            Retry::default(),
+        );
         loop {
             let mut bytes = Vec::new();
             let mut add = |part: Part<'_>| {
@@ -27,7 +29,7 @@ impl Client {
                 let size = MANIFEST.check(bytes.len());
                 size.map_err(|_| TransferError::Damaged(digest))
             };
-            match self.receive_parts(&path, None, &mut add).await {
+            match self.receive_parts(&request, &mut add).await {
                 Ok(()) if Digest::of(&bytes) == digest => return Ok(bytes),
                 Ok(()) => retry.after(TransferError::Interrupted).await?,
                 Err(error) => retry.after(error).await?,
@@ -46,7 +48,7 @@ impl Client {
         mut contents: &[Content],
         mut each: impl FnMut(Part<'_>) -> io::Result<()>,
     ) -> Result<(), TransferError> {
-        let path = format!("/fleet/v2/contents/{manifest}/download");
+        let path = format!("/contents/{manifest}/download");
         let (mut offset, mut hasher, mut retry) = (0, Hasher::default(), Retry::default());
         while !contents.is_empty() {
             let page = contents.iter().take(CONTENTS_PER_REQUEST);
@@ -69,8 +71,8 @@ impl Client {
                 retry.made_progress();
                 each(part).map_err(TransferError::Write)
             };
-            let body = serde_json::to_vec(&wanted).ok();
-            match self.receive_parts(&path, body, &mut accept).await {
+            let request = self.post(&path).json(&wanted).slow();
+            match self.receive_parts(&request, &mut accept).await {
                 Ok(()) if contents.len() <= remaining => {}
                 Ok(()) => retry.after(TransferError::Interrupted).await?,
                 Err(error) => retry.after(error).await?,
@@ -79,32 +81,22 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a request, a `POST` if it has a body, and passes the parts of the response to `each`.
+    /// Sends a request, and passes the parts of the response to `each`.
     async fn receive_parts(
         &self,
-        path: &str,
-        body: Option<Vec<u8>>,
+        request: &Request<()>,
         each: &mut impl FnMut(Part<'_>) -> Result<(), TransferError>,
     ) -> Result<(), TransferError> {
-        let method = body.as_ref().map_or(Method::GET, |_| Method::POST);
-        let response = loop {
-            let request = self
-                .http
-                .open_stream(method.clone(), path, body.clone(), EXTRA_TIME);
-            let response = request.await?;
-            // the server has waited for the contents, and is still fetching them
-            if response.status() != StatusCode::GATEWAY_TIMEOUT {
-                break response;
+        let mut body = loop {
+            match request.open(None).await {
+                // the server has waited for the contents, and is still fetching them
+                Err(error) if error.code() == Some(504) => {}
+                body => break body?,
             }
         };
-        let status = response.status();
-        if !status.is_success() {
-            check_v2_status(status, error_body(response).await)?;
-            return Err(TransferError::Interrupted);
-        }
-        let (mut body, mut buffer) = (response.into_body(), Vec::new());
+        let mut buffer = Vec::new();
         loop {
-            match timeout(EXTRA_TIME, body.frame()).await {
+            match timeout(SLOW, body.frame()).await {
                 Ok(Some(Ok(frame))) => {
                     buffer.extend_from_slice(&frame.into_data().unwrap_or_default())
                 }

@@ -6,13 +6,12 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use api_types::v2::{MissingContent, Upload};
-use hyper::Method;
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER};
 use model::limits::REQUEST_BODY;
+use model::protocol::FILES;
 use tokio::time::Instant;
 
-use super::{EXTRA_TIME, Retry, TransferError};
-use crate::response::{check_v2_status, decode};
+use super::{Retry, TransferError};
 use crate::{Client, ClientError};
 
 /// How far an upload has come.
@@ -47,11 +46,9 @@ pub trait ContentSource {
 }
 
 /// Each content is a file of its own.
-struct WholeFiles<PathOf>(PathOf);
-
-impl<PathOf: Fn(&Digest) -> Option<PathBuf>> ContentSource for WholeFiles<PathOf> {
+impl<PathOf: Fn(&Digest) -> Option<PathBuf>> ContentSource for PathOf {
     fn path(&self, content: &Digest) -> Option<PathBuf> {
-        self.0(content)
+        self(content)
     }
 
     fn read(&mut self, content: &Digest, offset: u64, part: &mut [u8]) -> io::Result<()> {
@@ -79,20 +76,6 @@ impl Client {
     /// # Errors
     /// A file cannot be read or has changed, the cluster has no space, or it stays out of reach.
     pub async fn upload_files(
-        &self,
-        manifest: &[u8],
-        path_of: impl Fn(&Digest) -> Option<PathBuf>,
-        progress: impl FnMut(UploadProgress),
-    ) -> Result<(), TransferError> {
-        self.upload_contents(manifest, WholeFiles(path_of), progress)
-            .await
-    }
-
-    /// As [`upload_files`](Self::upload_files), for contents that are not files of their own.
-    ///
-    /// # Errors
-    /// As [`upload_files`](Self::upload_files).
-    pub async fn upload_contents(
         &self,
         manifest: &[u8],
         source: impl ContentSource,
@@ -126,13 +109,8 @@ where
     /// Asks the server what it needs, and does that. Returns whether the upload is complete.
     async fn step(&mut self) -> Result<bool, TransferError> {
         let Content { digest, size } = self.content;
-        let path = format!("/fleet/v2/contents/{digest}?size={size}");
-        let request = self
-            .client
-            .http
-            .request(Method::PUT, &path, None, EXTRA_TIME);
-        let (status, body) = request.await?;
-        let upload = decode(&path, &check_v2_status(status, body)?)?;
+        let request = self.client.put(&format!("/contents/{digest}?size={size}"));
+        let upload = request.since(FILES).slow().await?;
         self.retry.has_begun = true;
         match upload {
             Upload::Complete => return Ok(true),
@@ -175,15 +153,14 @@ where
     }
 
     async fn post(&mut self, body: Vec<u8>, contents: &[Content]) -> Result<(), TransferError> {
-        let path = format!("/fleet/v2/contents/{}/upload", self.content.digest);
+        let path = format!("/contents/{}/upload", self.content.digest);
         let started = Instant::now();
-        let http = &self.client.http;
-        let (status, body) = http.post_bytes(&path, body, EXTRA_TIME).await?;
+        let result = self.client.post::<()>(&path).body(body).slow().await;
         self.batch_bytes = match started.elapsed().as_secs() {
-            0..2 => REQUEST_BODY.max,
+            0..2 if result.is_ok() => REQUEST_BODY.max,
             _ => MAX_PART as usize,
         };
-        let result = check_v2_status(status, body);
+
         if let Err(ClientError::Api { code: 422, .. }) = result {
             // if the files are as they were, the server had a damaged beginning and starts again
             contents.iter().try_for_each(|it| self.verify(*it))?;

@@ -42,14 +42,7 @@ pub(crate) async fn put(
     let digest = parse_digest(&digest)?;
     let size = query.first("size").and_then(|size| size.parse().ok());
     let size = size.ok_or_else(|| ApiError::bad_request("expected size=BYTES of the manifest"))?;
-    let records = api.read_records(&[RecordKind::Machines]).await?;
-    if let Some(machine) = records.machine_without(FILES) {
-        return Err(ApiError::conflict(format!(
-            "machine {} runs fleetd {}, which does not support Files=: upgrade all machines first",
-            machine.id.short(),
-            machine.version
-        )));
-    }
+    api.capabilities().await?.require(FILES, "Files=")?;
     let upload = api.contents()?.upload(Content { digest, size }).await?;
     Ok(json::response(&upload))
 }
@@ -214,7 +207,7 @@ impl From<Error> for ApiError {
             Error::Mismatch(_) | Error::Gap(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Error::TooFewCopies { .. } => StatusCode::CONFLICT,
             Error::Unavailable(_) => StatusCode::NOT_FOUND,
-            Error::NoRecords => StatusCode::SERVICE_UNAVAILABLE,
+            Error::NoRecords => return ApiError::not_connected(),
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         ApiError::new(status, error)

@@ -23,6 +23,7 @@ use super::stream::{LineSource, streaming_response};
 use crate::Api;
 use crate::error::ApiError;
 use crate::journal::{CLIENT_HEADER, Location, MachineJournal, Merge, Source};
+use crate::releases;
 use crate::request::read_json;
 
 /// Size from which on lines are sent without waiting for further ones.
@@ -176,15 +177,8 @@ impl Selection {
         members: Vec<MachineId>,
         request: &JournalRequest,
     ) -> Result<Self, ApiError> {
-        if let Some(machine) = cluster
-            .machine_without(JOURNAL_FILTERS)
-            .filter(|_| request.has_filter())
-        {
-            return Err(ApiError::conflict(format!(
-                "machine {} runs fleetd {}, which cannot filter its journal; upgrade it first",
-                machine.id.short(),
-                machine.version
-            )));
+        if request.has_filter() {
+            releases::require(cluster, JOURNAL_FILTERS, "a filter")?;
         }
         let mut units = BTreeSet::new();
         for pattern in &request.units {

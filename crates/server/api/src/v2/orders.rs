@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use model::protocol::ORDERS;
 use model::{Event, Verb};
-use records::{Precondition, RecordKind, UnitWrite, WriteOutcome};
+use records::{Precondition, UnitWrite, WriteOutcome};
 use unitfile::UnitName;
 
 use super::units::put_result;
@@ -33,14 +33,7 @@ pub(crate) async fn post(
     let verb: Verb = verb.parse().map_err(ApiError::bad_request)?;
     let parsed: Result<Vec<UnitName>, _> = units.iter().map(|it| UnitName::parse(it)).collect();
     let names = parsed.map_err(ApiError::bad_request)?;
-    let machines = api.read_records(&[RecordKind::Machines]).await?;
-    if let Some(machine) = machines.machine_without(ORDERS) {
-        return Err(ApiError::conflict(format!(
-            "not possible before all machines are upgraded: machine {} runs fleetd {}",
-            machine.id.short(),
-            machine.version
-        )));
-    }
+    api.capabilities().await?.require(ORDERS, verb.as_str())?;
     let mut writer = OrderWriter {
         api: &api,
         verb,

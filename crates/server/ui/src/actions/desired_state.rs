@@ -2,7 +2,7 @@
 
 use api_types::v1;
 use api_types::v2::PutUnits;
-use client::{Client, put_error};
+use client::Client;
 use model::DesiredState;
 
 use crate::error::Result;
@@ -18,9 +18,9 @@ pub(super) async fn set_state(client: &Client, name: &str, desired: DesiredState
         start: desired == DesiredState::Launched,
         ..PutUnits::default()
     };
-    let results = client.put_units_with(&request).await?;
+    let results = client.put_units(&request).await?;
     results
         .iter()
-        .find_map(put_error)
+        .find_map(|it| client.put_error(it))
         .map_or(Ok(()), |error| Err(error.into()))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_types::v1;
 use api_types::v2::{MachineUnitState, PutUnits};
 use client::{Client, ClientError, UnitWatch};
-use model::DesiredState;
+use model::{DesiredState, Verb};
 use tokio::time::{sleep, timeout};
 
 use super::desired_state::set_state;
@@ -17,13 +17,19 @@ const STOP_LIMIT: Duration = Duration::from_secs(120);
 const ATTEMPTS: usize = 30;
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// Stops a unit, and starts it again in the background.
-pub(super) async fn stop_and_start(client: &Client, name: String) -> crate::error::Result<()> {
+/// Stops a unit, and for a restart starts it again in the background.
+pub(super) async fn without_order(
+    client: &Client,
+    verb: Verb,
+    name: String,
+) -> crate::error::Result<()> {
     // in tasks of their own: a browser that leaves must not end the restart halfway
     let client = client.clone();
     let stop = tokio::spawn(async move {
         set_state(&client, &name, DesiredState::Loaded).await?;
-        tokio::spawn(start_when_stopped(client, name));
+        if verb == Verb::Restart {
+            tokio::spawn(start_when_stopped(client, name));
+        }
         Ok(())
     });
     stop.await
@@ -44,7 +50,7 @@ async fn start_when_stopped(client: Client, name: String) {
         ..PutUnits::default()
     };
     for _ in 0..ATTEMPTS {
-        match client.put_units_with(&request).await {
+        match client.put_units(&request).await {
             Ok(_) => return,
             Err(error) => tracing::warn!(unit = name, %error, "cannot start unit after its stop"),
         }

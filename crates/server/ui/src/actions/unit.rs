@@ -5,7 +5,7 @@ use api_types::v2::{MachineFit, SimulationRequest, StickyUnit, UnitUndo, UnitUnd
 use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
-use client::{Client, OrdersUnsupported, put_error};
+use client::Client;
 use maud::{Markup, Render, html};
 use model::text::names;
 use model::{DesiredState, Verb};
@@ -216,14 +216,8 @@ pub(crate) async fn perform(
     let (name, path) = (unit.name().to_owned(), unit_path(unit.name()));
     match action {
         Action::Start => set_state(client, &name, DesiredState::Launched).await?,
-        Action::Stop => match order(client, Verb::Stop, &name).await? {
-            Ok(()) => {}
-            Err(_) => set_state(client, &name, DesiredState::Loaded).await?,
-        },
-        Action::Restart => match order(client, Verb::Restart, &name).await? {
-            Ok(()) => {}
-            Err(_) => restart::stop_and_start(client, name).await?,
-        },
+        Action::Stop => order(client, Verb::Stop, name).await?,
+        Action::Restart => order(client, Verb::Restart, name).await?,
         Action::Move => match StickyUnit::describe_data(&unit.explanation.sticky_units) {
             Some(data) if !fields.sticky => {
                 return Err(Error::conflict(format!(
@@ -238,19 +232,18 @@ pub(crate) async fn perform(
     Ok(action.requested(&path))
 }
 
-async fn order(
-    client: &Client,
-    verb: Verb,
-    name: &str,
-) -> Result<std::result::Result<(), OrdersUnsupported>> {
-    let response = client.order(verb, vec![name.to_owned()]).await?;
-    let mut results = response.iter().flat_map(|response| &response.results);
-    match results.find(|result| put_error(result).is_some()) {
-        Some(result) => Err(Error::conflict(format!(
-            "Unable to {verb} {name}: {}.",
-            result.message
+async fn order(client: &Client, verb: Verb, name: String) -> Result<()> {
+    let results = match client.order(verb, vec![name.clone()]).await {
+        Err(error) if error.is_unsupported() => {
+            return restart::without_order(client, verb, name).await;
+        }
+        response => response?.results,
+    };
+    match results.iter().find_map(|it| client.put_error(it)) {
+        Some(error) => Err(Error::conflict(format!(
+            "Unable to {verb} {name}: {error}."
         ))),
-        None => Ok(response.map(drop)),
+        None => Ok(()),
     }
 }
 
@@ -266,11 +259,11 @@ async fn undo(client: &Client, unit: &UnitView, confirmed: Option<&str>) -> Resu
         ..UnitUndoRequest::default()
     };
     let undo = client.undo_unit(unit.name(), &request).await?;
-    let undo = undo.ok_or_else(Error::no_such_page)?;
+
     let refusal = undo
         .units
         .iter()
         .flat_map(|it| &it.result)
-        .find_map(put_error);
+        .find_map(|it| client.put_error(it));
     refusal.map_or(Ok(undo), |error| Err(error.into()))
 }

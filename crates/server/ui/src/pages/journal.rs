@@ -148,7 +148,7 @@ async fn read(
     let mut journal = client
         .journal(selection.request(unit.name(), false))
         .await?;
-    while let Some(item) = journal.next().await? {
+    while let Some(item) = journal.next_item().await? {
         entries.extend(line(&item, &unit.machines));
         if entries.len() as u64 > selection.lines {
             entries.pop_front();
@@ -168,7 +168,7 @@ pub(crate) async fn follow(
     let lines = stream::unfold((journal, machines), |(mut journal, machines)| async move {
         loop {
             // after an error, the browser connects again
-            if let Some(line) = line(&journal.next().await.ok()??, &machines) {
+            if let Some(line) = line(&journal.next_item().await.ok()??, &machines) {
                 let event = sse::Event::default().data(to_text(&line));
                 return Some((Ok::<_, Infallible>(event), (journal, machines)));
             }

@@ -24,7 +24,7 @@ pub(crate) async fn get(
         visit.client.volumes(true),
         MachineIndex::read(&visit.client)
     )?;
-    let mut volumes = listed.unwrap_or_default().volumes;
+    let mut volumes = listed.volumes;
     volumes.sort_by_key(|it| (it.problems.is_empty(), it.state));
     let (shown, pages) = paging::page(&volumes, PAGE_SIZE, parameters.page, "/volumes");
     let body = html! {
@@ -40,8 +40,6 @@ pub(crate) async fn of_unit(visit: &Visit, unit: &str, machines: &MachineIndex) 
         .client
         .volumes(false)
         .await
-        .ok()
-        .flatten()
         .unwrap_or_default()
         .volumes;
     volumes.retain(|it| it.units.iter().any(|it| it == unit));

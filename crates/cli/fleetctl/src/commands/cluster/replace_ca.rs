@@ -61,12 +61,8 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     let request = ReplaceCaRequest {
         certificate_request,
     };
-    let begun = match client.replace_ca(&request).await {
-        Err(ClientError::NoApiV2) => {
-            bail!("Unable to replace the CA: this fleetd is older than 1.2.0; upgrade it first")
-        }
-        begun => begun.context("Unable to replace the CA")?,
-    };
+    let begun = client.replace_ca(&request).await;
+    let begun = begun.context("Unable to replace the CA")?;
     let new_file = match begun.user {
         Some(user) => Some(save_new_file(user, key_pair.key, user_file.as_deref())?),
         // an interrupted command has left it

@@ -129,7 +129,7 @@ async fn restore_files(client: &Client, backup: &mut Backup, path: &Path) -> any
         };
         let bytes = backup.manifest(*manifest)?;
         client
-            .upload_contents(&bytes, Source { backup, path }, show)
+            .upload_files(&bytes, Source { backup, path }, show)
             .await?;
     }
     Ok(())

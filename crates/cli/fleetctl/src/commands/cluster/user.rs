@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use api_types::v2::{Role, User, UserRequest};
 use clap::{Args, Subcommand, ValueEnum};
-use client::{Client, ClientError};
+use client::Client;
 use identity::{KeyPair, UserFile, check_user_name};
 use terminal::{output, table};
 
@@ -189,11 +189,8 @@ async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
 }
 
 async fn sign_in(client: &Client, name: &str, valid_seconds: u64) -> anyhow::Result<()> {
-    let failed = || format!("Unable to create a link for {name}");
-    let link = match client.sign_in_link(name, valid_seconds).await {
-        Err(ClientError::NoApiV2) => bail!("{}: the server needs fleetd 1.3.0", failed()),
-        link => link.with_context(failed)?,
-    };
+    let link = client.sign_in_link(name, valid_seconds).await;
+    let link = link.with_context(|| format!("Unable to create a link for {name}"))?;
     let time = timestamp::format(link.expires, false);
     output::eprint(&format!(
         "This link admits one browser as {name}, until {time}:"

@@ -52,6 +52,17 @@ pub(crate) enum Behavior {
     Error(u16, String),
 }
 
+impl Behavior {
+    /// The `Server` header of the earlier release that the server imitates.
+    fn release(&self) -> Option<&'static str> {
+        match self {
+            Behavior::NoDeployments => Some("fleetd/1.1.0"),
+            Behavior::NoOperations => Some("fleetd/1.2.0"),
+            _ => None,
+        }
+    }
+}
+
 /// The state of a server.
 pub(crate) struct ServerState {
     pub(crate) version: ApiVersion,
@@ -113,6 +124,9 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     let body = body.collect().await.unwrap().to_bytes();
     let behavior = state.behavior.lock().unwrap().clone();
     match &behavior {
+        _ if behavior.release().is_some() && uri == "/fleet/v2/capabilities" => {
+            return error(404, "");
+        }
         Behavior::NoDeployments if uri.starts_with("/fleet/v2/sets") => return error(404, ""),
         Behavior::NoOperations if uri.contains("/units/") && uri.ends_with("/undo") => {
             return error(404, "");
@@ -136,10 +150,15 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     {
         return response;
     }
-    let response = state
+    let mut response = state
         .cluster
         .respond(Request::from_parts(head, body.into()))
         .await;
+    if let Some(release) = behavior.release() {
+        response
+            .headers_mut()
+            .insert("server", release.parse().unwrap());
+    }
     if behavior == Behavior::ShortStreams {
         return response.map(|body| Body::from_stream(body.into_data_stream().take(1)));
     }
@@ -153,7 +172,7 @@ fn prescribed_response(path: &str, body: &[u8], state: &ServerState) -> Option<R
         }
         "journal" => journal(&serde_json::from_slice(body).unwrap(), state),
         "lost-machines" => Json(&*state.lost_machines.lock().unwrap()).into_response(),
-        _ if path.starts_with("events?") => events(path, state),
+        _ if path.starts_with("events") => events(path, state),
         _ => state
             .fixed_responses
             .lock()

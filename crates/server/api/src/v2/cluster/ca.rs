@@ -17,6 +17,7 @@ use records::{AccessList, AuthorityRecord, CaReplacementRecord, NewAuthority, Re
 use super::{read_authority_record, unusable_authority, users};
 use crate::author::Author;
 use crate::error::ApiError;
+use crate::releases;
 use crate::request::read_small_json;
 use crate::{Api, json};
 
@@ -73,14 +74,7 @@ async fn check_releases(api: &Api, list: &AccessList) -> Result<(), ApiError> {
     records
         .machines
         .retain(|id, _| list.members.contains_key(id));
-    match records.machine_without(CA_REPLACEMENT) {
-        None => Ok(()),
-        Some(machine) => Err(ApiError::conflict(format!(
-            "machine {} runs fleetd {}, which cannot change its certificate; upgrade it first",
-            machine.id.short(),
-            machine.version
-        ))),
-    }
+    Ok(releases::require(&records, CA_REPLACEMENT, "a new CA")?)
 }
 
 /// Creates the CA that replaces `old`, and its records.

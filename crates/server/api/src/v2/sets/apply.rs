@@ -22,6 +22,7 @@ use unitfile::UnitOption;
 
 use crate::author::Author;
 use crate::error::ApiError;
+use crate::releases;
 use crate::request::{read_json, read_up_to};
 use crate::rules::{ChangedUnit, UnitChange, check_addresses};
 use crate::strict::Strictness;
@@ -178,13 +179,8 @@ impl Submission {
     }
 
     async fn plan(&self, api: &Api, cluster: Cluster) -> Result<Planned, ApiError> {
-        if matches!(&self.source, Source::Directory(request) if request.canary)
-            && let Some(machine) = cluster.machine_without(CANARIES)
-        {
-            let (id, version) = (machine.id.short(), &machine.version);
-            return Err(ApiError::conflict(format!(
-                "--canary needs fleetd 1.3.0 on all machines: machine {id} runs {version}; upgrade it first"
-            )));
+        if matches!(&self.source, Source::Directory(request) if request.canary) {
+            releases::require(&cluster, CANARIES, "--canary")?;
         }
         let cluster = Arc::new(cluster);
         let mut credentials = KnownCredentials::new(api.latest_credentials().await?);
@@ -262,16 +258,7 @@ impl Submission {
 
 /// Refuses a deployment while a machine of an earlier release may become the leader.
 fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
-    let Some(machine) = cluster.machine_without(DEPLOYMENTS) else {
-        return Ok(());
-    };
-    let message = format!(
-        "the cluster takes no deployments before all machines are upgraded: machine {} runs \
-         fleetd {}",
-        machine.id.short(),
-        machine.version
-    );
-    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message))
+    releases::require(cluster, DEPLOYMENTS, "deployments").map_err(releases::left_to_client)
 }
 
 /// Refuses new versions whose files are not on enough machines.

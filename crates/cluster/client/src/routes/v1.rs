@@ -1,12 +1,11 @@
 //! Requests of API v1, which every server supports.
 
 use api_types::v1;
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use serde::de::DeserializeOwned;
 
 use crate::client::percent_encode;
-use crate::response::decode;
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Request};
 
 /// Number of items to request per page. Servers of fleet 1.0 ignore it.
 const PAGE_SIZE: usize = 1000;
@@ -54,11 +53,7 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn unit(&self, name: &str) -> Result<Option<v1::Unit>, ClientError> {
-        let path = unit_path(name);
-        match self.request(Method::GET, &path, None).await? {
-            (StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, body) => decode(&path, &self.check_status(status, body)?).map(Some),
-        }
+        self.unit_request(Method::GET, name).if_found().await
     }
 
     /// Deletes a unit. Returns whether it existed.
@@ -66,36 +61,33 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn delete_unit(&self, name: &str) -> Result<bool, ClientError> {
-        let path = unit_path(name);
-        match self.request(Method::DELETE, &path, None).await? {
-            (StatusCode::NOT_FOUND, _) => Ok(false),
-            (status, body) => self.check_status(status, body).map(|_| true),
-        }
+        let request: Request<()> = self.unit_request(Method::DELETE, name);
+        Ok(request.if_found().await?.is_some())
+    }
+
+    pub(crate) fn unit_request<T>(&self, method: Method, name: &str) -> Request<T> {
+        self.request(method, &format!("/v1/units/{}", percent_encode(name)))
     }
 
     /// Requests all pages of a list. `split` takes a page apart: its items, and the token of the
     /// next page.
-    async fn list<Page: DeserializeOwned, Item>(
+    async fn list<Page: DeserializeOwned + 'static, Item>(
         &self,
         resource: &str,
         split: fn(Page) -> (Vec<Item>, String),
     ) -> Result<Vec<Item>, ClientError> {
-        let separator = if resource.contains('?') { '&' } else { '?' };
-        let first_page = format!("/fleet/v1/{resource}{separator}limit={PAGE_SIZE}");
-        let mut all = Vec::new();
-        let mut path = first_page.clone();
+        let (mut all, mut token) = (Vec::new(), None);
         loop {
-            let (status, body) = self.request(Method::GET, &path, None).await?;
-            let (items, next_page) = split(decode(&path, &self.check_status(status, body)?)?);
+            let request = self.request(Method::GET, &format!("/v1/{resource}"));
+            let page = request
+                .query("limit", [PAGE_SIZE])
+                .query("nextPageToken", token);
+            let (items, next_page) = split(page.await?);
             all.extend(items);
             if next_page.is_empty() {
                 return Ok(all);
             }
-            path = format!("{first_page}&nextPageToken={}", percent_encode(&next_page));
+            token = Some(next_page);
         }
     }
-}
-
-pub(crate) fn unit_path(name: &str) -> String {
-    format!("/fleet/v1/units/{}", percent_encode(name))
 }

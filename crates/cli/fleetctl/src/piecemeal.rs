@@ -1,6 +1,8 @@
-//! Applies a directory without a deployment, as fleetctl 1.1.0 does: for a server or a cluster with an
-//! earlier release. The plan comes from the same code as that of a deployment; fleetctl makes the
-//! changes itself.
+//! Applies a directory in separate requests, without a deployment: because it is too large for one
+//! request, or because the cluster takes no deployments. The plan comes from the same code as that of a
+//! deployment; fleetctl makes the changes itself.
+
+mod changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,18 +11,21 @@ use anyhow::Context;
 use api_types::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
 use client::{Client, ClientError, unit_file};
 use deployment_plan::Origin;
-use model::deployment::{Action, CredentialAction, DeployedUnit};
+use model::deployment::{Action, CredentialAction};
 use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
 use terminal::output;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
 use unitfile::{Hash, UnitName};
 
-use super::planned_changes::{Change, PlannedUnit, PutChange, make_changes};
+pub(crate) use self::changes::{Put, make_changes};
 use crate::args::Blocking;
 use crate::deployment::{credentials, print_plan, warn_of_overrides};
 
 /// A directory with what the API tells about the cluster.
-struct Comparison<'a> {
+pub(crate) struct Comparison<'a> {
+    client: &'a Client,
+    /// Why the cluster does not plan the directory.
+    cause: String,
     set: &'a str,
     request: &'a ApplyRequest,
     directory: UnitDirectory,
@@ -28,77 +33,40 @@ struct Comparison<'a> {
     credentials: KnownCredentials,
 }
 
-/// Returns what a directory would change. `cause` is why the cluster does not plan it.
-pub(crate) async fn preview(
-    client: &Client,
-    set: &str,
-    request: &ApplyRequest,
-    cause: &ClientError,
-) -> anyhow::Result<v2::Plan> {
-    let mut comparison = Comparison::new(client, set, request).await?;
-    let plan = comparison.plan()?;
-    Ok(comparison.describe(&plan, cause))
-}
-
-/// Makes the changes. Returns whether all have succeeded; failures of units have been reported.
-pub(crate) async fn apply(
-    client: &Client,
-    set: &str,
-    request: &ApplyRequest,
-    blocking: &Blocking,
-    cause: &ClientError,
-) -> anyhow::Result<bool> {
-    let mut comparison = Comparison::new(client, set, request).await?;
-    let mut plan = comparison.plan()?;
-    let described = comparison.describe(&plan, cause);
-    print_plan(client, &described).await?;
-    let deployment = &described.deployment;
-    let new = credentials(deployment, CredentialAction::Set);
-    if !new.is_empty() {
-        let stored = comparison.find_versions(client, false).await;
-        stored.context("Unable to set the credentials")?;
-        for name in new {
-            output::print(&format!("Credential {name} set"));
-        }
-        plan = comparison.plan()?;
-    }
-    let units = plan.deployment.content.units.iter();
-    let units: Vec<PlannedUnit> = units.filter_map(|it| planned_unit(&plan, it)).collect();
-    let succeeded = make_changes(client, set, &units, blocking).await?
-        && (blocking.no_block || others_have_survived(client, deployment).await?);
-    warn_of_overrides(client, deployment).await;
-    if succeeded {
-        for name in credentials(deployment, CredentialAction::Delete) {
-            delete_credential(client, &name).await?;
-        }
-    }
-    Ok(succeeded)
-}
-
 impl<'a> Comparison<'a> {
-    async fn new(client: &Client, set: &'a str, request: &'a ApplyRequest) -> anyhow::Result<Self> {
+    pub(crate) async fn new(
+        client: &'a Client,
+        set: &'a str,
+        request: &'a ApplyRequest,
+        cause: String,
+    ) -> anyhow::Result<Self> {
         let directory = UnitDirectory::from_request(&request.files)?;
         let cluster = read_cluster(client).await;
         let cluster = cluster.context("Error retrieving list of units")?;
         let latest = client.credentials().await;
         let latest = latest.context("Error retrieving the credentials")?;
         let mut comparison = Comparison {
+            client,
+            cause,
             set,
             request,
             directory,
             cluster,
             credentials: KnownCredentials::new(latest),
         };
-        let compared = comparison.find_versions(client, true).await;
+        let compared = comparison.find_versions(true).await;
         compared.context("Error comparing the credentials")?;
         Ok(comparison)
     }
 
     /// Finds the versions of the directory's values. Without `dry_run`, it stores them.
-    async fn find_versions(&mut self, client: &Client, dry_run: bool) -> Result<(), ClientError> {
+    async fn find_versions(&mut self, dry_run: bool) -> Result<(), ClientError> {
         let values = self.directory.credentials.iter();
         let values: Vec<(&str, &[u8])> = values.map(|(name, it)| (&**name, &**it)).collect();
-        let changes = client.set_credentials(&values, self.set, dry_run).await?;
+        let changes = self
+            .client
+            .set_credentials(&values, self.set, dry_run)
+            .await?;
         let names = values.iter().map(|(name, _)| (*name).to_owned());
         let versions = names.zip(changes.into_iter().map(|change| change.version));
         self.credentials.versions = Some(versions.filter(|(_, it)| !it.is_empty()).collect());
@@ -116,10 +84,51 @@ impl<'a> Comparison<'a> {
         )
     }
 
-    fn describe(&self, plan: &Plan, cause: &ClientError) -> v2::Plan {
-        let mut described = plan.describe(&self.cluster);
-        described.without_deployment(&cause.to_string());
-        described
+    /// Returns what the directory would change.
+    pub(crate) fn preview(&mut self) -> Result<v2::Plan, Refusal> {
+        let mut described = self.plan()?.describe(&self.cluster);
+        described.without_deployment(&self.cause);
+        Ok(described)
+    }
+
+    /// Makes the changes. Returns whether all have succeeded; failures of units have been reported.
+    pub(crate) async fn apply(mut self, blocking: &Blocking) -> anyhow::Result<bool> {
+        let (client, described) = (self.client, self.preview()?);
+        print_plan(client, &described).await?;
+        let deployment = &described.deployment;
+        let new = credentials(deployment, CredentialAction::Set);
+        if !new.is_empty() {
+            let stored = self.find_versions(false).await;
+            stored.context("Unable to set the credentials")?;
+            for name in new {
+                output::print(&format!("Credential {name} set"));
+            }
+        }
+        let (plan, mut puts, mut removals) = (self.plan()?, Vec::new(), Vec::new());
+        for unit in plan.deployment.content.units.iter() {
+            if unit.action.is_removal() {
+                removals.push(unit.name.clone());
+            } else if unit.action.is_change() {
+                let file = plan.deployment.files.get(&unit.hash).map(|it| &**it);
+                puts.push(Put {
+                    name: unit.name.clone(),
+                    file: file.filter(|_| unit.has_new_version()).cloned(),
+                    state: unit.desired(),
+                    is_retry: unit.action == Action::Retry,
+                    set: if unit.outside { "" } else { self.set }.to_owned(),
+                    started_by: plan.started_by.get(&unit.name).cloned(),
+                });
+            }
+        }
+        let succeeded = make_changes(client, &puts, &removals, blocking).await?
+            && (blocking.no_block || others_have_survived(client, deployment).await?);
+        warn_of_overrides(client, deployment).await;
+        if succeeded {
+            for name in credentials(deployment, CredentialAction::Delete) {
+                delete_credential(client, &name).await?;
+            }
+        }
+        Ok(succeeded)
     }
 }
 
@@ -173,27 +182,6 @@ fn summarized_state(unit: &UnitSummary, hash: Hash) -> Option<model::UnitState> 
         "load": "loaded", "active": active, "sub": sub, "hash": hash, "current": unit.desired_state,
     });
     serde_json::from_value(record).ok()
-}
-
-fn planned_unit(plan: &Plan, unit: &DeployedUnit) -> Option<PlannedUnit> {
-    let change = match unit.action {
-        action if action.is_removal() => Change::Remove,
-        action if action.is_change() => {
-            let file = plan.deployment.files.get(&unit.hash);
-            Change::Put(PutChange {
-                file: file
-                    .filter(|_| unit.has_new_version())
-                    .map(|it| (**it).clone()),
-                state: unit.desired(),
-                is_retry: action == Action::Retry,
-                in_set: !unit.outside,
-                started_by: plan.started_by.get(&unit.name).cloned(),
-            })
-        }
-        _ => return None,
-    };
-    let name = unit.name.clone();
-    Some(PlannedUnit { name, change })
 }
 
 /// Deletes a credential, unless a unit still uses it.

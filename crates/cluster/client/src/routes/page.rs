@@ -6,7 +6,7 @@ use api_types::v2::Revision;
 use hyper::body::Incoming;
 use hyper::{Method, Response};
 
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Request};
 
 /// How much longer than other requests a view may take: it consists of several, and some wait for changes.
 const EXTRA_TIME: Duration = Duration::from_secs(30);
@@ -35,16 +35,13 @@ impl Client {
         address: &str,
         form: Option<Vec<u8>>,
     ) -> Result<Response<Incoming>, ClientError> {
-        let method = if form.is_some() {
-            Method::POST
-        } else {
-            Method::GET
+        let path = format!("/ui{address}");
+        let request: Request<()> = match form {
+            Some(form) => self.request(Method::POST, &path).body(form),
+            None => self.request(Method::GET, &path),
         };
-        let path = format!("/fleet/ui{address}");
-        Ok(self
-            .http
-            .open_stream(method, &path, form, EXTRA_TIME)
-            .await?)
+        let message = request.taking(EXTRA_TIME).message;
+        Ok(self.http.open(&message, None).await?)
     }
 
     /// Returns the revision of the cluster's records. If it is `known`, the server waits a few seconds for
@@ -53,8 +50,7 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn revision(&self, known: Option<i64>) -> Result<i64, ClientError> {
-        let path = format!("/fleet/v2/revision?after={}", known.unwrap_or(0));
-        let Revision { revision } = self.get_slowly(&path).await?;
+        let Revision { revision } = self.get("/revision").query("after", known).slow().await?;
         Ok(revision)
     }
 }

@@ -1,0 +1,160 @@
+//! Makes the changes that fleetctl has planned itself, and waits for the units.
+
+use std::iter::zip;
+
+use api_types::v2::UnitStatus;
+use client::{Client, UnitWatch, is_global, unit_file};
+use model::rollout::DEFAULT_SETTLE_TIME;
+use model::{DesiredState, Requirements};
+use terminal::{format, output};
+use unitfile::{UnitFile, UnitName};
+
+use crate::args::Blocking;
+use crate::unit_changes::{
+    UnitChange, apply_changes, destroy_units, replace_files, send_changes, settle_time,
+    wait_for_changes,
+};
+use crate::wait::Goal;
+
+/// A unit to create or to change.
+pub(crate) struct Put {
+    pub(crate) name: UnitName,
+    /// The unit file, unless the cluster has it.
+    pub(crate) file: Option<UnitFile>,
+    pub(crate) state: DesiredState,
+    /// Whether the unit is down although it should run, and is started again.
+    pub(crate) is_retry: bool,
+    /// The set that the unit is to belong to. If empty, it keeps its set.
+    pub(crate) set: String,
+    /// The timer, socket or path unit that starts it.
+    pub(crate) started_by: Option<UnitName>,
+}
+
+/// Creates and changes units, waits for them, and then removes others. If a unit fails, none is
+/// removed. Returns whether everything succeeded; failures have been reported.
+///
+/// # Errors
+/// If the server cannot be reached.
+pub(crate) async fn make_changes(
+    client: &Client,
+    puts: &[Put],
+    removals: &[UnitName],
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    let removals = Vec::from_iter(removals.iter().map(UnitName::as_str));
+    if put_units(client, puts, blocking).await? {
+        return Ok(destroy_units(client, removals.into_iter()).await?.1);
+    }
+    if !removals.is_empty() {
+        let names = format::names(&removals);
+        output::eprint(&format!("Not removed, because other units failed: {names}"));
+    }
+    Ok(false)
+}
+
+/// Creates and changes units, and waits for them. Those that others start come first. No machine can
+/// have a follower (`MachineOf=`) of a unit that is only started now, such as the service of a timer,
+/// so followers are waited for at the end. Returns whether all succeeded.
+async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow::Result<bool> {
+    let (followers, others): (Vec<&Put>, Vec<&Put>) = puts.iter().partition(|it| it.is_follower());
+    let bring_to = async |goal| bring_to(client, goal, &others, blocking).await;
+    let mut succeeded = bring_to(Goal::Submitted).await? & bring_to(Goal::Loaded).await?;
+    if followers.is_empty() {
+        return Ok(succeeded & bring_to(Goal::Started).await?);
+    }
+    let previous = client.units().await?;
+    let (mut changes, watch) = prepare(client, &followers).await?;
+    let sent = send_changes(client, Goal::Loaded, &changes).await?;
+    succeeded &= bring_to(Goal::Started).await?;
+
+    let started = followers.iter().filter(|_| !blocking.no_block);
+    let (names, starters): (Vec<_>, Vec<_>) = started
+        .filter_map(|it| Some((it.name.as_str(), it.started_by.as_ref()?.to_string())))
+        .unzip();
+    let mut restored = Vec::new();
+    for (name, starter) in zip(names, client.statuses_of(&starters).await?) {
+        let has_returned = others.iter().any(|put| put.is_rolled_back(&starter));
+        // the follower returns as well: otherwise the two might wait for each other
+        if has_returned && let Some(unit) = previous.iter().find(|it| it.name == name) {
+            restored.push((unit.name.clone(), unit_file(unit)?));
+        }
+        if has_returned || starter.skipped {
+            changes.retain(|it| it.before.name != name);
+        }
+    }
+    replace_files(client, restored, blocking).await?;
+    let watch = (!blocking.no_block).then_some(watch);
+    let failed = wait_for_changes(client, Goal::Loaded, &changes, sent, blocking, watch).await?;
+    Ok(succeeded && failed.is_empty())
+}
+
+/// Sends the changes of the units with this goal, and waits for them. Returns whether all have
+/// reached it.
+async fn bring_to(
+    client: &Client,
+    goal: Goal,
+    puts: &[&Put],
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    // units with different sets need two requests, and the second one replaces the rollout of the first
+    let with_goal = puts.iter().copied().filter(|put| put.goal() == goal);
+    let (outside, in_set): (Vec<&Put>, _) = with_goal.partition(|put| put.set.is_empty());
+    let mut succeeded = true;
+    for puts in [in_set, outside].iter().filter(|it| !it.is_empty()) {
+        let (changes, watch) = prepare(client, puts).await?;
+        let failed = match goal {
+            Goal::Submitted => send_changes(client, goal, &changes).await?.refused,
+            _ => apply_changes(client, goal, &changes, blocking, watch).await?,
+        };
+        succeeded &= failed.is_empty();
+    }
+    Ok(succeeded)
+}
+
+/// Returns the changes, with the present status of each unit, and a watch on the units.
+async fn prepare(client: &Client, puts: &[&Put]) -> anyhow::Result<(Vec<UnitChange>, UnitWatch)> {
+    let names = puts.iter().map(|put| put.name.to_string()).collect();
+    let (statuses, watch) = client.watch_units(names).await?;
+    let changes = zip(puts, statuses).map(|(put, before)| put.change(before));
+    Ok((changes.collect(), watch))
+}
+
+impl Put {
+    fn goal(&self) -> Goal {
+        if self.name.is_template() {
+            // if its instances get their previous files back, it does, too
+            Goal::Started
+        } else {
+            self.state.into()
+        }
+    }
+
+    fn is_follower(&self) -> bool {
+        let peers = |file| Requirements::from_unit_file(&self.name, file).peers;
+        self.goal() == Goal::Loaded && self.file.iter().any(|it| !peers(it).is_empty())
+    }
+
+    /// Whether `status` is that of this unit, and shows its previous file again.
+    fn is_rolled_back(&self, status: &UnitStatus) -> bool {
+        self.name.as_str() == status.name
+            && status.next_hash.is_empty()
+            && self
+                .file
+                .iter()
+                .any(|it| it.hash().to_string() != status.hash)
+    }
+
+    fn change(&self, before: UnitStatus) -> UnitChange {
+        let (name, file) = (self.name.as_str(), self.file.as_ref());
+        let starts = self.is_retry || before.desired_state != DesiredState::Launched;
+        let of_file = file.map(|file| settle_time(name, file));
+        UnitChange {
+            settle_time: of_file.or(starts.then_some(DEFAULT_SETTLE_TIME)),
+            global: file.map_or(before.global, |file| is_global(name, file)),
+            file: file.cloned(),
+            set: self.set.clone(),
+            start_again: self.is_retry,
+            before,
+        }
+    }
+}

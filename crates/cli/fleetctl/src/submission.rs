@@ -1,0 +1,107 @@
+//! Sends a directory as the next deployment of its set.
+
+use anyhow::Context;
+use api_types::v2::{ApplyRequest, Plan};
+use client::{Client, ClientError};
+use model::DesiredState;
+use model::protocol::DATA_STEPS;
+use unit_directory::Refusal;
+
+use crate::args::Blocking;
+use crate::piecemeal::Comparison;
+use crate::unit_changes::{UnitChange, send_changes};
+use crate::wait::{Goal, Wait};
+use crate::{deployment, earlier_release};
+
+const FAILED: &str = "Error sending the directory";
+
+/// A directory in the form that its cluster takes. Each error is a [`Refusal`] of the directory, or a
+/// failed request.
+pub(crate) struct Submission<'a> {
+    client: &'a Client,
+    request: ApplyRequest,
+    /// Whether the cluster leaves the backups before the deployment to its client.
+    needs_backups: bool,
+}
+
+impl<'a> Submission<'a> {
+    pub(crate) async fn new(client: &'a Client, mut request: ApplyRequest) -> anyhow::Result<Self> {
+        let cluster = client.capabilities().await.context(FAILED)?;
+        let needs_backups = !cluster.has(DATA_STEPS)
+            && earlier_release::sets::adapt(&mut request, cluster)
+                .map_err(|it| Refusal(vec![it.0]))?;
+        Ok(Submission {
+            client,
+            request,
+            needs_backups,
+        })
+    }
+
+    /// Returns what the directory would change. Prints nothing.
+    pub(crate) async fn preview(&self, set: &str) -> anyhow::Result<Plan> {
+        match self.client.plan_set(set, &self.request).await {
+            Ok(plan) => Ok(plan),
+            Err(error) => Ok(self.piecemeal(set, error).await?.preview()?),
+        }
+    }
+
+    /// Deploys the directory. Returns whether that has succeeded; failures of units have been reported.
+    pub(crate) async fn apply(&self, set: &str, blocking: &Blocking) -> anyhow::Result<bool> {
+        let client = self.client;
+        if self.needs_backups {
+            earlier_release::sets::back_up(client, &self.preview(set).await?).await?;
+        }
+        match client.apply_set(set, &self.request).await {
+            Ok(plan) => Ok(deployment::follow(client, &plan, blocking).await?
+                && start_skipped(client, &plan.skipped, blocking).await?),
+            Err(error) => self.piecemeal(set, error).await?.apply(blocking).await,
+        }
+    }
+
+    /// Returns the error, unless separate requests can stand in for the one that has failed. Only
+    /// the cluster can pause a deployment, or translate it to a namespace.
+    async fn piecemeal(
+        &'a self,
+        set: &'a str,
+        error: ClientError,
+    ) -> anyhow::Result<Comparison<'a>> {
+        let is_divisible = !self.request.canary && self.request.namespace.is_none();
+        match error {
+            _ if is_divisible && (error.is_unsupported() || error.code() == Some(413)) => {
+                Comparison::new(self.client, set, &self.request, error.to_string()).await
+            }
+            ClientError::Api {
+                code: 400 | 409,
+                message,
+            } => Err(Refusal(message.lines().map(str::to_owned).collect()).into()),
+            error => Err(error).context(FAILED),
+        }
+    }
+}
+
+/// Starts units again that systemd has skipped. That is no change of the set, and prints nothing while
+/// their conditions are not met. Returns whether none has failed.
+async fn start_skipped(
+    client: &Client,
+    units: &[String],
+    blocking: &Blocking,
+) -> anyhow::Result<bool> {
+    if units.is_empty() {
+        return Ok(true);
+    }
+    let (statuses, mut watch) = client.watch_units(units.to_vec()).await?;
+    let launched = statuses
+        .into_iter()
+        .filter(|it| it.desired_state == DesiredState::Launched);
+    let changes = Vec::from_iter(launched.map(UnitChange::start_again));
+    let refused = send_changes(client, Goal::Started, &changes).await?.refused;
+    if blocking.no_block || !refused.is_empty() {
+        return Ok(refused.is_empty());
+    }
+    let mut wait = Wait::new(Goal::Started, blocking.block_attempts, &[]);
+    wait.omits_skipped = true;
+    for change in &changes {
+        wait.add(&change.before, None, change.settle_time, true);
+    }
+    Ok(wait.run(client, &mut watch).await?.is_empty())
+}

@@ -1,0 +1,14 @@
+//! A method of [`Client`](crate::Client) for each route. Most return a [`Request`](crate::Request).
+
+mod cluster;
+mod credentials;
+mod machines;
+mod operations;
+mod page;
+mod put_units;
+mod sets;
+mod units;
+mod v1;
+
+pub use page::PAGE_HEADERS;
+pub use put_units::BATCH_SIZE;

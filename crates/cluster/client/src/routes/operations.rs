@@ -1,0 +1,112 @@
+//! Work that the cluster carries out: moves, `scale`, `rebalance`, reboots, and volumes.
+
+use api_types::v2;
+use model::protocol::{OPERATIONS, REBOOTS, VOLUMES};
+
+use super::units;
+use crate::client::percent_encode;
+use crate::{Client, ClientError, Request, Watch};
+
+impl Client {
+    /// Requests that a unit be moved to a machine; with `force`, even the last ready instance.
+    pub fn move_unit(&self, unit: &str, machine_id: &str, force: bool) -> Request<()> {
+        let machine_id = machine_id.to_owned();
+        self.put(&units::path(unit, "machine"))
+            .json(&v2::MoveRequest { machine_id, force })
+    }
+
+    /// Sets the number of instances of a template. `None` if the cluster takes no such operation.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn scale(
+        &self,
+        template: &str,
+        request: &v2::ScaleRequest,
+    ) -> Result<Option<v2::Scaled>, ClientError> {
+        let route = self.post(&units::path(template, "scale"));
+        route.json(request).slow().if_supported().await
+    }
+
+    /// Plans a rebalance with at most `max_moves` moves.
+    pub fn rebalance(&self, max_moves: Option<u32>) -> Request<v2::Rebalance> {
+        self.get("/rebalance").query("max", max_moves)
+    }
+
+    /// Begins a rebalance, or joins the one in progress. `None` if the cluster takes no such
+    /// operation.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn begin_rebalance(
+        &self,
+        max_moves: Option<u32>,
+    ) -> Result<Option<v2::Rebalancing>, ClientError> {
+        let request = self.post("/rebalance").query("max", max_moves);
+        request.slow().if_supported().await
+    }
+
+    /// Cancels the operation on a subject. `None` if the server knows no operations.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn cancel_operation(
+        &self,
+        subject: &str,
+    ) -> Result<Option<v2::Operation>, ClientError> {
+        self.delete(&path(subject)).slow().if_supported().await
+    }
+
+    /// Follows the latest operation on a subject.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn watch_operation(
+        &self,
+        subject: &str,
+    ) -> Result<Watch<v2::Operation>, ClientError> {
+        self.get(&path(subject)).since(OPERATIONS).follow().await
+    }
+
+    /// Begins a reboot, or returns the same one that is in progress.
+    pub fn begin_reboot(&self, request: &v2::RebootRequest) -> Request<v2::Reboot> {
+        self.post("/reboot").since(REBOOTS).json(request)
+    }
+
+    /// Returns the latest reboot.
+    pub fn reboot(&self) -> Request<v2::Reboot> {
+        self.get("/reboot").since(REBOOTS)
+    }
+
+    /// Asks the leader to end the reboot that is in progress.
+    pub fn cancel_reboot(&self) -> Request<v2::Reboot> {
+        self.delete("/reboot").since(REBOOTS)
+    }
+
+    /// Lists the volumes.
+    pub fn volumes(&self, with_sizes: bool) -> Request<v2::Volumes> {
+        let request = self.get("/volumes").since(VOLUMES);
+        request.flag("sizes", with_sizes).slow()
+    }
+
+    /// Lists the states with which the volumes of a unit could continue.
+    pub fn volume_candidates(&self, unit: &str) -> Request<v2::VolumeCandidates> {
+        self.get("/volumes/candidates").query("unit", [unit]).slow()
+    }
+
+    /// Begins to back up, restore, adopt or remove volumes. The replies end with the connection.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn request_volumes(
+        &self,
+        request: &v2::VolumeRequest,
+    ) -> Result<Watch<v2::VolumeReply>, ClientError> {
+        let route = self.post("/volumes").since(VOLUMES);
+        route.json(request).stream().await
+    }
+}
+
+fn path(subject: &str) -> String {
+    format!("/operations/{}", percent_encode(subject))
+}

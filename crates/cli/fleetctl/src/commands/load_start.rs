@@ -169,7 +169,6 @@ mod tests {
                     states: vec![state],
                     ..UnitStatus::default()
                 },
-                global: true,
                 file: FileAction::Keep,
             };
             change(unit, Goal::Started).map(|it| (it.start_again, it.settle_time.is_some()))

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 use api_types::warning::WarningKind;
 use clap::Args;
+use client::NamespaceChoice;
 
-use crate::namespace;
 pub(crate) use point_in_time::PointInTime;
 pub(crate) use shared::{
     Blocking, FileOptions, Ignored, IgnoredBlocking, OutputFormat, SshOptions, SshPort,
@@ -30,8 +30,8 @@ pub(crate) struct GlobalOptions {
     #[arg(long, global = true, value_name = "FILE|NAME")]
     pub(crate) cluster: Option<String>,
     /// Namespace of the units, sets and credentials, such as staging [default: none]
-    #[arg(long, global = true, value_name = "NAME", value_parser = namespace::Choice::parse)]
-    pub(crate) namespace: Option<namespace::Choice>,
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) namespace: Option<NamespaceChoice>,
     /// Refuse the command if it gets a warning
     #[arg(long, global = true)]
     pub(crate) strict: bool,

@@ -14,7 +14,6 @@ use terminal::output;
 
 use crate::args::{GlobalOptions, help};
 use crate::commands::{self, Command};
-use crate::namespace;
 use environment::with_environment;
 
 /// The most columns that help takes.
@@ -58,12 +57,7 @@ impl Cli {
     pub(crate) fn parse_args(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
         let mut definition = Self::definition();
         let normalized = legacy_syntax::normalize(args, &definition);
-        let mut matches = definition.try_get_matches_from_mut(&normalized)?;
-        let choice = matches.get_one::<namespace::Choice>("namespace");
-        if choice.is_some_and(namespace::Choice::enter) {
-            // the parsers of sets and credentials add the prefix
-            matches = definition.try_get_matches_from_mut(&normalized)?;
-        }
+        let matches = definition.try_get_matches_from_mut(&normalized)?;
         let mut cli = Cli::from_arg_matches(&matches)?;
         let is_on_command_line =
             |option| matches.value_source(option) == Some(ValueSource::CommandLine);

@@ -243,12 +243,12 @@ pub(crate) async fn run(
 }
 
 /// Parses unit arguments. Prints a message and returns `None` if there are none.
-fn unit_arguments(texts: &[String]) -> Option<Vec<UnitArgument>> {
+fn unit_arguments(client: &client::Client, texts: &[String]) -> Option<Vec<UnitArgument>> {
     if texts.is_empty() {
         output::eprint("No units given");
         return None;
     }
-    Some(parse_arguments(texts))
+    Some(parse_arguments(client.namespace(), texts))
 }
 
 /// Whether a unit is or should be on a machine. Patterns select only such units to stop or restart.

@@ -90,6 +90,7 @@ pub(crate) fn new_client(
         credentials: servers.credentials,
         timeout: Duration::from_secs_f64(global.request_timeout),
         connector,
+        namespace: global.namespace.clone().unwrap_or_default(),
         user_agent: concat!("fleetctl/", env!("CARGO_PKG_VERSION")),
         strict: global.strict.then(|| Strict {
             allowed: global.allow.iter().copied().collect(),

@@ -68,7 +68,7 @@ pub(crate) async fn resolve(
     replace_up_to: Option<DesiredState>,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     let mut trees = LocalTrees::default();
-    let mut quadlets = LocalQuadlets::new(crate::namespace::current());
+    let mut quadlets = LocalQuadlets::default();
     let (mut units, watch) =
         find_units(client, arguments, replace_up_to, &mut trees, &mut quadlets).await?;
     let submitted = units.iter_mut().filter_map(|unit| match &mut unit.file {
@@ -298,7 +298,7 @@ impl Resolver<'_> {
             return Ok(None);
         };
         let name = parse_name(argument)?;
-        let written_name = UnitName::parse(crate::namespace::plain(name.as_str()))?;
+        let written_name = UnitName::parse(self.client.namespace().plain(name.as_str()))?;
         let pinned = self.trees.pin_beside(&written_name, file, path);
         let mut file = pinned.with_context(failed)?;
         if let Some(scope) = &self.scope {

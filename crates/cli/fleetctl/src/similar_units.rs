@@ -39,7 +39,7 @@ pub(crate) async fn checked_names(
     client: &Client,
     texts: &[String],
 ) -> anyhow::Result<Vec<String>> {
-    let arguments = parse_arguments(texts);
+    let arguments = parse_arguments(client.namespace(), texts);
     for argument in &arguments {
         require_unit(client, argument).await?;
     }
@@ -88,8 +88,10 @@ fn is_read_by_script() -> bool {
 /// The template with this name, which stands for its instances.
 fn template(name: &str, units: &[String]) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('.')?;
-    let instances = UnitArgument::new(&format!("{stem}@*.{suffix}"));
-    units.iter().find(|unit| instances.matches(unit))?;
+    let instances = format!("{stem}@*.{suffix}");
+    units
+        .iter()
+        .find(|unit| model::glob::matches(&instances, unit))?;
     let template = format!("{stem}@.{suffix}");
     let short_name = template.strip_suffix(".service");
     Some(short_name.unwrap_or(&template).to_owned())

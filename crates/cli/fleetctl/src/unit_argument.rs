@@ -6,12 +6,11 @@ mod quadlets;
 use std::path::PathBuf;
 
 use api_types::v1;
-use client::{Client, ClientError};
+use client::{Client, ClientError, NamespaceChoice};
 use model::glob;
 use model::quadlet::QuadletKind;
 use unitfile::{UnitName, UnitType};
 
-use crate::namespace;
 pub(crate) use former_names::{
     find_argument, find_arguments, possible_names, resolve_former_names,
 };
@@ -29,20 +28,22 @@ pub(crate) struct UnitArgument {
     pub(crate) name: String,
     /// The path of the local unit file, which may not exist.
     pub(crate) path: PathBuf,
+    namespace: NamespaceChoice,
 }
 
 impl UnitArgument {
     /// Derives name and path from an argument. The suffix `.service` is optional.
-    pub(crate) fn new(text: &str) -> Self {
+    pub(crate) fn new(namespace: &NamespaceChoice, text: &str) -> Self {
         let path = PathBuf::from(with_suffix(text));
         let file_name = path.file_name().and_then(|it| it.to_str());
-        let prefixed = file_name.filter(|it| namespace::plain(it) != *it);
+        let prefixed = file_name.filter(|it| namespace.plain(it) != *it);
         UnitArgument {
             text: text.to_owned(),
-            name: namespace::qualify(&whole_name(text)),
+            namespace: namespace.clone(),
+            name: namespace.qualify(&whole_name(text)),
             path: prefixed.map_or_else(
                 || path.clone(),
-                |it| path.with_file_name(namespace::plain(it)),
+                |it| path.with_file_name(namespace.plain(it)),
             ),
         }
     }
@@ -72,7 +73,7 @@ impl UnitArgument {
 
     /// The argument for another unit, whose file would be in the same directory.
     pub(crate) fn for_sibling(&self, name: &str) -> UnitArgument {
-        UnitArgument::new(&self.sibling(name).to_string_lossy())
+        UnitArgument::new(&self.namespace, &self.sibling(name).to_string_lossy())
     }
 
     /// Whether the argument is the name of a Quadlet.
@@ -83,13 +84,18 @@ impl UnitArgument {
 
     /// The path of another file in the directory of the unit file.
     pub(crate) fn sibling(&self, name: &str) -> PathBuf {
-        self.path.with_file_name(namespace::plain(name))
+        self.path.with_file_name(self.namespace.plain(name))
     }
 }
 
 /// Parses unit arguments and drops repeated units.
-pub(crate) fn parse_arguments(texts: &[String]) -> Vec<UnitArgument> {
-    without_repetitions(texts.iter().map(|text| UnitArgument::new(text)).collect())
+pub(crate) fn parse_arguments(namespace: &NamespaceChoice, texts: &[String]) -> Vec<UnitArgument> {
+    without_repetitions(
+        texts
+            .iter()
+            .map(|text| UnitArgument::new(namespace, text))
+            .collect(),
+    )
 }
 
 fn without_repetitions(mut arguments: Vec<UnitArgument>) -> Vec<UnitArgument> {
@@ -105,12 +111,16 @@ pub(crate) fn whole_name(text: &str) -> String {
 
 /// Whether a list with these arguments shows a unit. Without arguments, it shows all units of
 /// the namespace.
-pub(crate) fn is_selected(arguments: &[UnitArgument], unit: &str) -> bool {
+pub(crate) fn is_selected(
+    namespace: &NamespaceChoice,
+    arguments: &[UnitArgument],
+    unit: &str,
+) -> bool {
     let matches = |argument: &UnitArgument| {
         let former = argument.former();
         argument.matches(unit) || former.is_some_and(|former| former.matches(unit))
     };
-    (arguments.is_empty() && namespace::contains(unit)) || arguments.iter().any(matches)
+    (arguments.is_empty() && namespace.contains(unit)) || arguments.iter().any(matches)
 }
 
 /// Replaces patterns such as `web@*` with the units of the cluster that match and that `accepts`
@@ -136,7 +146,9 @@ pub(crate) async fn expand_patterns(
 fn expand(arguments: Vec<UnitArgument>, units: &[String]) -> Vec<UnitArgument> {
     let select = |pattern: &UnitArgument| -> Vec<UnitArgument> {
         let selected = units.iter().filter(|unit| pattern.matches(unit));
-        selected.map(|unit| UnitArgument::new(unit)).collect()
+        selected
+            .map(|unit| UnitArgument::new(&pattern.namespace, unit))
+            .collect()
     };
     let mut expanded = Vec::new();
     for argument in arguments {
@@ -203,7 +215,7 @@ pub(crate) fn service_of(unit: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{UnitArgument, expand, instances_argument, parse_arguments};
+    use super::{NamespaceChoice, UnitArgument, expand, instances_argument, parse_arguments};
 
     #[test]
     fn arguments_become_names_and_paths() {
@@ -221,7 +233,7 @@ mod tests {
             ("", "..service", ".service"),
             (".", "..service", "..service"),
         ] {
-            let argument = UnitArgument::new(text);
+            let argument = UnitArgument::new(&NamespaceChoice::default(), text);
             assert_eq!(
                 (argument.name.as_str(), argument.path.to_str()),
                 (name, Some(path)),
@@ -262,7 +274,7 @@ mod tests {
                 vec!["*.service", "web*.service"],
             ),
         ] {
-            let arguments = parse_arguments(&texts.map(str::to_owned));
+            let arguments = parse_arguments(&NamespaceChoice::default(), &texts.map(str::to_owned));
             let arguments = expand(arguments, &units).into_iter();
             let names: Vec<String> = arguments.map(|argument| argument.name).collect();
             assert_eq!(names, expanded, "{texts:?}");
@@ -285,7 +297,7 @@ mod tests {
     #[test]
     fn repeated_units_are_dropped() {
         let texts = ["hello", "d/hello.service", "b"].map(str::to_owned);
-        let names: Vec<_> = parse_arguments(&texts)
+        let names: Vec<_> = parse_arguments(&NamespaceChoice::default(), &texts)
             .into_iter()
             .map(|argument| argument.name)
             .collect();

@@ -15,7 +15,7 @@ use crate::timestamp;
 pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Volumes> {
     let listed = client.volumes(with_sizes).await;
     let mut listed = listed.context("Unable to list the volumes")?;
-    if let Some(namespace) = crate::namespace::current() {
+    if let Some(namespace) = client.namespace().get() {
         // a volume outlasts its units
         let prefix = namespace.prefixed("");
         let has_prefix = |name: &str| {

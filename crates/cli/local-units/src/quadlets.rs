@@ -40,7 +40,6 @@ const MAX_SEARCHED_BYTES: usize = 256 << 10;
 /// The Quadlets of one directory.
 #[derive(Default)]
 pub struct Quadlets {
-    namespace: Option<Namespace>,
     report: QuadletReport,
     /// The units of the cluster, if the directory has Quadlets.
     present: BTreeMap<UnitName, PresentUnit>,
@@ -50,22 +49,16 @@ pub struct Quadlets {
 
 impl Quadlets {
     /// Replaces the Quadlets among the files of a directory with the unit files of their services.
-    pub async fn translate(
-        client: &Client,
-        namespace: Option<&Namespace>,
-        root: &Path,
-        files: &mut Vec<SourceFile>,
-    ) -> Quadlets {
-        let mut quadlets = Quadlets {
-            namespace: namespace.cloned(),
-            ..Quadlets::default()
-        };
+    pub async fn translate(client: &Client, root: &Path, files: &mut Vec<SourceFile>) -> Quadlets {
+        let mut quadlets = Quadlets::default();
         if !files.iter().any(is_quadlet_source) {
             return quadlets;
         }
         let mut outside = BTreeMap::new();
         match all_units(client).await {
-            Ok(all) => (quadlets.present, outside) = split_by_namespace(all, namespace),
+            Ok(all) => {
+                (quadlets.present, outside) = split_by_namespace(all, client.namespace().get())
+            }
             Err(error) => quadlets.error = Some(error),
         }
         let around = Surroundings {
@@ -147,8 +140,7 @@ impl Quadlets {
             .find(|it| it.kind == FileKind::Credential(REGISTRY_LOGIN.to_owned()));
         let login = login.map(|file| String::from_utf8_lossy(&file.content).into_owned());
         let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
-        let namespace = self.namespace.as_ref();
-        let pins = images::resolve(client, namespace, &units, &self.present, pulls, login).await?;
+        let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
         for file in files {
             if let Some((_, quadlet)) = quadlet_of(file)
                 && let Some(pin) = quadlet.moving_image().and_then(|image| pins.get(&image))
@@ -228,19 +220,11 @@ pub(crate) fn named_credentials(file: &SourceFile) -> Vec<String> {
     })
 }
 
-/// The cluster's name for a unit.
-fn qualify(namespace: Option<&Namespace>, unit: &UnitName) -> String {
-    namespace.map_or_else(|| unit.to_string(), |it| it.qualify(unit.as_str()))
-}
-
 type Units = BTreeMap<UnitName, PresentUnit>;
 
 /// The units of the namespace, with the names and files that their authors wrote.
-async fn present_units(
-    client: &Client,
-    namespace: Option<&Namespace>,
-) -> Result<Units, ClientError> {
-    Ok(split_by_namespace(all_units(client).await?, namespace).0)
+async fn present_units(client: &Client) -> Result<Units, ClientError> {
+    Ok(split_by_namespace(all_units(client).await?, client.namespace().get()).0)
 }
 
 /// Returns the [`present_units`], and for a namespace also the units that are in none.

@@ -10,7 +10,8 @@ use crate::http::Http;
 use crate::servers::Servers;
 use crate::tls::Tls;
 use crate::{
-    ClientError, Connector, Credentials, Direct, Endpoint, Strict, TlsError, TlsOptions, Wording,
+    ClientError, Connector, Credentials, Direct, Endpoint, NamespaceChoice, Strict, TlsError,
+    TlsOptions, Wording,
 };
 
 /// All characters except those that RFC 3986 calls unreserved.
@@ -29,6 +30,7 @@ pub struct Client {
     /// What the server can do, once that is known.
     pub(crate) capabilities: Arc<OnceLock<Capabilities>>,
     pub(crate) wording: Wording,
+    namespace: NamespaceChoice,
 }
 
 /// How to reach an API server.
@@ -46,6 +48,8 @@ pub struct ClientOptions {
     pub user_agent: &'static str,
     /// Turns warnings into refusals.
     pub strict: Option<Strict>,
+    /// The namespace of the names that people give.
+    pub namespace: NamespaceChoice,
     /// Called when a stream loses the server, with the time for which it tries to reconnect.
     pub on_connection_lost: fn(&ClientError, Duration),
 }
@@ -59,6 +63,7 @@ impl ClientOptions {
             timeout: Duration::from_secs(3),
             connector: Arc::new(Direct),
             strict: None,
+            namespace: NamespaceChoice::default(),
             user_agent: concat!("flotilla/", env!("CARGO_PKG_VERSION")),
             on_connection_lost: |error, _| tracing::warn!(%error, "connection lost; reconnecting"),
         }
@@ -83,7 +88,13 @@ impl Client {
             on_connection_lost: options.on_connection_lost,
             capabilities: Arc::default(),
             wording: Wording::Plain,
+            namespace: options.namespace,
         })
+    }
+
+    /// The namespace of the names that people give. Requests take whole names.
+    pub fn namespace(&self) -> &NamespaceChoice {
+        &self.namespace
     }
 
     /// Chooses the words of errors.

@@ -19,8 +19,9 @@ use unit_directory::{Refusal, SourceFile};
 
 use super::exit_code;
 use crate::args::Blocking;
+use crate::deployment;
+use crate::namespace::GivenName;
 use crate::submission::Submission;
-use crate::{deployment, namespace};
 
 /// Make the cluster run what a directory of unit files describes
 #[derive(Debug, Args)]
@@ -39,8 +40,8 @@ pub(crate) struct Options {
     #[arg(long)]
     pull: bool,
     /// Name under which the cluster remembers the units [default: name of the directory]
-    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
-    set: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    set: Option<GivenName>,
     /// Also change units that belong to another set, and move them to this one
     #[arg(long)]
     take_over: bool,
@@ -110,13 +111,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let Some((files, named, variables)) = checked_files(client, options).await else {
         // `apply || undo` must not go back further; if this fails, the error below matters more
         if !options.dry_run
-            && let Ok(set) = set_name(options)
+            && let Ok(set) = set_name(client, options)
         {
             let _ = client.note_refusal(&set).await;
         }
         return Err(not_applied(path));
     };
-    let set = set_name(options)?;
+    let set = set_name(client, options)?;
     if !options.dry_run
         && !warnings::is_refused()
         && let Err(error) = named.upload(client).await
@@ -127,7 +128,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let request = ApplyRequest {
         files: files.into_iter().map(Into::into).collect(),
-        namespace: namespace::current().cloned(),
+        namespace: client.namespace().get().cloned(),
         allow_shared: options.allow_shared,
         prune: options.prune,
         take_over: options.take_over,
@@ -169,7 +170,7 @@ async fn checked_files(
         .await
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
-    let mut quadlets = Quadlets::translate(client, namespace::current(), path, &mut files).await;
+    let mut quadlets = Quadlets::translate(client, path, &mut files).await;
     let named = DirectoryFiles::pin(path, &mut files);
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);
@@ -199,7 +200,7 @@ async fn check_variables(
     if !used.has_gaps() {
         return Ok(());
     }
-    let name = set_name(options)?;
+    let name = set_name(client, options)?;
     // the units may come from any other set
     let known = remembered_variables(client, |set| set == name || options.take_over).await?;
     if !options.allow_empty {
@@ -240,10 +241,10 @@ fn not_applied(directory: &Path) -> anyhow::Error {
     )
 }
 
-fn set_name(options: &Options) -> anyhow::Result<String> {
+fn set_name(client: &Client, options: &Options) -> anyhow::Result<String> {
     match &options.set {
-        Some(set) => Ok(set.clone()),
-        None => default_set(&options.directory).map(|set| namespace::qualify(&set)),
+        Some(set) => Ok(set.qualified(client)),
+        None => default_set(&options.directory).map(|set| client.namespace().qualify(&set)),
     }
 }
 

@@ -22,7 +22,7 @@ use unit_directory::{
 };
 
 use super::exit_code;
-use crate::namespace;
+use crate::namespace::GivenName;
 use crate::submission::Submission;
 
 /// Find mistakes in unit files, and change nothing
@@ -33,8 +33,8 @@ pub(crate) struct Options {
     #[arg(value_name = "DIR|FILE", required = true)]
     paths: Vec<PathBuf>,
     /// Also check that the units and credentials may belong to this set
-    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
-    set: Option<String>,
+    #[arg(long, value_name = "NAME")]
+    set: Option<GivenName>,
     /// The values for `{{NAME}}`.
     #[command(flatten)]
     variables: VariableOptions,
@@ -61,11 +61,11 @@ Examples:
 const ANY_SET: &str = "check";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let set = options.set.as_ref().map(|it| it.qualified(client));
     let mut is_clean = true;
     let mut unchecked = None;
     for (directory, mut files) in read_paths(options)? {
-        let mut quadlets =
-            Quadlets::translate(client, namespace::current(), directory, &mut files).await;
+        let mut quadlets = Quadlets::translate(client, directory, &mut files).await;
         if !options.paths.iter().any(|path| path == directory) {
             // single Quadlets were read with those beside them
             let is_named = |path: &Path| options.paths.contains(&directory.join(path));
@@ -81,7 +81,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&result.to_text());
         named.print_warnings(&options.variables.variable_files);
         if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
-            is_clean &= is_accepted(client, directory, files, options.set.as_deref()).await;
+            is_clean &= is_accepted(client, directory, files, set.as_deref()).await;
         }
         if result.unchecked.is_some() {
             unchecked = Some(result);
@@ -104,7 +104,8 @@ async fn is_accepted(
     // a secret is often stored only just before the deployment
     let stand_ins = missing.iter().map(|name| {
         warnings::warn(
-            &WarningKind::MissingCredential.says(missing_credential(&namespace::qualify(name))),
+            &WarningKind::MissingCredential
+                .says(missing_credential(&client.namespace().qualify(name))),
         );
         DirectoryFile {
             path: format!("{CREDENTIALS}/{name}"),
@@ -114,7 +115,7 @@ async fn is_accepted(
     });
     let request = ApplyRequest {
         files: files.into_iter().map(Into::into).chain(stand_ins).collect(),
-        namespace: namespace::current().cloned(),
+        namespace: client.namespace().get().cloned(),
         // `apply` may get any name
         take_over: set.is_none(),
         ..ApplyRequest::default()
@@ -155,7 +156,11 @@ async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<
     names.retain(|name| !directory.credentials.contains_key(name));
     if !names.is_empty() {
         let stored = client.credentials().await.unwrap_or_default();
-        names.retain(|name| stored.iter().all(|it| it.name != namespace::qualify(name)));
+        names.retain(|name| {
+            stored
+                .iter()
+                .all(|it| it.name != client.namespace().qualify(name))
+        });
     }
     names
 }

@@ -18,6 +18,7 @@ use unitfile::UnitFile;
 
 use super::exit_code;
 use crate::args::{Blocking, OutputFormat};
+use crate::namespace::GivenName;
 use crate::timestamp;
 use crate::unit_changes::replace_files;
 
@@ -45,8 +46,8 @@ pub(crate) enum CredentialCommand {
     /// Delete credentials that no unit names
     Delete {
         /// Names of the credentials
-        #[arg(required = true, value_name = "NAME", value_parser = crate::namespace::name())]
-        names: Vec<String>,
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<GivenName>,
     },
 }
 
@@ -54,8 +55,7 @@ pub(crate) enum CredentialCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CredentialSet {
     /// Name of the credential, as in `LoadCredential=NAME`
-    #[arg(value_parser = crate::namespace::name())]
-    name: String,
+    name: GivenName,
     /// File with the value [default: standard input]
     file: Option<PathBuf>,
     /// Accept an empty value in place of an existing one
@@ -93,7 +93,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCode> {
-    let name = &options.name;
+    let name = &options.name.qualified(client);
     let value = read_value(options)?;
     crate::wait::after_deployments_of_credential(client, name, &options.blocking).await;
     // `cat missing | fleetctl credential set` must not replace a secret
@@ -174,8 +174,9 @@ async fn outdated_files(
     Ok(files)
 }
 
-async fn delete(client: &Client, names: &[String]) -> anyhow::Result<ExitCode> {
+async fn delete(client: &Client, names: &[GivenName]) -> anyhow::Result<ExitCode> {
     for name in names {
+        let name = &name.qualified(client);
         client
             .delete_credential(name)
             .await
@@ -190,7 +191,7 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode>
         .credentials()
         .await
         .context("Unable to list the credentials")?;
-    credentials.retain(|it| crate::namespace::contains(&it.name));
+    credentials.retain(|it| client.namespace().contains(&it.name));
     // scripts know the column as `SET`, which people take for the set of the credential
     let is_terminal = std::io::stdout().is_terminal();
     let time = if is_terminal { "CHANGED" } else { "SET" };

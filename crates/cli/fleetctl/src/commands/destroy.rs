@@ -15,6 +15,7 @@ use unitfile::UnitName;
 use super::stop_unload::Options;
 use super::{exit_code, unit_arguments};
 use crate::args::Blocking;
+use crate::namespace::GivenName;
 use crate::submission::Submission;
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
 use crate::unit_changes::destroy_units;
@@ -26,13 +27,8 @@ pub(crate) struct Destroy {
     #[command(flatten)]
     options: Options,
     /// Delete a set with its units, credentials and history
-    #[arg(
-        long,
-        value_name = "NAME",
-        conflicts_with = "units",
-        value_parser = crate::namespace::name()
-    )]
-    set: Option<String>,
+    #[arg(long, value_name = "NAME", conflicts_with = "units")]
+    set: Option<GivenName>,
 }
 
 const HELP: &str = "\
@@ -46,9 +42,10 @@ Examples:
 pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<ExitCode> {
     let options = &destroy.options;
     if let Some(set) = &destroy.set {
+        let set = &set.qualified(client);
         return destroy_set(client, set, &options.blocking).await;
     }
-    let Some(arguments) = unit_arguments(&options.units) else {
+    let Some(arguments) = unit_arguments(client, &options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;

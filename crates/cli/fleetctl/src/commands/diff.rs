@@ -10,14 +10,15 @@ use local_units::files::describe_changes;
 use terminal::output;
 
 use crate::args::OutputFormat;
+use crate::namespace::GivenName;
 
 /// Show the differences between two deployments of a set
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Name of the set
-    #[arg(long, value_name = "NAME", value_parser = crate::namespace::name())]
-    set: String,
+    #[arg(long, value_name = "NAME")]
+    set: GivenName,
     /// Number of the first deployment [default: the one before TO]
     from: Option<u64>,
     /// Number of the second deployment [default: the latest]
@@ -39,7 +40,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let diff = client
-        .diff_deployments(&options.set, options.from, options.to)
+        .diff_deployments(&options.set.qualified(client), options.from, options.to)
         .await
         .context("Unable to compare the deployments")?;
     if options.output == OutputFormat::Json {

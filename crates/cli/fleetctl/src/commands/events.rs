@@ -96,7 +96,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     } else {
         client.machine_summaries().await.unwrap_or_default()
     };
-    let query = query(options, &machines);
+    let query = query(client, options, &machines);
     if options.follow {
         let mut stream = client.follow_events(query).await.context(failed)?;
         while printer.print(&stream.next().await.context(failed)?) {}
@@ -165,7 +165,11 @@ fn json_lines(events: &[Event]) -> String {
 
 /// The query parameters of the API. An argument may be the name of a unit or a machine, or a prefix
 /// of a machine ID. The cluster may no longer have either, so all are queried.
-fn query(options: &Options, machines: &[MachineSummary]) -> Vec<(&'static str, String)> {
+fn query(
+    client: &Client,
+    options: &Options,
+    machines: &[MachineSummary],
+) -> Vec<(&'static str, String)> {
     let mut query = Vec::new();
     if options.lines != "all" {
         query.push(("lines", options.lines.clone()));
@@ -176,12 +180,17 @@ fn query(options: &Options, machines: &[MachineSummary]) -> Vec<(&'static str, S
     for kind in &options.kind {
         query.push(("kind", kind.to_string()));
     }
-    query.extend(crate::namespace::current().map(|it| ("namespace", it.to_string())));
+    query.extend(
+        client
+            .namespace()
+            .get()
+            .map(|it| ("namespace", it.to_string())),
+    );
     for argument in &options.units_or_machines {
         // machine IDs may be given as lists show them: `1f8dd964...`
         let shortened_id = argument.strip_suffix("...");
         if shortened_id.is_none() {
-            let names = possible_names(argument).into_iter();
+            let names = possible_names(client, argument).into_iter();
             query.extend(names.map(|name| ("unit", name)));
         }
         let id = shortened_id.unwrap_or(argument);

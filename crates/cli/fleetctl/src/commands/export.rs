@@ -33,7 +33,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .units()
         .await
         .context("Error retrieving list of units from repository")?;
-    units.retain(|unit| crate::namespace::contains(&unit.name));
+    units.retain(|unit| client.namespace().contains(&unit.name));
     let mut exported = Vec::with_capacity(units.len());
     export_dir::check_destination(&options.directory).context("Error exporting units")?;
     let mut trees = LocalTrees::default();

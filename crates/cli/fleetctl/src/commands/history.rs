@@ -12,6 +12,7 @@ use terminal::{output, table};
 use unitfile::UnitName;
 
 use crate::args::OutputFormat;
+use crate::namespace::GivenName;
 use crate::similar_units::unit_or_set_not_found;
 use crate::timestamp;
 use crate::unit_argument::find_argument;
@@ -35,13 +36,8 @@ pub(super) struct Subject {
     #[arg(required_unless_present = "set")]
     unit: Option<String>,
     /// Name of a set, in place of a unit
-    #[arg(
-        long,
-        value_name = "NAME",
-        conflicts_with = "unit",
-        value_parser = crate::namespace::name()
-    )]
-    pub(super) set: Option<String>,
+    #[arg(long, value_name = "NAME", conflicts_with = "unit")]
+    pub(super) set: Option<GivenName>,
 }
 
 impl Subject {
@@ -61,7 +57,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     match &options.subject.set {
-        Some(set) => list_deployments(client, set, options.output).await?,
+        Some(set) => list_deployments(client, &set.qualified(client), options.output).await?,
         None => list_versions(client, options.subject.unit(), options.output).await?,
     }
     Ok(ExitCode::SUCCESS)

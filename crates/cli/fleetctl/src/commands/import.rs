@@ -125,16 +125,23 @@ async fn candidates(
                 .orphans()
                 .await
                 .context("Error retrieving orphaned units")?;
-            let units = select(orphans::import_candidates(orphans), selected)?;
+            let units = select(
+                &cluster.client,
+                orphans::import_candidates(orphans),
+                selected,
+            )?;
             Ok((units, FileSource::ThisCluster))
         }
         (Some(endpoint), selected) => {
             let (source, units) = units_of_other_cluster(global, cluster, endpoint).await?;
-            Ok((select(units, selected)?, FileSource::OtherCluster(source)))
+            Ok((
+                select(&cluster.client, units, selected)?,
+                FileSource::OtherCluster(source),
+            ))
         }
         (None, [directory, selected @ ..]) => {
             let directory = Path::new(directory);
-            let mut units = select(export_dir::read(directory)?, selected)?;
+            let mut units = select(&cluster.client, export_dir::read(directory)?, selected)?;
             let trees = export_files::read(directory, &mut units);
             Ok((units, FileSource::Export(trees)))
         }
@@ -145,15 +152,17 @@ async fn candidates(
 }
 
 fn select(
+    client: &Client,
     mut all: Vec<ImportCandidate>,
     selected: &[String],
 ) -> anyhow::Result<Vec<ImportCandidate>> {
-    all.retain(|candidate| crate::namespace::contains(&candidate.name));
+    all.retain(|candidate| client.namespace().contains(&candidate.name));
     if selected.is_empty() {
         return Ok(all);
     }
-    let selection = parse_arguments(selected);
-    let is_candidate = |candidate: &ImportCandidate| is_selected(&selection, &candidate.name);
+    let selection = parse_arguments(client.namespace(), selected);
+    let is_candidate =
+        |candidate: &ImportCandidate| is_selected(client.namespace(), &selection, &candidate.name);
     let matching: Vec<ImportCandidate> = all.into_iter().filter(is_candidate).collect();
     if matching.is_empty() {
         let names: Vec<String> = selection

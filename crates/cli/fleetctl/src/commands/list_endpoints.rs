@@ -49,7 +49,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let columns = columns::select(&COLUMNS, &options.fields)?;
     let units = checked_names(client, &options.units).await?;
     let endpoints = client
-        .unit_endpoints(&crate::namespace::or_all(&units), options.port.as_deref())
+        .unit_endpoints(&client.namespace().or_all(&units), options.port.as_deref())
         .await
         .context("Error retrieving endpoints")?;
     if options.table.output == OutputFormat::Json {

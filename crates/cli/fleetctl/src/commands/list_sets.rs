@@ -60,7 +60,7 @@ fn latest(set: &Set, cell: fn(&Deployment) -> String) -> String {
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let columns = columns::select(&COLUMNS, &options.fields)?;
     let mut sets = client.sets().await.context("Error retrieving sets")?;
-    sets.retain(|set| crate::namespace::contains(&set.name));
+    sets.retain(|set| client.namespace().contains(&set.name));
     if options.table.output == OutputFormat::Json {
         output::print_json(&sets)?;
     } else if !sets.is_empty() {

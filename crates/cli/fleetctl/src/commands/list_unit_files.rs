@@ -60,14 +60,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let failed = "Error retrieving list of units from repository";
     let mut units = client.units().await.context(failed)?;
-    let selection = parse_arguments(&options.units);
+    let selection = parse_arguments(client.namespace(), &options.units);
     let mut missing = selection.clone();
     missing.retain(|argument| !units.iter().any(|unit| argument.matches(&unit.name)));
     if !missing.is_empty() {
         wait::until_created(client, &missing).await;
         units = client.units().await.context(failed)?;
     }
-    units.retain(|unit| is_selected(&selection, &unit.name));
+    units.retain(|unit| is_selected(client.namespace(), &selection, &unit.name));
     if options.table.output == OutputFormat::Json {
         output::print_json(&units)?;
         return Ok(ExitCode::SUCCESS);

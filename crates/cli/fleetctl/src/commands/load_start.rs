@@ -70,7 +70,7 @@ pub(crate) async fn run(
     goal: Goal,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
-    let Some(arguments) = unit_arguments(&options.units) else {
+    let Some(arguments) = unit_arguments(client, &options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;

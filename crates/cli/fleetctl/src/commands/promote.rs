@@ -11,14 +11,15 @@ use terminal::output;
 use super::exit_code;
 use crate::args::Blocking;
 use crate::deployment;
+use crate::namespace::GivenName;
 
 /// Continue a deployment that "apply --canary" has paused
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Name of the set
-    #[arg(value_name = "SET", value_parser = crate::namespace::name())]
-    set: String,
+    #[arg(value_name = "SET")]
+    set: GivenName,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -35,7 +36,7 @@ Example:
   fleetctl promote shop";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let set = &options.set;
+    let set = &options.set.qualified(client);
     let failed = || format!("Unable to promote {set}");
     let promoted = client.promote(set, None).await.with_context(failed)?;
     let title = deployment::title(&promoted);

@@ -32,7 +32,7 @@ Example:
   fleetctl reload 'proxy@*'                    all instances of proxy@.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let arguments = unit_arguments(&options.units).unwrap_or_default();
+    let arguments = unit_arguments(client, &options.units).unwrap_or_default();
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;
     let arguments = expand_patterns(client, arguments, super::is_scheduled).await?;
     let names: Vec<String> = arguments.into_iter().map(|it| it.name).collect();

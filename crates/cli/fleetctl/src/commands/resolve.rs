@@ -33,7 +33,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let resolution = client
-        .resolve(&options.name, crate::namespace::current())
+        .resolve(&options.name, client.namespace().get())
         .await;
     let resolution = resolution.with_context(|| format!("Error resolving {}", options.name))?;
     if options.output == OutputFormat::Json {

@@ -39,7 +39,7 @@ Example:
   fleetctl restart 'web@*'                     all instances of web@.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let Some(arguments) = unit_arguments(&options.units) else {
+    let Some(arguments) = unit_arguments(client, &options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
     crate::wait::after_deployments(client, &arguments, &options.blocking).await;

@@ -42,7 +42,7 @@ const HEADER: [&str; 6] = [
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let units = checked_names(client, &options.units).await?;
     let is_overview = units.is_empty();
-    let selected = crate::namespace::or_all(&units);
+    let selected = client.namespace().or_all(&units);
     let runs = client.runs(&selected, if is_overview { 1 } else { MAX_RUNS });
     let mut runs = runs.await.context("Error retrieving runs")?;
     if is_overview {

@@ -48,7 +48,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         template.to_string(),
         template.as_str().replacen('@', "@*", 1),
     ];
-    let service = crate::unit_argument::parse_arguments(&service);
+    let service = crate::unit_argument::parse_arguments(client.namespace(), &service);
     crate::wait::after_deployments(client, &service, &options.blocking).await;
     let Options {
         count, blocking, ..

@@ -71,7 +71,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         };
         let mut units = find().await;
         if units.as_ref().is_err_and(|it| !it.is::<ClientError>()) {
-            wait::until_created(client, &[UnitArgument::new(&name)]).await;
+            wait::until_created(client, &[UnitArgument::new(client.namespace(), &name)]).await;
             units = find().await;
         }
         for unit in units? {

@@ -34,7 +34,7 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let goal = Goal::Submitted;
-    let Some(arguments) = unit_arguments(&options.units) else {
+    let Some(arguments) = unit_arguments(client, &options.units) else {
         return Ok(ExitCode::SUCCESS);
     };
     let arguments = resolve_former_names(client, arguments).await;

@@ -41,16 +41,20 @@ pub(crate) struct Options {
     no_browser: bool,
 }
 
+/// The path of the views of units.
+const UNITS: &str = "/units/";
+
 pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<ExitCode> {
     check_server(&client)
         .await
         .context("Unable to open the web page")?;
     let listener = listen(options.port).await?;
-    let proxy = Arc::new(Proxy::new(
-        client,
-        listener.local_addr()?,
-        options.view.clone(),
-    ));
+    let view = match (client.namespace().get(), options.view.strip_prefix(UNITS)) {
+        (Some(namespace), Some(unit)) => format!("{UNITS}{}", namespace.qualify(unit)),
+        (Some(namespace), None) if options.view == "/" => format!("/sets?namespace={namespace}"),
+        _ => options.view.clone(),
+    };
+    let proxy = Arc::new(Proxy::new(client, listener.local_addr()?, view));
     output::eprint("Serving the web page until you press Ctrl-C. This link admits one browser:");
     output::print(&proxy.link(Audience::Anyone));
     if !options.no_browser
@@ -69,10 +73,10 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
 
 /// Returns the path and query of a view.
 fn parse_view(text: &str) -> Result<String, &'static str> {
-    let address = match crate::namespace::current() {
-        Some(namespace) if text == "/" => format!("/sets?namespace={namespace}"),
-        _ if text.contains('/') => text.to_owned(),
-        _ => format!("/units/{}", crate::namespace::qualify(text)),
+    let address = if text.contains('/') {
+        text.to_owned()
+    } else {
+        format!("{UNITS}{text}")
     };
     let address: Option<Uri> = address.replace('\\', "%5C").parse().ok();
     let view = address.and_then(|address| Some(address.path_and_query()?.to_string()));

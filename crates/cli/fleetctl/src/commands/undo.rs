@@ -70,7 +70,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     match &options.subject.set {
-        Some(set) => undo_set(client, set, options).await,
+        Some(set) => undo_set(client, &set.qualified(client), options).await,
         None => undo_unit(client, options.subject.unit(), options).await,
     }
 }

@@ -210,7 +210,7 @@ async fn find_file(
         std::slice::from_ref(argument),
         None,
         trees,
-        &mut LocalQuadlets::new(crate::namespace::current()),
+        &mut LocalQuadlets::default(),
     )
     .await?;
     match resolved.pop().map(|unit| unit.file) {

@@ -19,7 +19,7 @@ impl UnitArgument {
         if self.is_quadlet() {
             return Some(UnitArgument {
                 text: self.text.clone(),
-                ..UnitArgument::new(&format!("{}{SERVICE}", self.text))
+                ..UnitArgument::new(&self.namespace, &format!("{}{SERVICE}", self.text))
             });
         }
         let is_new = NEW_SUFFIXES
@@ -29,9 +29,9 @@ impl UnitArgument {
             let mut path = self.path.clone().into_os_string();
             path.push(SERVICE);
             UnitArgument {
-                text: self.text.clone(),
                 name: format!("{}{SERVICE}", self.name),
                 path: path.into(),
+                ..self.clone()
             }
         })
     }
@@ -63,12 +63,12 @@ fn template(name: &str) -> Option<String> {
 
 /// Parses the argument of a command for one unit.
 pub(crate) async fn find_argument(client: &Client, text: &str) -> UnitArgument {
-    prefer_existing(client, UnitArgument::new(text)).await
+    prefer_existing(client, UnitArgument::new(client.namespace(), text)).await
 }
 
 /// Parses unit arguments and drops repeated units.
 pub(crate) async fn find_arguments(client: &Client, texts: &[String]) -> Vec<UnitArgument> {
-    resolve_former_names(client, parse_arguments(texts)).await
+    resolve_former_names(client, parse_arguments(client.namespace(), texts)).await
 }
 
 /// Replaces arguments with the service that they once stood for, where only that exists.
@@ -84,8 +84,8 @@ pub(crate) async fn resolve_former_names(
 }
 
 /// Returns the names that an argument may stand for, if the cluster may no longer have the unit.
-pub(crate) fn possible_names(text: &str) -> Vec<String> {
-    let argument = UnitArgument::new(text);
+pub(crate) fn possible_names(client: &Client, text: &str) -> Vec<String> {
+    let argument = UnitArgument::new(client.namespace(), text);
     let former = argument.former().map(|former| former.name);
     [argument.name].into_iter().chain(former).collect()
 }
@@ -100,13 +100,7 @@ async fn prefer_existing(client: &Client, argument: UnitArgument) -> UnitArgumen
     if former.is_in_cluster(client).await || (!argument.has_file() && former.has_file()) {
         return former;
     }
-    match local_units::quadlets::find_service(
-        client,
-        crate::namespace::current(),
-        argument.text.as_ref(),
-    )
-    .await
-    {
+    match local_units::quadlets::find_service(client, argument.text.as_ref()).await {
         Some(service) => UnitArgument {
             text: argument.text.clone(),
             ..argument.for_sibling(service.as_str())

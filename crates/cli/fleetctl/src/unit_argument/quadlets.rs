@@ -5,7 +5,6 @@ use local_units::quadlets::{LocalQuadlets, pod_members};
 use unitfile::UnitName;
 
 use super::UnitArgument;
-use crate::namespace;
 
 /// Adds the local Quadlets that those of the arguments need, and the members of pods, as systemd would
 /// start them.
@@ -13,11 +12,11 @@ pub(crate) async fn with_needed(
     client: &Client,
     mut arguments: Vec<UnitArgument>,
 ) -> Vec<UnitArgument> {
-    let mut local = LocalQuadlets::new(namespace::current());
+    let mut local = LocalQuadlets::default();
     let mut next = 0;
     while let Some(argument) = arguments.get(next).cloned() {
         next += 1;
-        if let Ok(name) = UnitName::parse(namespace::plain(&argument.name))
+        if let Ok(name) = UnitName::parse(client.namespace().plain(&argument.name))
             && !argument.path.exists()
         {
             for other in local.started_with(client, &name, &argument.path).await {
@@ -44,8 +43,8 @@ pub(crate) async fn with_members(
     if pods.is_empty() {
         return Ok(arguments);
     }
-    let names = Vec::from_iter(pods.iter().map(|pod| namespace::plain(&pod.name)));
-    for (pod, member) in pod_members(client, namespace::current(), &names, is_start).await? {
+    let names = Vec::from_iter(pods.iter().map(|pod| client.namespace().plain(&pod.name)));
+    for (pod, member) in pod_members(client, &names, is_start).await? {
         add(&mut arguments, &pods[pod], &member);
     }
     Ok(arguments)
@@ -54,7 +53,7 @@ pub(crate) async fn with_members(
 fn add(arguments: &mut Vec<UnitArgument>, beside: &UnitArgument, unit: &UnitName) {
     if arguments
         .iter()
-        .all(|it| namespace::plain(&it.name) != unit.as_str())
+        .all(|it| it.namespace.plain(&it.name) != unit.as_str())
     {
         arguments.push(beside.for_sibling(unit.as_str()));
     }

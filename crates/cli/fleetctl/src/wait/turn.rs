@@ -103,7 +103,7 @@ async fn after(
     let planned = client.deployment(set, *number).await?.units.into_iter();
     // for each unit, whether it is new, and how far it is
     let mut open: BTreeMap<String, (bool, Option<Progress>)> = planned
-        .filter(|unit| is_selected(units, &unit.name))
+        .filter(|unit| is_selected(client.namespace(), units, &unit.name))
         .filter(|unit| unit.action.known().is_some_and(Action::is_change))
         .map(|it| (it.name, (it.action == Action::Add, it.progress.known())))
         .collect();

@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use client::{Client, ClientError};
-use model::Namespace;
 use quadlet::{Quadlet, QuadletName, with_pinned_image};
 use terminal::output;
 use unit_directory::{FileKind, SourceFile, is_quadlet_source};
 use unitfile::{UnitFile, UnitName};
 
 use super::images::{self, Pulls};
-use super::{Quadlets, parse_source, present_units, quadlet_of, qualify};
+use super::{Quadlets, parse_source, present_units, quadlet_of};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 
@@ -46,20 +45,12 @@ pub fn read_siblings(directory: &Path) -> Vec<SourceFile> {
 }
 
 /// The Quadlets in the directories of one command's arguments.
+#[derive(Default)]
 pub struct LocalQuadlets {
-    namespace: Option<Namespace>,
     directories: BTreeMap<PathBuf, (Quadlets, Vec<SourceFile>)>,
 }
 
 impl LocalQuadlets {
-    /// Reads nothing yet.
-    pub fn new(namespace: Option<&Namespace>) -> Self {
-        LocalQuadlets {
-            namespace: namespace.cloned(),
-            directories: BTreeMap::new(),
-        }
-    }
-
     /// The Quadlets beside `path` that systemd would start with a unit: those that it needs, and the
     /// members of a pod. All names are without the namespace.
     pub async fn started_with(
@@ -88,8 +79,7 @@ impl LocalQuadlets {
         let directory = path.parent().unwrap_or(Path::new(""));
         if !self.directories.contains_key(directory) {
             let mut files = read_siblings(directory);
-            let quadlets =
-                Quadlets::translate(client, self.namespace.as_ref(), directory, &mut files).await;
+            let quadlets = Quadlets::translate(client, directory, &mut files).await;
             self.directories
                 .insert(directory.to_owned(), (quadlets, files));
         }
@@ -140,10 +130,9 @@ impl LocalQuadlets {
         client: &Client,
         mut submitted: Vec<(&UnitName, &mut UnitFile)>,
     ) -> anyhow::Result<()> {
-        let namespace = self.namespace.as_ref();
         let is_submitted = |name: &UnitName| {
             let mut names = submitted.iter().map(|(name, _)| *name);
-            let name = qualify(namespace, name);
+            let name = client.namespace().qualify(name.as_str());
             names.any(|it| {
                 it.as_str() == name || it.template().is_some_and(|it| it.as_str() == name)
             })
@@ -163,8 +152,7 @@ impl LocalQuadlets {
             .iter()
             .filter_map(|(name, file)| Some(((*name).clone(), Quadlet::of(file)?)));
         let new = Vec::from_iter(units.filter(|(_, quadlet)| quadlet.pinned_image().is_none()));
-        let pins =
-            images::resolve(client, namespace, &new, &BTreeMap::new(), Pulls::New, None).await?;
+        let pins = images::resolve(client, &new, &BTreeMap::new(), Pulls::New, None).await?;
         for (_, file) in &mut submitted {
             let image = Quadlet::of(file).and_then(|it| it.moving_image());
             if let Some(pin) = image.and_then(|image| pins.get(&image)) {
@@ -176,11 +164,7 @@ impl LocalQuadlets {
 }
 
 /// The service of a Quadlet with `ServiceName=`, by the local file or by the units of the cluster.
-pub async fn find_service(
-    client: &Client,
-    namespace: Option<&Namespace>,
-    path: &Path,
-) -> Option<UnitName> {
+pub async fn find_service(client: &Client, path: &Path) -> Option<UnitName> {
     let name = QuadletName::parse(path.file_name()?.to_str()?)?;
     if let Ok(content) = local_file::read_found(path, MAX_SOURCE_BYTES) {
         return parse_source(&SourceFile {
@@ -190,7 +174,7 @@ pub async fn find_service(
         .service()
         .ok();
     }
-    let mut units = present_units(client, namespace).await.ok()?.into_iter();
+    let mut units = present_units(client).await.ok()?.into_iter();
     let (service, _) =
         units.find(|(_, unit)| QuadletName::of(&unit.file).as_ref() == Some(&name))?;
     Some(service)
@@ -219,12 +203,11 @@ fn is_member(quadlet: &Quadlet, pod: &str) -> bool {
 /// The request fails.
 pub async fn pod_members(
     client: &Client,
-    namespace: Option<&Namespace>,
     pods: &[&str],
     is_start: bool,
 ) -> Result<Vec<(usize, UnitName)>, ClientError> {
     let belongs_to = if is_start { starts_with_pod } else { is_member };
-    let units = present_units(client, namespace).await?.into_iter();
+    let units = present_units(client).await?.into_iter();
     let members = units.filter_map(|(name, unit)| {
         let quadlet = Quadlet::of(&unit.file).filter(|_| !name.is_template())?;
         Some((pods.iter().position(|pod| belongs_to(&quadlet, pod))?, name))

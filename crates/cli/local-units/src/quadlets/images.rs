@@ -7,15 +7,12 @@ use anyhow::{Context, bail};
 use api_types::v2::{ImageRequest, PullState};
 use api_types::warning::WarningKind;
 use client::{Client, ClientError};
-use model::Namespace;
 use model::requirements::{NAMESPACE, SECTION};
 use quadlet::{Quadlet, with_pinned_image};
 use terminal::format::short_id;
 use terminal::{output, warnings};
 use unit_directory::PresentUnit;
 use unitfile::UnitName;
-
-use super::qualify;
 
 /// The status of the answer that no machine has podman.
 const NO_PODMAN: u16 = 409;
@@ -48,7 +45,6 @@ impl Pulls {
 /// Returns the names with digests, by the names with tags.
 pub(super) async fn resolve(
     client: &Client,
-    namespace: Option<&Namespace>,
     units: &[(UnitName, Quadlet)],
     present: &BTreeMap<UnitName, PresentUnit>,
     pulls: Pulls,
@@ -70,9 +66,12 @@ pub(super) async fn resolve(
             with_pinned_image(&quadlet.file, pin)
         });
         // the pull gets the credentials of the namespace
-        let in_namespace = namespace.map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
+        let in_namespace = client
+            .namespace()
+            .get()
+            .map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
         let request = ImageRequest {
-            unit: qualify(namespace, unit),
+            unit: client.namespace().qualify(unit.as_str()),
             text: file.to_string() + &in_namespace.unwrap_or_default(),
             login: login.clone(),
             machine_id: String::new(),

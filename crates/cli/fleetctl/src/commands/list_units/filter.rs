@@ -1,7 +1,7 @@
 //! Selects rows of the list of units.
 
 use api_types::warning::WarningKind;
-use client::Client;
+use client::{Client, NamespaceChoice};
 use model::Activity;
 use terminal::warnings;
 
@@ -21,6 +21,7 @@ const SUB_STATE_GROUPS: &str = "start stop final reload auto dead failed mountin
 
 /// Selects units by name, machine and state.
 pub(super) struct Filter {
+    namespace: NamespaceChoice,
     /// Names or patterns; empty for all units.
     units: Vec<UnitArgument>,
     machine_id: Option<String>,
@@ -50,7 +51,8 @@ impl Filter {
         }
         states.iter().for_each(|state| warn_if_unknown(state));
         Ok(Filter {
-            units: parse_arguments(&options.units),
+            namespace: client.namespace().clone(),
+            units: parse_arguments(client.namespace(), &options.units),
             machine_id,
             states,
             activities,
@@ -63,7 +65,7 @@ impl Filter {
     }
 
     pub(super) fn matches_name(&self, name: &str) -> bool {
-        is_selected(&self.units, name)
+        is_selected(&self.namespace, &self.units, name)
     }
 
     /// Whether a list without states leaves out a unit only because the unit is pending.

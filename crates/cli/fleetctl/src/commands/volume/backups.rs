@@ -7,7 +7,7 @@ use client::Client;
 use terminal::{confirm, format, output, table};
 
 use crate::args::OutputFormat;
-use crate::unit_argument::{find_argument, find_arguments, is_selected};
+use crate::unit_argument::{find_argument, find_arguments};
 use crate::{timestamp, volumes};
 
 /// Back up the volumes of units now
@@ -89,7 +89,7 @@ pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> 
 
 async fn list_units(client: &Client, options: &List) -> anyhow::Result<()> {
     let (mut latest, units) = (fetch(client, "", "").await?, client.unit_summaries().await?);
-    latest.retain(|it| is_selected(&[], &it.unit));
+    latest.retain(|it| client.namespace().contains(&it.unit));
     let row = |backup: &VolumeBackup| {
         let exists = units.iter().any(|it| it.name == backup.unit);
         let state = if exists { "exists" } else { "removed" };

@@ -34,14 +34,18 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     // a volume outlasts its unit
     let has_volume = |unit: &&UnitArgument| {
         let mut users = listed.volumes.iter().flat_map(|it| &it.units);
-        users.any(|user| is_selected(std::slice::from_ref(unit), user))
+        users.any(|user| is_selected(client.namespace(), std::slice::from_ref(unit), user))
     };
     for unit in units.iter().filter(|unit| !has_volume(unit)) {
         require_unit(client, unit).await?;
     }
-    listed
-        .volumes
-        .retain(|it| units.is_empty() || it.units.iter().any(|unit| is_selected(&units, unit)));
+    listed.volumes.retain(|it| {
+        units.is_empty()
+            || it
+                .units
+                .iter()
+                .any(|unit| is_selected(client.namespace(), &units, unit))
+    });
     if matches!(options.output, Some(OutputFormat::Json)) {
         return Ok(output::print_json(&listed.volumes)?);
     }

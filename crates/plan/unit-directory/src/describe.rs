@@ -73,6 +73,13 @@ impl Description<'_> {
                 names.push(unit.name.as_str());
             }
         }
+        // neither `undo` nor `destroy --set` has a directory
+        let removal = match deployment.undoes {
+            Some(number) => Some(format!("not in deployment {number}")),
+            None => (deployment.directory.is_empty()
+                && !self.content.units.iter().any(DeployedUnit::is_present))
+            .then(|| "the set is destroyed".to_owned()),
+        };
         let mut described = v2::Deployment::new(set, deployment);
         for unit in &self.content.units {
             if unit.action == Action::Unchanged && !self.with_unchanged {
@@ -85,6 +92,14 @@ impl Description<'_> {
                 progress: progress(unit).into(),
                 reason: if deployment.restores_data() && unit.is_present() {
                     "returns with the data".to_owned()
+                } else if let Some(reason) =
+                    removal.as_ref().filter(|_| unit.action == Action::Remove)
+                {
+                    reason.clone()
+                } else if let Some(number) =
+                    deployment.undoes.filter(|_| unit.action == Action::Keep)
+                {
+                    format!("not in deployment {number}")
                 } else {
                     self.reason(unit, replaced.map_or(&[], Vec::as_slice))
                 },

@@ -357,6 +357,9 @@ fn validate(name: UnitName, status: UnitStatus, file: FileAction) -> anyhow::Res
         );
         requirements::validate(&name, new_file)
             .with_context(|| format!("failed creating unit {name}"))?;
+        for mistake in local_units::check::template_mistakes(&name, new_file) {
+            warnings::warn(&WarningKind::UnitFile.says(format!("{name}: {mistake}")));
+        }
     }
     Ok(ResolvedUnit { name, status, file })
 }

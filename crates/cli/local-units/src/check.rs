@@ -7,6 +7,7 @@
 //! | `files` | the files that `Files=` names, and the paths that lead to them |
 //! | `engines` | fenced services whose containers are outside of the unit |
 //! | `instances` | the instances as which systemd checks templates |
+//! | `templates` | values of a template that none of its instances may have |
 //! | `batches` | splits many files into several requests |
 //! | `names` | misspelt sections, and options in the wrong section |
 //!
@@ -21,6 +22,7 @@ mod health;
 mod instances;
 mod names;
 mod requirements;
+mod templates;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -33,6 +35,7 @@ use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 
 use crate::files::{DirectoryFiles, is_added_drop_in};
+pub use templates::template_mistakes;
 
 /// The units that a directory describes.
 type Units = BTreeMap<UnitName, DesiredUnit>;
@@ -103,6 +106,7 @@ pub async fn check(
     };
     problems.extend(files.iter().flat_map(names::problems));
     problems.extend(engines::problems(files, &units));
+    problems.extend(templates::problems(files, &units));
     problems.extend(health::problems(files, &units));
     problems.extend(addresses::problems(client, files, &units).await);
     problems.extend(files::problems(client, files, named).await);

@@ -1,0 +1,53 @@
+//! Invalid values in the `[X-Fleet]` section of a template. The cluster stores such a template, and
+//! refuses each of its instances.
+
+use api_types::v2::FileProblem;
+use model::requirements::{RequirementsError, SECTION, validate};
+use unit_directory::SourceFile;
+use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
+
+use super::Units;
+use super::requirements::find_line;
+
+pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> {
+    let mut problems = Vec::new();
+    for (name, unit) in units {
+        for message in template_mistakes(name, &unit.file) {
+            let (path, line) = find_line(name, &message, files);
+            problems.push(FileProblem {
+                path,
+                line,
+                error: false,
+                message,
+            });
+        }
+    }
+    problems
+}
+
+/// Describes the values of a template that are invalid whatever the name of the instance is.
+pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
+    let instance = |id: u8| UnitName::parse(&format!("{}@{id}.{}", name.prefix(), name.suffix()));
+    let (true, Ok(one), Ok(other)) = (name.is_template(), instance(1), instance(2)) else {
+        return Vec::new();
+    };
+    let is_fixed = |line: &&UnitOption| {
+        expand_specifiers(&line.value, &one) == expand_specifiers(&line.value, &other)
+    };
+    let mistake = |line: &UnitOption| {
+        // a health check may name an automatic port
+        let ports = file
+            .section(SECTION)
+            .filter(|it| it.name == "Port" && it.value.ends_with("auto"));
+        let alone = UnitFile::from_options(ports.chain([line]).cloned().collect()).ok()?;
+        let error = validate(&one, &alone).err()?;
+        let is_of_line = matches!(&error, RequirementsError::Value { option, .. } | RequirementsError::Expression { option, .. } if *option == line.name);
+        // the template has passed the rules that apply to it, with all of its lines
+        (is_of_line && validate(name, &alone).is_ok())
+            .then(|| format!("{error}; the cluster refuses instances with this value"))
+    };
+    file.section(SECTION)
+        .filter(is_fixed)
+        .filter_map(mistake)
+        .collect()
+}
